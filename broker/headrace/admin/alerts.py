@@ -12,10 +12,21 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from headrace.admin.state import AdminState
-    from headrace.settings.addresses import ConsoleListener, ProxyListener, RegistryListener
+    from headrace.settings.addresses import (
+        Address,
+        AdminListener,
+        ConsoleListener,
+        KafkaListener,
+        ProxyListener,
+        RegistryListener,
+    )
     from headrace.settings.table import NodeSettings
 
+    HttpService = AdminListener | RegistryListener | ProxyListener | ConsoleListener
+
 Interface = Literal["kafka", "rpc", "admin", "schema_registry", "http_proxy", "console"]
+# The interface, the name of a Kafka listener, and the label in messages.
+Identity = tuple[Interface, str | None, str]
 Issue = Literal["NO_TLS", "NO_AUTHN", "NO_AUTHZ", "CERTIFICATE_ENDS", "CERTIFICATE_UNMARKED"]
 ISSUE_TEXT = {"NO_TLS": "is not encrypted", "NO_AUTHN": "does not require authentication"}
 # Leaves time for a manual renewal.
@@ -41,59 +52,44 @@ async def alerts(state: AdminState) -> list[Alert]:
 
 def _listeners(node: NodeSettings) -> Iterator[Alert]:
     for listener in node.kafka_api:
-        is_authenticated = bool(listener.mechanisms()) or listener.client_certificates == "required"
         yield from _unprotected(
             ("kafka", listener.name, f"Kafka listener {listener.name}"),
-            (listener.address, listener.port),
-            (listener.is_encrypted(), is_authenticated),
+            listener,
             "set security_protocol: SASL_SSL in headrace.kafka_api",
+            tls=listener.is_encrypted(),
+            auth=bool(listener.mechanisms()) or listener.client_certificates == "required",
         )
-    rpc = node.rpc_server
-    is_authenticated = node.rpc_tls == "required"
-    endpoint = (rpc.address, rpc.port)
-    advice = "set headrace.rpc_tls to required"
     yield from _unprotected(
         ("rpc", None, "the internal RPC listener"),
-        endpoint,
-        (is_authenticated, is_authenticated),
-        advice,
+        node.rpc_server,
+        "set headrace.rpc_tls to required",
+        tls=node.rpc_tls == "required",
+        auth=node.rpc_tls == "required",
     )
-    admin = node.admin
-    endpoint = (admin.address, admin.port)
-    advice = "set tls and login of headrace.admin to true"
-    yield from _unprotected(
-        ("admin", None, "the admin API"), endpoint, (admin.tls, admin.login), advice
-    )
-    services: tuple[
-        tuple[Interface, str, RegistryListener | ProxyListener | ConsoleListener | None], ...
-    ] = (
+    services: list[tuple[Interface, str, HttpService | None]] = [
+        ("admin", "the admin API", node.admin),
         ("schema_registry", "the schema registry", node.schema_registry),
         ("http_proxy", "the HTTP proxy", node.http_proxy),
         ("console", "the console", node.console),
-    )
+    ]
     for interface, name, service in services:
         if service is not None:
-            endpoint = (service.address, service.port)
+            identity = (interface, None, name)
             advice = f"set tls and login of headrace.{interface} to true"
-            tls_and_auth = (service.tls, service.login)
-            yield from _unprotected((interface, None, name), endpoint, tls_and_auth, advice)
+            yield from _unprotected(identity, service, advice, tls=service.tls, auth=service.login)
 
 
 def _unprotected(
-    identity: tuple[Interface, str | None, str],
-    endpoint: tuple[str, int],
-    tls_and_auth: tuple[bool, bool],
-    advice: str,
+    identity: Identity, endpoint: Address | KafkaListener, advice: str, *, tls: bool, auth: bool
 ) -> Iterator[Alert]:
     """Report a listener that is reachable from other hosts and lacks TLS or authentication."""
     interface, listener, name = identity
-    is_missing: dict[Issue, bool] = {"NO_TLS": not tls_and_auth[0], "NO_AUTHN": not tls_and_auth[1]}
+    is_missing: dict[Issue, bool] = {"NO_TLS": not tls, "NO_AUTHN": not auth}
     issues = tuple(issue for issue, missing in is_missing.items() if missing)
-    if not issues or is_loopback(endpoint[0]):
-        return
-    summary = " and ".join(ISSUE_TEXT[issue] for issue in issues)
-    text = f"{name} ({endpoint[0]}:{endpoint[1]}) {summary}: {advice}"
-    yield Alert(interface, listener, issues, text)
+    if issues and not is_loopback(endpoint.address):
+        summary = " and ".join(ISSUE_TEXT[issue] for issue in issues)
+        text = f"{name} ({endpoint.address}:{endpoint.port}) {summary}: {advice}"
+        yield Alert(interface, listener, issues, text)
 
 
 def _node_mark(node: NodeSettings) -> Iterator[Alert]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from fastapi import Depends, FastAPI, Request
-from fastapi.responses import HTMLResponse, PlainTextResponse, Response
+from fastapi.responses import PlainTextResponse, Response
 from starlette.routing import Route
 
 from headrace import __version__
@@ -98,7 +98,7 @@ def create_app(state: AdminState) -> FastAPI:
         app.include_router(module.router)
     for path in ("/metrics", "/public_metrics"):
         app.add_api_route(path, _metrics, include_in_schema=False)
-    app.add_api_route("/docs", _docs, include_in_schema=False)
+    app.add_api_route("/docs", docs_page.endpoint, include_in_schema=False)
     install_error_handlers(app, _render_error)
     app.add_middleware(AuditMiddleware, engine=state.engine)
     app.add_middleware(
@@ -141,10 +141,6 @@ async def _metrics(request: Request, state: State) -> Response:
 
     text, content_type = metrics.render(state, request.headers.get("accept", ""))
     return PlainTextResponse(text, headers={"content-type": content_type})
-
-
-async def _docs(request: Request) -> HTMLResponse:
-    return HTMLResponse(docs_page.render(request.app.openapi()))
 
 
 def _render_error(request: Request, problem: Problem) -> Response:

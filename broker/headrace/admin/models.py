@@ -31,6 +31,12 @@ class Answer(BaseModel):
     model_config = ConfigDict(extra="ignore", frozen=True)
 
 
+class RequestModel(BaseModel):
+    """The base of request bodies and queries, which rejects unknown fields."""
+
+    model_config = ConfigDict(extra="forbid")
+
+
 def leader_or_minus_one(node_id: int | None) -> int:
     """Return the leader ID in Redpanda's format, where -1 means no leader."""
     return -1 if node_id is None else node_id
@@ -129,13 +135,16 @@ class Broker(Answer):
     started_at: datetime = Field(description="When the process started.")
 
     @classmethod
-    def from_engine(cls, raw: engine.Broker) -> Broker:
+    def from_engine(cls, raw: engine.Broker, partitions: list[engine.PartitionState]) -> Broker:
+        maintenance = MaintenanceStatus(draining=False)
+        if raw["maintenance"]:
+            maintenance = MaintenanceStatus.of(raw["id"], partitions)
         return cls(
             node_id=raw["id"],
             node_uuid=raw["uuid"],
             is_alive=raw["is_alive"],
             membership_status="draining" if raw.get("leaving") else "active",
-            maintenance_status=MaintenanceStatus(draining=raw["maintenance"]),
+            maintenance_status=maintenance,
             rack=raw["rack"],
             internal_rpc_address=raw["rpc"]["host"],
             internal_rpc_port=raw["rpc"]["port"],
@@ -264,10 +273,8 @@ class Leave(Answer):
     )
 
 
-class LeaveWish(BaseModel):
+class LeaveWish(RequestModel):
     """A request to stop this node."""
-
-    model_config = ConfigDict(extra="forbid")
 
     seconds: Annotated[int, NUMBER] = Field(
         default=900,
@@ -277,10 +284,8 @@ class LeaveWish(BaseModel):
     )
 
 
-class PermitWish(BaseModel):
+class PermitWish(RequestModel):
     """A request for the restart permit."""
-
-    model_config = ConfigDict(extra="forbid")
 
     holder: str = Field(
         min_length=1,
@@ -471,10 +476,8 @@ class TopicDetail(Topic):
     configs: list[ConfigEntry]
 
 
-class ClusterConfigChange(BaseModel):
+class ClusterConfigChange(RequestModel):
     """Cluster properties to set or reset, applied atomically."""
-
-    model_config = ConfigDict(extra="forbid")
 
     upsert: dict[str, str | int | float | bool] = Field(default_factory=dict, max_length=256)
     remove: list[str] = Field(default_factory=list, max_length=256)

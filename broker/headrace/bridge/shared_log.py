@@ -102,7 +102,7 @@ class SharedLog(Generic[S]):
         """Read to the end. Concurrent callers share one read that starts after their calls."""
         if self._next_read is None:
             self._next_read = asyncio.create_task(self._read_after(self._current_read))
-            # At shutdown all callers are cancelled, and asyncio would log the unretrieved error.
+            # At shutdown all callers are canceled, and asyncio would log the unretrieved error.
             self._next_read.add_done_callback(lambda task: task.cancelled() or task.exception())
         await asyncio.shield(self._next_read)
 

@@ -84,16 +84,11 @@ class Access:
         return await self._engine.call("may_each", user.identity() | check | reporting)
 
     async def audit(
-        self,
-        user: User,
-        request: str,
-        *,
-        failure: str | None = None,
-        changed: dict[str, Any] | None = None,
+        self, user: User, request: str, *, changed: dict[str, Any] | None = None
     ) -> None:
         """Write an audit event. `changed` holds the old and new values."""
         event = {"principal": user.principal, "host": user.host, "request": request}
-        await self._engine.call("audit", {**event, "refusal": failure, "changed": changed})
+        await self._engine.call("audit", {**event, "refusal": None, "changed": changed})
 
     async def users(self) -> list[models.UserSummary]:
         return await self._engine.call("users")

@@ -97,8 +97,9 @@ class Configs:
         *,
         validate_only: bool = False,
         node: int | None = None,
+        about: str | None = None,
     ) -> None:
-        """Apply all of the changes, or none."""
+        """Apply all of the changes, or none. Errors name `about`; default: the resource."""
         configs = [
             {"name": key, "value": value, "config_operation": _DELETE if delete else _SET}
             for key, value, delete in changes
@@ -106,7 +107,7 @@ class Configs:
         resource = {"resource_type": resource_type, "resource_name": name, "configs": configs}
         request = {"resources": [resource], "validate_only": validate_only}
         response = await self._kafka.call("IncrementalAlterConfigs", request, node=node)
-        raise_for_error(response["responses"][0], name)
+        raise_for_error(response["responses"][0], name if about is None else about)
 
 
 @dataclass(frozen=True)

@@ -41,6 +41,15 @@ class TopicPartition(NamedTuple):
     partition: int
 
 
+# An offset in each partition.
+Positions = dict[TopicPartition, int]
+
+
+def partitions_in(topic: dict[str, Any]) -> list[TopicPartition]:
+    """Return the partitions in a topic's metadata."""
+    return [TopicPartition(topic["name"], p["partition_index"]) for p in topic["partitions"]]
+
+
 class BrokerEndpoint(TypedDict):
     broker_id: int
     host: str
@@ -171,6 +180,9 @@ class Kafka:
                 raise_for_error(topic, topic["name"] or "")
         return topics
 
+    async def topic(self, name: str) -> dict[str, Any]:
+        return (await self.topics([name]))[0]
+
     async def produce(self, topic: str, records: list[Any]) -> list[dict[str, Any]]:
         """Produce records given as (partition, key, value, headers, timestamp), bytes in base64."""
         return await self._engine("produce", topic=topic, records=records)
@@ -200,11 +212,10 @@ class Kafka:
             offsets[TopicPartition(entry["topic"], entry["partition"])] = entry["offset"]
         return offsets
 
-    async def bounds(self, partition: TopicPartition) -> tuple[int, int]:
-        """Return the start and end offsets of a partition."""
-        start = await self.offsets({partition: EARLIEST})
-        end = await self.offsets({partition: LATEST})
-        return start[partition], end[partition]
+    async def bounds(self, partitions: list[TopicPartition]) -> tuple[Positions, Positions]:
+        """Return the start offsets and the end offsets."""
+        start = await self.offsets(dict.fromkeys(partitions, EARLIEST))
+        return start, await self.offsets(dict.fromkeys(partitions, LATEST))
 
     async def committed(
         self, group: str, partitions: Iterable[TopicPartition]

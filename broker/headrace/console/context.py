@@ -2,24 +2,31 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import parse_qsl, quote, unquote, urlencode
 
 from starlette.exceptions import HTTPException
 from starlette.responses import HTMLResponse, RedirectResponse, Response
+from starlette.routing import Route
 
 from headrace.bridge import audit
 from headrace.cluster.api import Cluster, KafkaAdmin
+from headrace.cluster.records import MaskedKafka
 from headrace.console.security import HIDE_HEALTH, SAFE_METHODS, SESSION
 from headrace.console.templating import TEMPLATES, ZONE
 from headrace.web.auth import authorize, client_host
 
 if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
     from starlette.requests import Request
 
     from headrace.cluster.kafka import User
-    from headrace.cluster.records import MaskedKafka
     from headrace.console.service import Console
+
+Form = dict[str, str]
+Page = TypeVar("Page", bound="Callable[[RequestContext], Awaitable[Response]]")
+Action = TypeVar("Action", bound="Callable[[RequestContext, Form], Awaitable[Response]]")
 
 FORM_MAX_BYTES = 1 << 20
 PAGE_ROWS = 50
@@ -43,9 +50,10 @@ class RequestContext:
 
     def __init__(self, request: Request) -> None:
         self.request = request
+        self.params = request.path_params
         self.console: Console = request.app.state.console
         self.user: User = self.console.user(request.scope[SESSION], client_host(request.scope))
-        self.kafka: MaskedKafka = self.console.kafka(self.user)
+        self.kafka = MaskedKafka(self.console.engine, self.user, self.console.settings.masks)
         self.admin = KafkaAdmin(self.kafka)
         self.cluster: Cluster = self.console.cluster
         self._operation = f"{request.method} console{request.url.path}"
@@ -118,7 +126,31 @@ class RequestContext:
         return response
 
 
-async def read_form(request: Request) -> dict[str, str]:
+class Routes(list[Route]):
+    """A module's routes. Handlers receive the request context and, for POST, the form."""
+
+    def get(self, path: str) -> Callable[[Page], Page]:
+        def register(handler: Page) -> Page:
+            async def endpoint(request: Request) -> Response:
+                return await handler(RequestContext(request))
+
+            self.append(Route(path, endpoint))
+            return handler
+
+        return register
+
+    def post(self, path: str) -> Callable[[Action], Action]:
+        def register(handler: Action) -> Action:
+            async def endpoint(request: Request) -> Response:
+                return await handler(RequestContext(request), await read_form(request))
+
+            self.append(Route(path, endpoint, methods=["POST"]))
+            return handler
+
+        return register
+
+
+async def read_form(request: Request) -> Form:
     body = (await request.body()).decode("utf-8", "replace")
     return dict(parse_qsl(body, keep_blank_values=True))
 

@@ -10,9 +10,9 @@ from headrace.console.scan import Scan, Search
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
+    from headrace.cluster.kafka import Positions
     from headrace.cluster.records import MaskedKafka
     from headrace.console.record_decoder import RecordDecoder
-    from headrace.console.scan import Positions
 
 RECORDS_MAX = 1_000_000
 BYTES_MAX = 1_000_000_000
@@ -33,8 +33,6 @@ async def lines(
             sent_bytes += len(chunk)
             yield chunk
             if records >= RECORDS_MAX or sent_bytes >= BYTES_MAX:
-                yield (
-                    json.dumps({"cut": f"truncated after {records} records; narrow the filter"})
-                    + "\n"
-                )
+                notice = {"cut": f"truncated after {records} records; narrow the filter"}
+                yield json.dumps(notice) + "\n"
                 return

@@ -41,3 +41,9 @@ def node_history(
         "history": {key: history.points((*prefix, key), now, SPANS[span]) for key, _, _ in plots},
         "events": history.events_since(now - SPANS[span]),
     }
+
+
+def day_chart(context: RequestContext) -> dict[str, Any]:
+    """Return the template variables for a chart of the last day."""
+    events = context.console.history.events_since(time.time() - DAY_S)
+    return {"day_s": DAY_S, "events": [] if context.hides_health else events}

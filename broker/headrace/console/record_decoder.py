@@ -65,15 +65,14 @@ class RecordDecoder:
         self, function: Callable[..., str], rows: list[Row], *arguments: Any
     ) -> list[str | Failure]:
         rows = rows[:SLICE_ROWS]
+        parts = await self._parts([row.record for row in rows])
         calls = [
             Call(
                 (row.tp.partition, row.record, key, value, *arguments),
                 record_size(row.record),
                 key.schema_chars + value.schema_chars,
             )
-            for row, (key, value) in zip(
-                rows, await self._parts([row.record for row in rows]), strict=True
-            )
+            for row, (key, value) in zip(rows, parts, strict=True)
         ]
         return [result for result in await self._map(function, calls) if result is not SKIPPED]
 

@@ -26,7 +26,7 @@ ENTRIES_MAX = 10_000
 
 
 class Revocations:
-    """The ids of revoked sessions, kept for as long as a session can last."""
+    """The IDs of revoked sessions, kept for as long as a session can last."""
 
     def __init__(self, peers: Peers, file: Path, retention_s: float) -> None:
         self._peers = peers

@@ -8,12 +8,13 @@ import re
 import time
 from typing import TYPE_CHECKING, Any
 
+from headrace.console.history import TOPICS_MAX, History, Point
+from headrace.console.plots import DAY_S
 from headrace.errors import EngineError
 
 if TYPE_CHECKING:
     from pathlib import Path
 
-    from headrace.console.history import History, Point
     from headrace.services import NodeServices
 
 log = logging.getLogger(__name__)
@@ -24,20 +25,15 @@ CLUSTER_SAMPLE_INTERVAL_S = 30
 SAVE_INTERVAL_S = 300
 PEER_TIMEOUT_S = 1.0
 PEER_SERVICE = "console_history"
-DAY_S = 86_400
 GROUP_SERIES = ("records", "seconds")
 P99 = 0.99
-TOPICS_MAX = 200
 COUNTERS = {
     "written": "headrace_appended_bytes_total",
     "read": "headrace_kafka_written_bytes_total",
     "requests": "headrace_kafka_requests_total",
     "errors": "headrace_kafka_errors_total",
 }
-GAUGES = {
-    "connections": "headrace_kafka_connections",
-    "free": "headrace_disk_free_bytes",
-}
+GAUGES = {"connections": "headrace_kafka_connections", "free": "headrace_disk_free_bytes"}
 # The histogram's name and the label that selects its buckets.
 LATENCIES = {
     "produce_p99": ("headrace_kafka_request_latency_seconds", 'api="Produce"'),
@@ -73,6 +69,9 @@ class Sampler:
         self._latest: dict[str, float | None] = {}
         state.peers.serve(PEER_SERVICE, self._on_peer_request)
 
+    async def _broadcast(self, request: dict[str, Any]) -> dict[int, Any]:
+        return await self._state.peers.broadcast(PEER_SERVICE, request, PEER_TIMEOUT_S)
+
     async def _on_peer_request(self, request: dict[str, Any]) -> dict[str, Any]:
         if group := request.get("group"):
             return self._group_history(group)
@@ -95,7 +94,7 @@ class Sampler:
 
     async def lags(self) -> dict[str, tuple[float, int]]:
         """Return each group's recently measured lag, in seconds and in records."""
-        responses = await self._state.peers.broadcast(PEER_SERVICE, {"lags": True}, PEER_TIMEOUT_S)
+        responses = await self._broadcast({"lags": True})
         merged = self._lags()
         for lags in responses.values():
             merged |= {group: (seconds, records) for group, (seconds, records) in lags.items()}
@@ -103,7 +102,7 @@ class Sampler:
 
     async def topic(self, name: str) -> list[Point]:
         """Return a topic's records per second over the last day, summed over all nodes."""
-        responses = await self._state.peers.broadcast(PEER_SERVICE, {"topic": name}, PEER_TIMEOUT_S)
+        responses = await self._broadcast({"topic": name})
         local = self._history.points(("topic", name), time.time(), DAY_S)
         totals: dict[float, float | None] = {}
         for points in (local, *(response["points"] for response in responses.values())):
@@ -116,9 +115,7 @@ class Sampler:
         """Return a group's lag over the last day, as recorded by its coordinator."""
         histories = [self._group_history(name)]
         if not any(histories[0].values()):
-            responses = await self._state.peers.broadcast(
-                PEER_SERVICE, {"group": name}, PEER_TIMEOUT_S
-            )
+            responses = await self._broadcast({"group": name})
             histories += responses.values()
         return max(histories, key=lambda history: sum(map(len, history.values())))
 
@@ -167,9 +164,7 @@ class Sampler:
             for group, lag in self._state.lags.by_group().items():
                 self._history.record(("group", group, "records"), now, lag.records)
                 self._history.record(("group", group, "seconds"), now, lag.seconds)
-        for node, response in (
-            await self._state.peers.broadcast(PEER_SERVICE, {}, PEER_TIMEOUT_S)
-        ).items():
+        for node, response in (await self._broadcast({})).items():
             for name in SHARED_SERIES:
                 self._history.record(("other", str(node), name), now, response.get(name))
 

@@ -12,7 +12,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.errors import INVALID, KafkaError, RequestError
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.kafka import Positions, TopicPartition
 
 if TYPE_CHECKING:
     from headrace.cluster.records import MaskedKafka
@@ -28,7 +28,6 @@ FAST_SCAN_S, SLOW_SCAN_S = 0.3, 1.0
 
 # Offset, timestamp, key, value, headers.
 Record = list[Any]
-Positions = dict[TopicPartition, int]
 
 
 @dataclass(frozen=True)

@@ -102,8 +102,7 @@ class SecurityMiddleware:
         scope[SESSION] = session
         if session is None and not path.startswith(PUBLIC_PATHS):
             query = scope["query_string"].decode("latin-1")
-            next_url = (
-                path + (f"?{query}" if query else "") if scope["method"] in SAFE_METHODS else "/"
-            )
+            url = f"{path}?{query}" if query else path
+            next_url = url if scope["method"] in SAFE_METHODS else "/"
             return RedirectResponse(f"/sign-in?next={quote(next_url, safe='')}", 303)
         return None

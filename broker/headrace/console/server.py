@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 from headrace.console.app import create_app
@@ -27,17 +26,7 @@ class ConsoleServer:
 
     async def serve(self) -> None:
         """Serve until `stop` is called."""
-        console = self.console
-        background = [
-            asyncio.create_task(console.monitor.run()),
-            asyncio.create_task(console.sampler.run()),
-        ]
-        try:
-            await self._port.serve()
-        finally:
-            for task in background:
-                task.cancel()
-            await asyncio.gather(*background, return_exceptions=True)
+        await self._port.serve(self.console.monitor.run(), self.console.sampler.run())
 
     def stop(self) -> None:
         """Stop, giving requests in flight a short time to finish."""

@@ -8,7 +8,6 @@ from typing import TYPE_CHECKING
 from starlette.requests import cookie_parser
 
 from headrace.cluster.kafka import ANONYMOUS, User
-from headrace.cluster.records import MaskedKafka
 from headrace.console.documentation import MANUAL
 from headrace.console.health import HealthMonitor
 from headrace.console.history import History
@@ -61,9 +60,6 @@ class Console:
 
     def user(self, session: Session, host: str) -> User:
         return User(session.names, host, LISTENER)
-
-    def kafka(self, user: User) -> MaskedKafka:
-        return MaskedKafka(self.engine, user, self.settings.masks)
 
     def caller(self, user: User) -> Caller:
         return Caller(self.engine, user, LISTENER, enforce=self.settings.login)

@@ -90,8 +90,7 @@ class Sessions:
 
     async def _signed(self, session: Session) -> str:
         content = [session.names, session.started_at, session.fingerprint, session.id]
-        signed: str = (await self._signer()).dumps(content)
-        return signed
+        return (await self._signer()).dumps(content)
 
     async def _fingerprint(self, name: str) -> str | None:
         return await self._access.credential_fingerprint(name.removeprefix("User:"))
@@ -137,8 +136,7 @@ class Sessions:
 
     async def seal(self, content: dict[str, str]) -> str:
         """Sign short-lived state for a cookie."""
-        signed: str = (await self._signer()).dumps(content, salt=STATE_SALT)
-        return signed
+        return (await self._signer()).dumps(content, salt=STATE_SALT)
 
     async def unseal(self, token: str, max_age_s: int) -> dict[str, str] | None:
         """Return the state from `seal`, or None if it has expired or is forged."""

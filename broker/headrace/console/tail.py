@@ -58,10 +58,8 @@ async def tail(
     while time.monotonic() < deadline:
         try:
             if time.monotonic() - refreshed_at >= METADATA_MAX_AGE_S:
-                positions, refreshed_at = (
-                    await with_new_partitions(kafka, positions),
-                    time.monotonic(),
-                )
+                positions = await with_new_partitions(kafka, positions)
+                refreshed_at = time.monotonic()
             responses = await kafka.fetch(positions, wait_s=WAIT_S, read_committed=True)
             reset = await recover(kafka, responses)
         except RequestError as error:

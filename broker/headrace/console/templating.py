@@ -57,11 +57,9 @@ def with_unit(value: float | None, unit: str) -> str:
         return format_duration(value)
     if unit == "rate":
         return f"{size(value)}/s"
-    return (
-        size(value)
-        if unit == "size"
-        else number(round(value)) + ("/s" if unit == "per_second" else "")
-    )
+    if unit == "size":
+        return size(value)
+    return number(round(value)) + ("/s" if unit == "per_second" else "")
 
 
 def age(timestamp_s: float) -> str:

@@ -4,9 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from fastapi import Request  # noqa: TC002 - FastAPI evaluates the annotation
 from fastapi.exceptions import RequestValidationError
-from fastapi.responses import HTMLResponse
 
 from headrace.proxy.error_responses import render_problem
 from headrace.proxy.errors import INVALID_CONSUMER
@@ -16,7 +14,7 @@ from headrace.web.app import make_app
 from headrace.web.errors import Problem, confluent_error, install_error_handlers
 
 if TYPE_CHECKING:
-    from fastapi import FastAPI
+    from fastapi import FastAPI, Request
     from starlette.responses import Response
 
     from headrace.proxy.service import Proxy
@@ -46,15 +44,11 @@ def create_app(proxy: Proxy) -> FastAPI:
     app.state.proxy = proxy
     app.add_api_route("/", _root, methods=["GET", "POST"], include_in_schema=False)
     app.add_api_route("/status/ready", _root, summary="Check readiness", tags=["health"])
-    app.add_api_route("/docs", _docs, include_in_schema=False)
+    app.add_api_route("/docs", docs_page.endpoint, include_in_schema=False)
     for module in (topics, consumers, events, v3):
         app.include_router(module.router)
     install_error_handlers(app, _render_error)
     return app
-
-
-async def _docs(request: Request) -> HTMLResponse:
-    return HTMLResponse(docs_page.render(request.app.openapi()))
 
 
 async def _root() -> dict[str, Any]:

@@ -103,7 +103,7 @@ class Consumers:
         """Return whether this node may create the consumer, which it must do before any await.
 
         A node records its claim before it queries its peers, so of two concurrent claims at least
-        one sees the other. The higher node id yields; the lower one waits for the outcome.
+        one sees the other. The higher node ID yields; the lower one waits for the outcome.
         """
         if key in self._local or key in self._claims:
             return False
@@ -201,67 +201,62 @@ class Consumers:
         self, user: User, key: ConsumerKey, action: str, arguments: dict[str, Any]
     ) -> Any:
         consumer = self._local.get(key)
-        if consumer is None or consumer.kafka.user.names[0] != user.names[0]:
+        if consumer is None or consumer.kafka.user.principal != user.principal:
             raise no_consumer(key[1])
         if action == "revoke":
             # A later request, through any node, came with newer credentials.
             return await self._close_if_idle(key, arguments["idle_s"])
+        if action == "delete":
+            del self._local[key]
         consumer.requests_in_flight += 1
         try:
-            return await getattr(self, f"_{action}")(consumer, key, **arguments)
+            return await getattr(self, f"_{action}")(consumer, **arguments)
         finally:
             consumer.requests_in_flight -= 1
             consumer.last_used_at = time.monotonic()
 
-    async def _describe(self, consumer: Consumer, _: ConsumerKey) -> dict[str, Any]:
+    async def _describe(self, consumer: Consumer) -> dict[str, Any]:
         config = consumer.config
         return {"format": config.format, "timeout_ms": config.timeout_ms, "deliveries": True}
 
-    async def _delete(self, consumer: Consumer, key: ConsumerKey) -> None:
-        self._local.pop(key, None)
+    async def _delete(self, consumer: Consumer) -> None:
         await consumer.close(all_processed=True)
 
-    async def _subscribe(
-        self, consumer: Consumer, _: ConsumerKey, topics: list[str], pattern: str | None
-    ) -> None:
+    async def _subscribe(self, consumer: Consumer, topics: list[str], pattern: str | None) -> None:
         await consumer.subscribe(topics, pattern)
 
-    async def _unsubscribe(self, consumer: Consumer, _: ConsumerKey) -> None:
+    async def _unsubscribe(self, consumer: Consumer) -> None:
         await consumer.unsubscribe()
 
-    async def _subscription(self, consumer: Consumer, _: ConsumerKey) -> list[str]:
+    async def _subscription(self, consumer: Consumer) -> list[str]:
         return consumer.subscription()
 
-    async def _assign(self, consumer: Consumer, _: ConsumerKey, places: list[Any]) -> None:
+    async def _assign(self, consumer: Consumer, places: list[Any]) -> None:
         await consumer.assign([TopicPartition(*tp) for tp in places])
 
-    async def _assignment(self, consumer: Consumer, _: ConsumerKey) -> list[TopicPartition]:
+    async def _assignment(self, consumer: Consumer) -> list[TopicPartition]:
         return consumer.assignment()
 
     async def _records(
-        self, consumer: Consumer, _: ConsumerKey, timeout_ms: int | None, max_bytes: int
+        self, consumer: Consumer, timeout_ms: int | None, max_bytes: int
     ) -> list[dict[str, Any]]:
         """Serve a node of version 0.2, which expects parsed records."""
         deliveries = await consumer.records(timeout_ms, max_bytes)
         return [record for delivery in deliveries for record in json.loads(f"[{delivery.text}]")]
 
     async def _deliveries(
-        self, consumer: Consumer, _: ConsumerKey, timeout_ms: int | None, max_bytes: int
+        self, consumer: Consumer, timeout_ms: int | None, max_bytes: int
     ) -> list[Delivery]:
         return await consumer.records(timeout_ms, max_bytes)
 
     async def _commit(
-        self,
-        consumer: Consumer,
-        _: ConsumerKey,
-        offsets: list[Any] | None,
-        metadata: list[Any] | None = None,
+        self, consumer: Consumer, offsets: list[Any] | None, metadata: list[Any] | None = None
     ) -> None:
         await consumer.commit(
             None if offsets is None else _by_partition(offsets), _by_partition(metadata or [])
         )
 
-    async def _committed(self, consumer: Consumer, _: ConsumerKey, places: list[Any]) -> list[Any]:
+    async def _committed(self, consumer: Consumer, places: list[Any]) -> list[Any]:
         partitions = [TopicPartition(*tp) for tp in places] or consumer.assignment()
         committed = await consumer.kafka.committed(consumer.group, partitions)
         return [
@@ -270,14 +265,12 @@ class Consumers:
             if tp in committed
         ]
 
-    async def _seek(
-        self, consumer: Consumer, _: ConsumerKey, offsets: list[Any], times: list[Any]
-    ) -> None:
+    async def _seek(self, consumer: Consumer, offsets: list[Any], times: list[Any]) -> None:
         consumer.seek(_by_partition(offsets))
         if times:
             await consumer.seek_to(_by_partition(times))
 
-    async def _rewind(self, consumer: Consumer, _: ConsumerKey, offsets: list[Any]) -> None:
+    async def _rewind(self, consumer: Consumer, offsets: list[Any]) -> None:
         consumer.rewind(_by_partition(offsets))
 
     # -- peer requests and background tasks --

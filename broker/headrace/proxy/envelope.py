@@ -217,7 +217,6 @@ def _v2_row(record: dict[str, Any], format_: str, partition: int | None) -> Row 
 
 
 def parse_v3(text: bytes) -> V3Record | Rejection:
-    """Parse one v3 record."""
     try:
         record = _document(text)
         _check_object(record, "the record", V3_RECORD)

@@ -17,14 +17,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from headrace.bridge.client import EngineApi
-    from headrace.cluster.kafka import User
+    from headrace.cluster.kafka import Positions, User
     from headrace.proxy.formats import Decoder
-    from headrace.proxy.positions import Positions
 
 # Also bounds how long a topic's deletion goes unnoticed.
 FETCH_S = 5.0
 FETCH_BYTES = 1 << 20
-# Ids and field names of one fetch's events, which can far outweigh the records.
+# IDs and field names of one fetch's events, which can far outweigh the records.
 OVERHEAD_BYTES = 2 << 20
 FIELD_BYTES = 128
 
@@ -45,7 +44,7 @@ class EventFetcher:
         self._engine = engine
         self._decoder = decoder
         self._reads: SingleFlight[tuple[bytes, Positions]] = SingleFlight()
-        # Whether every node can resume from a compact id.
+        # Whether every node can resume from a compact ID.
         self.compact_ids = False
 
     async def read(self, user: User, format_: str, positions: Positions) -> tuple[bytes, Positions]:
@@ -69,7 +68,7 @@ class EventFetcher:
             id_at = ids_for(positions, partition, compact=compact)
             events += _events(response, id_at)
             positions[partition] = response["next"]
-            # Encoding the ids of a thousand partitions must not block other requests.
+            # Encoding the IDs of a thousand partitions must not block other requests.
             await asyncio.sleep(0)
         return b"".join(events), positions
 

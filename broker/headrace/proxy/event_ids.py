@@ -23,7 +23,7 @@ from headrace.cluster.kafka import TopicPartition
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from headrace.proxy.positions import Positions
+    from headrace.cluster.kafka import Positions
 
 PLAIN_MAX_CHARS = 512
 # Fits 1,000 topics with names of the maximum length.
@@ -49,7 +49,7 @@ def to_id(positions: Positions, *, compact: bool = False) -> str:
 def ids_for(
     positions: Positions, partition: TopicPartition, *, compact: bool
 ) -> Callable[[int], str]:
-    """Return a function from the next offset of `partition` to the event id."""
+    """Return a function from the next offset of `partition` to the event ID."""
     base = to_id(positions, compact=compact)
     if base.startswith("~"):
         return lambda offset: f"{base};{partition.topic}:{partition.partition}={offset}"
@@ -57,7 +57,7 @@ def ids_for(
 
 
 def from_id(text: str) -> Positions:
-    """Decode an id of either form. Raises RequestError."""
+    """Decode an ID of either form. Raises RequestError."""
     invalid = RequestError(INVALID, "Last-Event-ID is not a valid event id.")
     if not ID.fullmatch(text):
         raise invalid

@@ -20,9 +20,9 @@ from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, with_new
 if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
 
+    from headrace.cluster.kafka import Positions
     from headrace.proxy.credentials import Credentials
     from headrace.proxy.event_fetcher import EventFetcher
-    from headrace.proxy.positions import Positions
 
 HEARTBEAT_S = 15.0
 # The browser's reconnection delay.

@@ -317,5 +317,4 @@ def readable(tp: TopicPartition, response: dict[str, Any]) -> Iterator[tuple[int
 
 
 def json_array(texts: Iterable[str]) -> str:
-    """Join JSON texts into an array."""
     return f"[{','.join(texts)}]"

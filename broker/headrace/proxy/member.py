@@ -109,12 +109,9 @@ class Member:
             self._target = {topic["topic_id"]: topic["partitions"] for topic in topics}
         target = self._target
         if target == self._owned:
-            is_waiting = (
-                not target and time.monotonic() - self._created_at < FAST_HEARTBEAT_PERIOD_S
-            )
-            return (
-                FAST_HEARTBEAT_S if is_waiting else float(response["heartbeat_interval_ms"] / 1000)
-            )
+            if not target and time.monotonic() - self._created_at < FAST_HEARTBEAT_PERIOD_S:
+                return FAST_HEARTBEAT_S
+            return float(response["heartbeat_interval_ms"] / 1000)
         await self._resolve_topic_names(target)
         partitions = {
             TopicPartition(self._topic_names[topic_id], index)

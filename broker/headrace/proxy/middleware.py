@@ -73,17 +73,12 @@ class ProduceFastPath:
                 header for header in response.raw_headers if not header[0].startswith(b"content-")
             ]
         self._proxy.responses[status // 100] += 1
-        content_headers = [
+        response_headers = [
             (b"content-type", content_type.encode()),
             (b"content-length", str(len(body)).encode()),
+            *extra_headers,
         ]
-        await send(
-            {
-                "type": "http.response.start",
-                "status": status,
-                "headers": content_headers + extra_headers,
-            }
-        )
+        await send({"type": "http.response.start", "status": status, "headers": response_headers})
         await send({"type": "http.response.body", "body": body})
 
 

@@ -6,26 +6,21 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
-from headrace.cluster.kafka import EARLIEST, TopicPartition
+from headrace.cluster.kafka import EARLIEST, Positions, TopicPartition, partitions_in
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from headrace.cluster.kafka import Kafka
 
-# The next offset to fetch from each partition.
-Positions = dict[TopicPartition, int]
+
 METADATA_MAX_AGE_S = 4.0
 RETRY_S = 0.1
 
 
 async def partitions_of(kafka: Kafka, topics: Iterable[str]) -> list[TopicPartition]:
     """List the topics' partitions in order. Raises RequestError."""
-    return sorted(
-        TopicPartition(topic["name"], partition["partition_index"])
-        for topic in await kafka.topics(set(topics))
-        for partition in topic["partitions"]
-    )
+    return sorted(tp for topic in await kafka.topics(set(topics)) for tp in partitions_in(topic))
 
 
 async def with_new_partitions(kafka: Kafka, positions: Positions) -> Positions:

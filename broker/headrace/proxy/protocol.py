@@ -140,8 +140,6 @@ def _negotiate(scope: Scope, headers: dict[bytes, bytes]) -> str:
     preferred = accepted(accept)
     if preferred is None and "text/" not in accept:
         raise RequestError(406, f"HTTP 406 Not Acceptable: {accept}")
-    scope[CONTENT_FORMAT], (scope[ACCEPT_FORMAT], response_type) = (
-        format_ or "",
-        preferred or ("", ""),
-    )
+    scope[CONTENT_FORMAT] = format_ or ""
+    scope[ACCEPT_FORMAT], response_type = preferred or ("", "")
     return response_type

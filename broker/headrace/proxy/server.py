@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING
 
 from headrace.proxy.app import create_app
@@ -32,14 +31,8 @@ class ProxyServer:
 
     async def serve(self) -> None:
         """Serve until `stop` is called."""
-        idle_s = self.proxy.settings.consumer_idle_s
-        expiry_task = asyncio.create_task(self.proxy.consumers.expire(idle_s))
-        credentials_task = asyncio.create_task(self.proxy.consumers.watch_credentials())
-        try:
-            await self._port.serve()
-        finally:
-            expiry_task.cancel()
-            credentials_task.cancel()
+        consumers, idle_s = self.proxy.consumers, self.proxy.settings.consumer_idle_s
+        await self._port.serve(consumers.expire(idle_s), consumers.watch_credentials())
 
     async def stop(self) -> None:
         """Close all consumers and give requests in flight a short time to finish."""

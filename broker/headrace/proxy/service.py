@@ -23,11 +23,7 @@ if TYPE_CHECKING:
 
 class Proxy:
     def __init__(
-        self,
-        engine: EngineApi,
-        peers: Peers,
-        registry: Registry | None,
-        settings: ProxyListener,
+        self, engine: EngineApi, peers: Peers, registry: Registry | None, settings: ProxyListener
     ) -> None:
         """`registry` is None if the schema registry is disabled on this node."""
         self.engine = engine

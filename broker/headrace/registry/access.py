@@ -8,12 +8,9 @@ from typing import TYPE_CHECKING, Literal
 from headrace.cluster.access import Access
 from headrace.registry import names
 from headrace.registry.errors import ACCESS_DENIED, RegistryError, schema_not_found
-from headrace.web.auth import authenticate, client_host
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
-
-    from fastapi import Request
 
     from headrace.bridge.client import EngineApi
     from headrace.cluster.kafka import User
@@ -30,14 +27,6 @@ class Caller:
         self._user = user
         self._request = request
         self._enforce = enforce
-
-    @classmethod
-    async def of(cls, request: Request, engine: EngineApi, *, login: bool) -> Caller:
-        """Authenticate the request if `login` is set. Raise HTTPException on failure."""
-        header = request.headers.get("authorization", "")
-        user = await authenticate(engine, header, client_host(request.scope), required=login)
-        summary = f"{request.method} {request.url.path}"
-        return cls(engine, user, summary, enforce=login)
 
     async def _allowed(
         self,
@@ -81,7 +70,7 @@ class Caller:
         """Return the subjects on which the operation is allowed."""
         unique = list(dict.fromkeys(subjects))
         allowed = await self._allowed(operation, "subject", unique)
-        return {subject for subject, is_allowed in zip(unique, allowed, strict=True) if is_allowed}
+        return set(compress(unique, allowed))
 
     async def readable_versions(
         self, registry: Registry, id_: int, find: Callable[[State], list[Version]]

@@ -29,7 +29,6 @@ EXCERPT_CHARS = 2_000
 
 
 def effective_level(state: State, subject: str) -> str:
-    """Return the effective compatibility level of a subject."""
     return str(state.setting(subject, "compatibilityLevel") or DEFAULT_LEVEL)
 
 

@@ -11,7 +11,7 @@ from uuid import UUID
 from headrace.registry.formats import AVRO
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping
+    from collections.abc import Mapping
 
 # The fastest zlib level already saves two thirds.
 COMPRESSION_LEVEL = 1
@@ -86,31 +86,23 @@ def digest_of(
     rules: dict[str, Any] | None,
 ) -> bytes:
     """Return the MD5 digest from which a schema's GUID is derived."""
-    data = b"".join(_digest_input(text, references, metadata, rules))
-    return hashlib.md5(data, usedforsecurity=False).digest()
-
-
-def _digest_input(
-    text: str,
-    references: tuple[Reference, ...],
-    metadata: dict[str, Any] | None,
-    rules: dict[str, Any] | None,
-) -> Iterator[bytes]:
-    yield text.encode()
+    md5 = hashlib.md5(text.encode(), usedforsecurity=False)
     for name, subject, version in references:
-        yield name.encode() + subject.encode() + version.to_bytes(4, "big", signed=True)
+        md5.update(name.encode() + subject.encode() + version.to_bytes(4, "big", signed=True))
     if metadata is not None:
-        yield b"\1"
+        md5.update(b"\1")
         for tag, values in sorted((metadata.get("tags") or {}).items()):
-            yield "".join([tag, *sorted(values)]).encode()
+            md5.update("".join([tag, *sorted(values)]).encode())
         for name, value in sorted((metadata.get("properties") or {}).items()):
-            yield f"{name}{value}".encode()
-        yield "".join(sorted(metadata.get("sensitive") or ())).encode()
+            md5.update(f"{name}{value}".encode())
+        md5.update("".join(sorted(metadata.get("sensitive") or ())).encode())
     if rules is not None:
-        yield b"\1"
+        md5.update(b"\1")
         for kind in RULE_LISTS:
-            yield from (_rule(rule) for rule in rules.get(kind) or ())
-        yield str(rules.get(ENABLE_AT) or "").encode()
+            for rule in rules.get(kind) or ():
+                md5.update(_rule(rule))
+        md5.update(str(rules.get(ENABLE_AT) or "").encode())
+    return md5.digest()
 
 
 def _rule(rule: Mapping[str, Any]) -> bytes:

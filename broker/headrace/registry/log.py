@@ -7,6 +7,7 @@ from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from headrace.bridge.shared_log import SharedLog
+from headrace.cluster.kafka import UPGRADED_LEVEL
 from headrace.cluster.nodes import Nodes
 from headrace.errors import EngineError
 from headrace.registry.content import ENABLE_AT
@@ -16,8 +17,6 @@ from headrace.registry.state import State
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
 
-# From this feature level on, no node runs release 0.2.
-UPGRADED_LEVEL = 3
 REFRESH_TIMEOUT_S = 2.0
 
 
@@ -34,7 +33,7 @@ class SchemaLog(SharedLog[State]):
         return RegistryError(TOO_LARGE, f"Schema is too large: {reason}")
 
     async def refresh(self) -> None:
-        """Read new records if possible. Reads by id must work while the log is unavailable."""
+        """Read new records if possible. Reads by ID must work while the log is unavailable."""
         with suppress(EngineError, TimeoutError):
             await asyncio.wait_for(self.read(), REFRESH_TIMEOUT_S)
 

@@ -85,7 +85,6 @@ class SchemaBody(Model):
 
     @property
     def has_schema(self) -> bool:
-        """Whether the body contains a schema text."""
         return bool(self.schema_ and not self.schema_.isspace())
 
 

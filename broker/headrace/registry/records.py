@@ -69,7 +69,6 @@ def read_value(text: str | None) -> dict[str, Any] | None:
 
 
 def schema_value(version: Version) -> str:
-    """Serialize a version as a record value."""
     content = version.content
     fields: dict[str, Any] = {
         "subject": version.subject,

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import asyncio
 from typing import TYPE_CHECKING, Any
 
 from headrace.registry import validation
@@ -16,18 +15,12 @@ from headrace.web.port import Port
 from headrace.web.server import make_server
 
 if TYPE_CHECKING:
-    from starlette.responses import JSONResponse
-
     from headrace.bridge.client import EngineApi
     from headrace.settings.addresses import RegistryListener
     from headrace.web.certificate import Certificate
 
 # All producers and consumers may start, and query the registry, at the same time.
 CONNECTIONS_MAX = 4_096
-
-
-def _forbidden(reason: str) -> JSONResponse:
-    return confluent_error(ACCESS_DENIED, reason)
 
 
 class RegistryServer:
@@ -38,7 +31,8 @@ class RegistryServer:
         self.registry = Registry(engine)
         app = create_app(self.registry, engine, login=listener.login)
         certificate = certificate if listener.tls else None
-        server = make_server(OriginGuard(app, listener, _forbidden), certificate, CONNECTIONS_MAX)
+        guarded = OriginGuard(app, listener, lambda reason: confluent_error(ACCESS_DENIED, reason))
+        server = make_server(guarded, certificate, CONNECTIONS_MAX)
         self._port = Port("schema_registry", "schema registry", listener, server)
 
     async def look_up(self, request: dict[str, Any]) -> dict[str, Any]:
@@ -47,19 +41,13 @@ class RegistryServer:
 
     async def serve(self) -> None:
         """Serve until `stop`. Schema validation runs even while the port is unavailable."""
-        tasks = [
-            asyncio.create_task(coroutine)
-            for coroutine in (
+        try:
+            await self._port.serve(
                 self.registry.log.follow(),
                 validation.serve_requests(self.registry, self._engine),
                 validation.invalidate_on_deletion(self.registry, self._engine),
             )
-        ]
-        try:
-            await self._port.serve()
         finally:
-            for task in tasks:
-                task.cancel()
             self.registry.reader.close()
 
     def stop(self) -> None:

@@ -40,7 +40,7 @@ if TYPE_CHECKING:
 
 LATEST = "latest"
 VERSION_MAX = 2**31 - 1
-# The id of a planned version that still needs one.
+# The ID of a planned version that still needs one.
 UNASSIGNED = -1
 
 
@@ -165,7 +165,7 @@ class Registry:
         return Version(subject, number, *await self._identify(submission, number)), True
 
     async def _identify(self, submission: Submission, number: int) -> tuple[int, Content]:
-        """Return the id and content of a new version. A schema keeps its id within a context."""
+        """Return the ID and content of a new version. A schema keeps its ID within a context."""
         state, subject, contract = submission.state, submission.subject, submission.contract
         earlier = await submission.find(state.versions(subject, deleted=True))
         if (
@@ -370,7 +370,7 @@ async def _imported_content(submission: Submission) -> Content:
 
 
 def _superseded(state: State, version: Version) -> list[Change]:
-    """Return tombstones for the soft-deleted versions whose id a new version takes over."""
+    """Return tombstones for the soft-deleted versions whose ID a new version takes over."""
     if settings.effective_mode(state, version.subject) == settings.IMPORT:
         return []
     return [

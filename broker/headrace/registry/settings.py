@@ -60,9 +60,8 @@ def _ordered(value: dict[str, Any]) -> dict[str, Any]:
     fields: dict[str, Any] = {}
     for key, inner in value.items():
         if key in {"tags", "properties", "params"} and isinstance(inner, dict):
-            normalized: Any = {name: inner[name] for name in sorted(inner)}
-            normalized = {
-                k: sorted(set(v)) if isinstance(v, list) else v for k, v in normalized.items()
+            normalized: Any = {
+                k: sorted(set(v)) if isinstance(v, list) else v for k, v in sorted(inner.items())
             }
         elif key in {"tags", "sensitive"}:
             normalized = sorted(set(inner))
@@ -82,7 +81,6 @@ def resolve_alias(state: State, subject: str) -> str:
 
 
 def effective_mode(state: State, subject: str) -> str:
-    """Return the effective mode of a subject."""
     modes = [state.modes[scope] for scope in state.scopes(subject) if scope in state.modes]
     # Set with PUT /mode, the override is the one setting that applies to all contexts.
     if READONLY_OVERRIDE in (state.modes.get(""), *modes):

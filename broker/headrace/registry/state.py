@@ -37,10 +37,6 @@ class Version:
     fingerprint: Fingerprint | None = field(default=None, compare=False)
 
 
-def _number(version: Version) -> int:
-    return version.number
-
-
 @dataclass(slots=True)
 class Context:
     """The schema ID indexes of a context."""
@@ -128,7 +124,7 @@ class State:
         version = Version(
             key.subject, key.version, value["id"], content, deleted, is_legacy="md5" not in value
         )
-        insort(self.subjects.setdefault(key.subject, []), version, key=_number)
+        insort(self.subjects.setdefault(key.subject, []), version, key=lambda v: v.number)
         context.by_id.setdefault(version.id, []).append(version)
         context.by_digest.setdefault(content.digest, version.id)
         context.last_id = max(context.last_id, version.id)
@@ -157,9 +153,7 @@ class State:
     def versions(self, subject: str, *, deleted: bool = False) -> list[Version]:
         """Return a subject's versions in order, optionally including soft-deleted ones."""
         versions = self.subjects.get(subject, [])
-        return (
-            list(versions) if deleted else [version for version in versions if not version.deleted]
-        )
+        return [version for version in versions if deleted or not version.deleted]
 
     def version(self, subject: str, number: int) -> Version | None:
         """Return a version, even if it is soft-deleted."""
@@ -204,9 +198,9 @@ class State:
         return [other for other in qualified if other != subject and other in self.subjects]
 
     def resolve_id(self, subject: str, id_: int, *, anywhere: bool = False) -> list[Version]:
-        """Return the versions with this id in the context that `subject` implies, its own first.
+        """Return the versions with this ID in the context that `subject` implies, its own first.
 
-        With `anywhere`, an unqualified subject falls back to any context that has the id.
+        With `anywhere`, an unqualified subject falls back to any context that has the ID.
         """
         for candidate in (subject, *self.in_other_contexts(subject)):
             same_id = self.versions_by_id(names.split(candidate)[0], id_)

@@ -37,7 +37,9 @@ async def serve_requests(registry: Registry, engine: EngineApi) -> None:
         try:
             request = await engine.call("schema_question", {"wait_ms": WAIT_MS})
             if request is not None:
-                verdict = await _validate(registry, request)
+                # Catch up with the log only on a miss.
+                verdict = await _verdict(registry, registry.log.state, request)
+                verdict = verdict or await _verdict(registry, await registry.state(), request)
                 await engine.call("schema_answer", {"question": request, "verdict": verdict})
         except (EngineError, RegistryError) as error:
             # The engine repeats the request.
@@ -59,15 +61,8 @@ async def invalidate_on_deletion(registry: Registry, engine: EngineApi) -> None:
                 log.info("cannot clear the schema validation cache: error=%s", error)
 
 
-async def _validate(registry: Registry, request: dict[str, Any]) -> Verdict:
-    """Return whether the schema is valid for the topic or, for Protobuf, which messages are."""
-    # Catch up with the log only on a miss.
-    return await _verdict(registry, registry.log.state, request) or await _verdict(
-        registry, await registry.state(), request
-    )
-
-
 async def _verdict(registry: Registry, state: State, request: dict[str, Any]) -> Verdict:
+    """Return whether the schema is valid for the topic or, for Protobuf, which messages are."""
     version = _find(state, request["schema"])
     if version is None:
         return False

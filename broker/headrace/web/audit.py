@@ -22,12 +22,10 @@ class AuditMiddleware:
     """Writes the event of each request for which `audit.begin` was called."""
 
     def __init__(self, app: ASGIApp, engine: EngineApi) -> None:
-        """Wrap an application."""
         self._app = app
         self._engine = engine
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
-        """Serve one request."""
         pending = PendingEvent()
 
         async def audit_and_send(message: Message) -> None:

@@ -5,6 +5,13 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
+from starlette.requests import Request  # noqa: TC002 - FastAPI reads it at run time
+from starlette.responses import HTMLResponse
+
+
+async def endpoint(request: Request) -> HTMLResponse:
+    return HTMLResponse(render(request.app.openapi()))
+
 
 def render(api: dict[str, Any]) -> str:
     from jinja2 import Template  # noqa: PLC0415 - keeps jinja2 out of startup

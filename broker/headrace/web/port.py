@@ -12,6 +12,7 @@ from headrace.web.listener import bind
 
 if TYPE_CHECKING:
     import socket
+    from collections.abc import Coroutine
 
     from headrace.settings.addresses import Address
     from headrace.web.server import Server
@@ -29,10 +30,16 @@ class Port:
         self._address = address
         self._server = server
 
-    async def serve(self) -> None:
-        """Serve until `stop` is called."""
-        with await self._bind() as listener:
-            await self._server.serve(sockets=[listener])
+    async def serve(self, *background: Coroutine[None, None, None]) -> None:
+        """Serve until `stop` is called. `background` runs even while the port is unavailable."""
+        tasks = [asyncio.create_task(coroutine) for coroutine in background]
+        try:
+            with await self._bind() as listener:
+                await self._server.serve(sockets=[listener])
+        finally:
+            for task in tasks:
+                task.cancel()
+            await asyncio.gather(*tasks, return_exceptions=True)
 
     async def _bind(self) -> socket.socket:
         """Wait for the port, which the service that Headrace replaces may still be using."""

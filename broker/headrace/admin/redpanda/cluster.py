@@ -2,10 +2,10 @@
 
 from typing import Literal
 
-from fastapi import APIRouter, Response
+from fastapi import Response
 
 from headrace.admin.models import Address, Broker, MaintenanceStatus, RestartProbe
-from headrace.admin.redpanda.errors import CONFLICT, ERRORS, RedpandaRoute
+from headrace.admin.redpanda.errors import CONFLICT, redpanda_router
 from headrace.admin.redpanda.models import (
     BalancerStatus,
     BrokerUuid,
@@ -25,9 +25,7 @@ from headrace.admin.routes.cluster import DEFAULT_LIMIT, Limit
 from headrace.admin.state import AdminState, State
 from headrace.errors import UnavailableError
 
-router = APIRouter(
-    prefix="/v1", tags=["for Redpanda's tools"], route_class=RedpandaRoute, responses=ERRORS
-)
+router = redpanda_router("/v1", "for Redpanda's tools")
 
 
 async def _local_broker(state: AdminState) -> Broker:
@@ -74,17 +72,15 @@ async def maintenance(state: State) -> MaintenanceStatus:
 
 
 @router.put("/maintenance", response_class=Response, responses=CONFLICT)
-async def start_maintenance(state: State) -> Response:
+async def start_maintenance(state: State) -> None:
     """Put this node into maintenance mode."""
     await state.cluster.nodes.set_maintenance(state.node_id(), enabled=True)
-    return Response()
 
 
 @router.delete("/maintenance", response_class=Response)
-async def end_maintenance(state: State) -> Response:
+async def end_maintenance(state: State) -> None:
     """Take this node out of maintenance mode."""
     await state.cluster.nodes.set_maintenance(state.node_id(), enabled=False)
-    return Response()
 
 
 @router.get("/broker/pre_restart_probe")

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from fastapi.exceptions import RequestValidationError
 from fastapi.responses import JSONResponse
-from fastapi.routing import APIRoute
+from fastapi.routing import APIRoute, APIRouter
 from starlette.exceptions import HTTPException
 
 from headrace.admin.errors import common_errors, describe_errors
@@ -45,3 +45,7 @@ class RedpandaRoute(APIRoute):
                 return response
 
         return handle
+
+
+def redpanda_router(prefix: str, tag: str) -> APIRouter:
+    return APIRouter(prefix=prefix, tags=[tag], route_class=RedpandaRoute, responses=ERRORS)

@@ -6,14 +6,7 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from pydantic import Field
 
-from headrace.admin.models import (
-    Address,
-    Answer,
-    Broker,
-    KafkaListener,
-    Risks,
-    leader_or_minus_one,
-)
+from headrace.admin.models import Address, Answer, Broker, KafkaListener, Risks, leader_or_minus_one
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -6,10 +6,10 @@ same topics in Redpanda's format.
 
 from typing import Annotated
 
-from fastapi import APIRouter, Path, Query, Response
+from fastapi import Path, Query, Response
 
 from headrace.admin.models import TransferResult, leader_or_minus_one
-from headrace.admin.redpanda.errors import CONFLICT, ERRORS, NOT_FOUND, RedpandaRoute
+from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.redpanda.models import (
     LocalSummary,
     MajorityLost,
@@ -32,9 +32,7 @@ from headrace.admin.state import AdminState, State
 from headrace.cluster.recovery import ReplicaGroup
 from headrace.errors import RefusedError
 
-router = APIRouter(
-    prefix="/v1", tags=["for Redpanda's tools"], route_class=RedpandaRoute, responses=ERRORS
-)
+router = redpanda_router("/v1", "for Redpanda's tools")
 
 Disabled = Annotated[
     bool | None, Query(description="Filter by disabled state. No partition is ever disabled.")
@@ -152,14 +150,13 @@ async def majority_lost(
 )
 async def move_partition(
     ns: Namespace, topic: TopicName, partition: Index, replicas: list[ReplicaPlace], state: State
-) -> Response:
+) -> None:
     """Start reassigning a partition to the given nodes."""
     group = resolve_group(ns, topic, partition)
     if group.topic is None:
         raise RefusedError("refused", "the controller's replicas are assigned automatically")
     nodes = [replica.node_id for replica in replicas]
     await state.cluster.reassignments.start(group.topic, partition, nodes)
-    return Response()
 
 
 @router.post("/raft/{group_id}/transfer_leadership", responses=NOT_FOUND | CONFLICT)

@@ -3,27 +3,23 @@
 from typing import Annotated, Literal
 from urllib.parse import unquote
 
-from fastapi import APIRouter, Path, Query, Request, Response
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from fastapi import Path, Query, Request, Response
+from pydantic import BeforeValidator, Field
 
 from headrace.admin.auth import authenticated_user
-from headrace.admin.models import Answer
-from headrace.admin.redpanda.errors import CONFLICT, ERRORS, NOT_FOUND, RedpandaRoute
+from headrace.admin.models import Answer, RequestModel
+from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import AdminState, State
 from headrace.errors import NotFoundError
 
-router = APIRouter(
-    prefix="/v1/security", tags=["security"], route_class=RedpandaRoute, responses=ERRORS
-)
+router = redpanda_router("/v1/security", "security")
 PrincipalType = Literal["User", "Group"]
 RoleName = Annotated[str, Path(description="The role's name."), BeforeValidator(unquote)]
 
 
-class Member(BaseModel):
+class Member(RequestModel):
     """A user, or a group from a token's claims."""
-
-    model_config = ConfigDict(extra="forbid")
 
     name: str = Field(min_length=1, max_length=MAX_NAME_LENGTH)
     principal_type: PrincipalType = "User"
@@ -32,9 +28,7 @@ class Member(BaseModel):
         return f"{self.principal_type}:{self.name}"
 
 
-class NewRole(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
+class NewRole(RequestModel):
     role: str = Field(
         min_length=1,
         max_length=MAX_NAME_LENGTH,
@@ -42,18 +36,14 @@ class NewRole(BaseModel):
     )
 
 
-class OtherMembers(BaseModel):
+class OtherMembers(RequestModel):
     """Members to add to and remove from a role."""
-
-    model_config = ConfigDict(extra="forbid")
 
     add: list[Member] = Field(default=[], max_length=1000)
     remove: list[Member] = Field(default=[], max_length=1000)
 
 
-class RoleFilter(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
+class RoleFilter(RequestModel):
     filter: str = Field(default="", description="Filter by name prefix.")
     principal: str | None = Field(default=None, description="Filter by member.")
     principal_type: PrincipalType = Field(default="User", description="The type of `principal`.")

@@ -3,28 +3,18 @@
 import re
 from typing import Annotated, Any, Literal, Self
 
-from fastapi import APIRouter, Query
-from pydantic import (
-    BaseModel,
-    BeforeValidator,
-    ConfigDict,
-    Field,
-    IPvAnyAddress,
-    WithJsonSchema,
-    model_validator,
-)
+from fastapi import Query
+from pydantic import BeforeValidator, Field, IPvAnyAddress, WithJsonSchema, model_validator
 
 from headrace.admin.alerts import Interface, Issue, alerts
-from headrace.admin.models import Answer
-from headrace.admin.redpanda.errors import ERRORS, NOT_FOUND, RedpandaRoute
+from headrace.admin.models import Answer, RequestModel
+from headrace.admin.redpanda.errors import NOT_FOUND, redpanda_router
 from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import State
 from headrace.cluster.kafka import User
 from headrace.errors import NotFoundError
 
-router = APIRouter(
-    prefix="/v1/security", tags=["security"], route_class=RedpandaRoute, responses=ERRORS
-)
+router = redpanda_router("/v1/security", "security")
 
 
 def _to_snake_case(value: Any) -> Any:
@@ -85,10 +75,8 @@ Permission = Annotated[Literal["allow", "deny"], AnyCase]
 Pattern = Annotated[Literal["literal", "prefixed"], AnyCase]
 
 
-class Rule(BaseModel):
+class Rule(RequestModel):
     """An ACL."""
-
-    model_config = ConfigDict(extra="forbid")
 
     principal: Principal = Field(description="For example `User:ann`; `User:*` matches all users.")
     host: str = Field(
@@ -115,10 +103,8 @@ class Rule(BaseModel):
         return self
 
 
-class RuleFilter(BaseModel):
+class RuleFilter(RequestModel):
     """Matches the ACLs that equal all of the given fields."""
-
-    model_config = ConfigDict(extra="forbid")
 
     principal: str | None = Field(default=None, description="Filter by principal.")
     host: str | None = Field(default=None, description="Filter by host.")
@@ -129,10 +115,8 @@ class RuleFilter(BaseModel):
     pattern: Pattern | None = Field(default=None, description="Filter by pattern type.")
 
 
-class Question(BaseModel):
+class Question(RequestModel):
     """An operation to check against the ACLs."""
-
-    model_config = ConfigDict(extra="forbid")
 
     principal: str = Field(description="For example `User:ann`.")
     groups: list[str] = Field(
@@ -146,10 +130,8 @@ class Question(BaseModel):
     resource: str = Field(default=CLUSTER, description="The resource name.")
 
 
-class NewRules(BaseModel):
+class NewRules(RequestModel):
     """ACLs to create."""
-
-    model_config = ConfigDict(extra="forbid")
 
     rules: list[Rule] = Field(max_length=1000)
 

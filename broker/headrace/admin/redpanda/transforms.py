@@ -5,13 +5,13 @@ from __future__ import annotations
 import json
 from typing import Annotated, Any, Literal
 
-from fastapi import APIRouter, Path, Request
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from fastapi import Path, Request
+from pydantic import ConfigDict, Field, ValidationError
 from starlette.exceptions import HTTPException
 
 from headrace.admin.auth import authenticated_user
-from headrace.admin.models import Answer
-from headrace.admin.redpanda.errors import CONFLICT, ERRORS, NOT_FOUND, RedpandaRoute
+from headrace.admin.models import Answer, RequestModel
+from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.state import State  # noqa: TC001 - FastAPI reads it at run time
 from headrace.errors import InvalidArgumentError
 from headrace.transforms.catalog import Owner
@@ -20,9 +20,7 @@ from headrace.transforms.definition import Definition, Variable
 from headrace.transforms.status import PartitionProgress, statuses
 from headrace.web.numbers import NUMBER
 
-router = APIRouter(
-    prefix="/v1/transform", tags=["transforms"], route_class=RedpandaRoute, responses=ERRORS
-)
+router = redpanda_router("/v1/transform", "transforms")
 
 DEPLOY = "/v1/transform/deploy"
 DEFINITION_BYTES_MAX = 1024 * 1024
@@ -84,20 +82,16 @@ class Transform(Definition):
     )
 
 
-class Patch(BaseModel):
+class Patch(RequestModel):
     """Changes that need no new code."""
-
-    model_config = ConfigDict(extra="forbid")
 
     env: list[Variable] | None = Field(default=None, description="Replaces all variables.")
     is_paused: bool | None = None
     compression: Literal["none", "gzip", "snappy", "lz4", "zstd"] | None = None
 
 
-class Resume(BaseModel):
+class Resume(RequestModel):
     """How to resume stopped partitions."""
-
-    model_config = ConfigDict(extra="forbid")
 
     skip: bool = Field(default=False, description="Skip the failed record instead of retrying it.")
 
@@ -108,10 +102,8 @@ class Resumed(Answer):
     skipped: dict[int, int]
 
 
-class Revert(BaseModel):
+class Revert(RequestModel):
     """The revision to revert to."""
-
-    model_config = ConfigDict(extra="forbid")
 
     revision: Annotated[int, NUMBER] = Field(ge=1)
 

@@ -3,16 +3,14 @@
 from typing import Annotated, Literal
 from urllib.parse import unquote
 
-from fastapi import APIRouter, Path
-from pydantic import BaseModel, BeforeValidator, ConfigDict, Field
+from fastapi import Path
+from pydantic import BeforeValidator, Field
 
-from headrace.admin.models import Answer
-from headrace.admin.redpanda.errors import CONFLICT, ERRORS, NOT_FOUND, RedpandaRoute
+from headrace.admin.models import Answer, RequestModel
+from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.state import State
 
-router = APIRouter(
-    prefix="/v1/security/users", tags=["security"], route_class=RedpandaRoute, responses=ERRORS
-)
+router = redpanda_router("/v1/security/users", "security")
 
 
 # Within the engine's byte limit for any characters.
@@ -24,13 +22,10 @@ Algorithm = Annotated[
 Name = Annotated[str, Path(description="The user's name."), BeforeValidator(unquote)]
 
 
-class Password(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
+class Password(RequestModel):
     password: str = Field(min_length=1, description="The plaintext password.")
     algorithm: Algorithm | None = Field(
-        default=None,
-        description="SCRAM-SHA-256 or SCRAM-SHA-512. Default: both.",
+        default=None, description="SCRAM-SHA-256 or SCRAM-SHA-512. Default: both."
     )
 
 
@@ -57,13 +52,19 @@ async def list_users(state: State) -> list[str]:
 @router.post("", responses=CONFLICT)
 async def create_user(user: NewUser, state: State) -> Done:
     """Create a user. Grant permissions separately, with ACLs."""
-    return await _set_password(state, user.username, user, is_new=True)
+    changed = await state.cluster.access.set_password(
+        user.username, user.password, create=True, mechanism=user.algorithm
+    )
+    return Done(changed=changed)
 
 
 @router.put("/{name}", responses=NOT_FOUND)
 async def change_password(name: Name, password: Password, state: State) -> Done:
     """Change a user's password. Open connections are not affected."""
-    return await _set_password(state, name, password, is_new=False)
+    changed = await state.cluster.access.set_password(
+        name, password.password, create=False, mechanism=password.algorithm
+    )
+    return Done(changed=changed)
 
 
 @router.delete("/{name}", responses=NOT_FOUND)
@@ -71,10 +72,3 @@ async def delete_user(name: Name, state: State) -> Done:
     """Delete a user. The user's connections are closed at their next request."""
     await state.cluster.access.delete_user(name)
     return Done()
-
-
-async def _set_password(state: State, name: str, password: Password, *, is_new: bool) -> Done:
-    changed = await state.cluster.access.set_password(
-        name, password.password, create=is_new, mechanism=password.algorithm
-    )
-    return Done(changed=changed)

@@ -5,7 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Path, Response
 
 from headrace.admin.errors import CONFLICT, NOT_FOUND
-from headrace.admin.models import Broker, MaintenanceStatus, RestartProbe
+from headrace.admin.models import Broker, RestartProbe
 from headrace.admin.routes.cluster import DEFAULT_LIMIT, Limit
 from headrace.admin.state import AdminState, State
 from headrace.errors import NotFoundError
@@ -17,18 +17,10 @@ NodeId = Annotated[int, Path(ge=0, le=2**31 - 1, description="The node's Kafka b
 
 async def registered_brokers(state: AdminState) -> list[Broker]:
     """Return all registered nodes with their maintenance progress."""
-    brokers = [Broker.from_engine(raw) for raw in await state.cluster.nodes.brokers()]
-    if not any(broker.maintenance_status.draining for broker in brokers):
-        return brokers
-    partitions = await state.cluster.partitions.states()
-
-    def with_progress(broker: Broker) -> Broker:
-        if not broker.maintenance_status.draining:
-            return broker
-        status = MaintenanceStatus.of(broker.node_id, partitions)
-        return broker.model_copy(update={"maintenance_status": status})
-
-    return [with_progress(broker) for broker in brokers]
+    nodes = await state.cluster.nodes.brokers()
+    any_draining = any(node["maintenance"] for node in nodes)
+    partitions = await state.cluster.partitions.states() if any_draining else []
+    return [Broker.from_engine(node, partitions) for node in nodes]
 
 
 @router.get("")

@@ -5,14 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query, Response
 
 from headrace.admin.alerts import alerts
-from headrace.admin.models import (
-    CaughtUp,
-    ClusterInfo,
-    ClusterUuid,
-    HealthOverview,
-    Live,
-    Ready,
-)
+from headrace.admin.models import CaughtUp, ClusterInfo, ClusterUuid, HealthOverview, Live, Ready
 from headrace.admin.state import State
 from headrace.errors import UnavailableError
 

@@ -78,11 +78,7 @@ async def partition_of(
     "/partitions/{ns}/{topic}/{partition}/transfer_leadership", responses=NOT_FOUND | CONFLICT
 )
 async def transfer_leadership(
-    ns: Namespace,
-    topic: TopicName,
-    partition: Index,
-    state: State,
-    target: Target = None,
+    ns: Namespace, topic: TopicName, partition: Index, state: State, target: Target = None
 ) -> TransferResult:
     """Transfer leadership to another in-sync replica.
 

@@ -3,8 +3,9 @@
 from typing import Annotated, Literal
 
 from fastapi import APIRouter
-from pydantic import BaseModel, ConfigDict, Field
+from pydantic import Field
 
+from headrace.admin.models import RequestModel
 from headrace.admin.redpanda.security import Address
 from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import State
@@ -28,11 +29,7 @@ IntegerQuota = Annotated[int, Field(ge=1, le=QUOTA_MAX), NUMBER]
 FractionalQuota = Annotated[float, Field(gt=0, le=QUOTA_MAX), NUMBER]
 
 
-class _Strict(BaseModel):
-    model_config = ConfigDict(extra="forbid")
-
-
-class ClientLimits(_Strict):
+class ClientLimits(RequestModel):
     """Client quotas. An omitted value means unlimited."""
 
     producer_byte_rate: IntegerQuota | None = Field(
@@ -50,7 +47,7 @@ class ClientLimits(_Strict):
     )
 
 
-class AddressLimits(_Strict):
+class AddressLimits(RequestModel):
     """Quotas of an IP address. An omitted value means unlimited."""
 
     connection_creation_rate: IntegerQuota | None = Field(
@@ -58,7 +55,7 @@ class AddressLimits(_Strict):
     )
 
 
-class UserQuota(_Strict):
+class UserQuota(RequestModel):
     """The quota of a user, across all of its clients or for one client ID."""
 
     user: Name
@@ -66,14 +63,14 @@ class UserQuota(_Strict):
     limits: ClientLimits
 
 
-class ClientQuota(_Strict):
+class ClientQuota(RequestModel):
     """The quota shared by all clients with a client ID."""
 
     client_id: Name
     limits: ClientLimits
 
 
-class AddressQuota(_Strict):
+class AddressQuota(RequestModel):
     """The quota of an IP address."""
 
     ip: Address | Literal["*"] = Field(description="An IP address, or `*` for the default quota.")
@@ -96,8 +93,7 @@ async def set_quota(quota: Quota, state: State) -> Quota:
     fields = quota.model_dump(mode="json", exclude_none=True)
     names = {ENTITY_TYPES[key]: fields[key] for key in ENTITY_TYPES if key in fields}
     entity = {kind: None if name == DEFAULT_ENTITY else name for kind, name in names.items()}
-    limits = quota.limits.model_dump()
-    await state.cluster.access.set_quotas(entity, limits)
+    await state.cluster.access.set_quotas(entity, quota.limits.model_dump())
     return quota
 
 

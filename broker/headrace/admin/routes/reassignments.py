@@ -5,14 +5,7 @@ from typing import Annotated
 from fastapi import APIRouter, Query, Response
 
 from headrace.admin.errors import CONFLICT, NOT_FOUND
-from headrace.admin.models import (
-    Decommission,
-    Leave,
-    LeaveWish,
-    Moves,
-    Permit,
-    PermitWish,
-)
+from headrace.admin.models import Decommission, Leave, LeaveWish, Moves, Permit, PermitWish
 from headrace.admin.routes.brokers import NodeId
 from headrace.admin.state import State
 from headrace.errors import NotFoundError
@@ -27,23 +20,21 @@ Holder = Annotated[
 @router.put(
     "/brokers/{node_id}/decommission", response_class=Response, responses=NOT_FOUND | CONFLICT
 )
-async def decommission(node_id: NodeId, state: State) -> Response:
+async def decommission(node_id: NodeId, state: State) -> None:
     """Reassign a node's replicas, then remove it from the cluster permanently.
 
     The node keeps running until it is empty, and then exits. A dead node can be decommissioned too:
     its replicas are rebuilt from the remaining ones.
     """
     await state.cluster.nodes.decommission(node_id)
-    return Response()
 
 
 @router.put(
     "/brokers/{node_id}/recommission", response_class=Response, responses=NOT_FOUND | CONFLICT
 )
-async def recommission(node_id: NodeId, state: State) -> Response:
+async def recommission(node_id: NodeId, state: State) -> None:
     """Cancel a node's decommissioning. Completed reassignments are not reverted."""
     await state.cluster.nodes.recommission(node_id)
-    return Response()
 
 
 @router.get("/brokers/{node_id}/decommission", responses=NOT_FOUND)
@@ -73,10 +64,9 @@ async def cancel_moves(state: State) -> dict[str, int]:
 
 
 @router.post("/partitions/rebalance", response_class=Response)
-async def rebalance(state: State) -> Response:
+async def rebalance(state: State) -> None:
     """Let the balancer reassign all partitions, including manually placed ones."""
     await state.cluster.reassignments.release_manual_placements()
-    return Response()
 
 
 @router.post("/features/finalize", responses=CONFLICT)

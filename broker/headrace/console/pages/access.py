@@ -6,17 +6,15 @@ import secrets
 from typing import TYPE_CHECKING
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
 from headrace.cluster.configs import SECURITY_PROPERTIES
 from headrace.cluster.kafka import User
-from headrace.console.context import RequestContext, read_form
+from headrace.console.context import Form, RequestContext, Routes
 from headrace.errors import InvalidArgumentError
 from headrace.quota_syntax import parse_entity, parse_limits
 from headrace.units import InvalidValueError
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
 # Common grants: the label, and the resource type and operation of each ACL.
@@ -36,9 +34,11 @@ QUOTA_TYPES = (
     "connection_creation_rate",
 )
 
+ROUTES = Routes()
 
-async def _access(request: Request) -> Response:
-    context = RequestContext(request)
+
+@ROUTES.get("/access")
+async def _access(context: RequestContext) -> Response:
     await context.authorize("describe")
     access = context.cluster.access
     decision, message = None, ""
@@ -63,9 +63,9 @@ async def _access(request: Request) -> Response:
     )
 
 
-async def _change_user(request: Request) -> Response:
+@ROUTES.post("/access/user")
+async def _change_user(context: RequestContext, form: Form) -> Response:
     """Create a user, reset its password or delete it."""
-    context, form = RequestContext(request), await read_form(request)
     await context.authorize("alter")
     access, name = context.cluster.access, form.get("user", "").strip()
     if "delete" in form:
@@ -82,7 +82,7 @@ async def _change_user(request: Request) -> Response:
     )
 
 
-def _preset_acls(form: dict[str, str]) -> list[dict[str, str]]:
+def _preset_acls(form: Form) -> list[dict[str, str]]:
     """Return the ACLs of the preset that a form selects. Raises HTTPException."""
     preset, principal = ACL_PRESETS.get(form.get("purpose", "")), form.get("principal", "").strip()
     if preset is None or not principal:
@@ -107,9 +107,9 @@ def _preset_acls(form: dict[str, str]) -> list[dict[str, str]]:
     return acls
 
 
-async def _change_acls(request: Request) -> Response:
+@ROUTES.post("/access/rule")
+async def _change_acls(context: RequestContext, form: Form) -> Response:
     """Create ACLs or delete one."""
-    context, form = RequestContext(request), await read_form(request)
     await context.authorize("alter")
     if "delete" not in form:
         acls = _preset_acls(form)
@@ -122,8 +122,8 @@ async def _change_acls(request: Request) -> Response:
     return context.redirect("/access", "ACL deleted.")
 
 
-async def _quotas(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/quotas")
+async def _quotas(context: RequestContext) -> Response:
     await context.authorize("describe_configs")
     quotas = await context.cluster.access.quotas()
     is_allowed = await context.is_allowed("alter_configs", "cluster")
@@ -132,9 +132,9 @@ async def _quotas(request: Request) -> Response:
     )
 
 
-async def _set_quota(request: Request) -> Response:
+@ROUTES.post("/quotas")
+async def _set_quota(context: RequestContext, form: Form) -> Response:
     """Set or remove a quota, like `headrace quota set`."""
-    context, form = RequestContext(request), await read_form(request)
     await context.authorize("alter_configs")
     key = form.get("key", "")
     try:
@@ -152,14 +152,13 @@ async def _set_quota(request: Request) -> Response:
     return context.redirect("/quotas", f"Set {key} for {form['who']} to {value or 'unlimited'}.")
 
 
-async def _cluster_config(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/properties")
+async def _cluster_config(context: RequestContext) -> Response:
     await context.authorize("describe_configs")
     text = context.query("q").lower()
-    configs = await context.cluster.config.describe()
     configs = [
         config
-        for config in configs
+        for config in await context.cluster.config.describe()
         if text in config["name"].lower() or text in config["doc"].lower()
     ]
     return context.render(
@@ -172,8 +171,8 @@ async def _cluster_config(request: Request) -> Response:
     )
 
 
-async def _alter_config(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
+@ROUTES.post("/properties")
+async def _alter_config(context: RequestContext, form: Form) -> Response:
     await context.authorize("alter_configs")
     key, value = form.get("key", ""), form.get("value", "").strip()
     if key in SECURITY_PROPERTIES:
@@ -183,14 +182,3 @@ async def _alter_config(request: Request) -> Response:
         return context.redirect("/properties", f"Reset {key} to its default.")
     await context.cluster.config.alter(context.user, {key: value})
     return context.redirect("/properties", f"Set {key} to {value}.")
-
-
-ROUTES = [
-    Route("/access", _access),
-    Route("/access/user", _change_user, methods=["POST"]),
-    Route("/access/rule", _change_acls, methods=["POST"]),
-    Route("/quotas", _quotas),
-    Route("/quotas", _set_quota, methods=["POST"]),
-    Route("/properties", _cluster_config),
-    Route("/properties", _alter_config, methods=["POST"]),
-]

@@ -8,20 +8,20 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
 from headrace.cluster.kafka import TopicPartition
-from headrace.console.context import RequestContext, parse_int, read_form
+from headrace.console.context import Form, RequestContext, Routes, parse_int
 from headrace.console.pages.records import newest_records, record_at
 from headrace.console.revert import describe_changes, revert
 from headrace.console.scan import Row
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
 AUDIT_TOPIC = "__audit_log"
 OCSF_AUTHENTICATION = 3002
+
+ROUTES = Routes()
 
 
 @dataclass(frozen=True)
@@ -76,8 +76,8 @@ def _change_of(event: dict[str, Any]) -> dict[str, Any] | None:
     return {"kind": str(changed["kind"]), "name": str(changed["name"]), "values": values}
 
 
-async def _audit_log(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/activity")
+async def _audit_log(context: RequestContext) -> Response:
     scan = await newest_records(context, AUDIT_TOPIC, context.query("q"), context.query("at"))
     rows = scan.rows if scan else []
     return context.render(
@@ -90,17 +90,11 @@ async def _audit_log(request: Request) -> Response:
     )
 
 
-async def _revert(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
+@ROUTES.post("/activity/back")
+async def _revert(context: RequestContext, form: Form) -> Response:
     partition, _, offset = form.get("place", "").partition("-")
     tp = TopicPartition(AUDIT_TOPIC, parse_int(partition, "place"))
     event = _parse_event(Row(tp, await record_at(context, *tp, parse_int(offset, "place"))))
     if event is None or event.changed is None:
         raise HTTPException(404, "this event has no change to revert")
     return context.redirect("/activity", await revert(context, event.changed))
-
-
-ROUTES = [
-    Route("/activity", _audit_log),
-    Route("/activity/back", _revert, methods=["POST"]),
-]

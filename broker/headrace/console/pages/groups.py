@@ -3,30 +3,29 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import TopicPartition
-from headrace.console.context import PAGE_ROWS, RequestContext, paginate, parse_int, read_form
+from headrace.cluster.kafka import Positions, TopicPartition
+from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate, parse_int
 from headrace.console.lag import GroupLag, PartitionLag, load_next_timestamps, partition_lags
 from headrace.console.pages.records import parse_time
-from headrace.console.plots import DAY_S
+from headrace.console.plots import day_chart
 from headrace.words import plural
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
     from headrace.cluster.groups import GroupListing
 
+ROUTES = Routes()
 
-async def _groups(request: Request) -> Response:
-    context = RequestContext(request)
+
+@ROUTES.get("/groups")
+async def _groups(context: RequestContext) -> Response:
     listings, unreachable = await context.admin.groups.list_all()
     text = context.query("q").lower()
     matches = [listing for listing in listings if text in listing["group_id"].lower()]
@@ -55,9 +54,9 @@ async def _groups(request: Request) -> Response:
     )
 
 
-async def _group(request: Request) -> Response:
-    context = RequestContext(request)
-    name = request.path_params["group"]
+@ROUTES.get("/groups/{group:quoted}")
+async def _group(context: RequestContext) -> Response:
+    name = context.params["group"]
     listings, _ = await context.admin.groups.list_all()
     listing = next((group for group in listings if group["group_id"] == name), None)
     if listing is None:
@@ -81,16 +80,11 @@ async def _group(request: Request) -> Response:
         is_allowed=await context.is_allowed("read", "group", name),
         base=f"/groups/{quote(name, safe='')}",
         history=await context.console.sampler.group(name),
-        events=[]
-        if context.hides_health
-        else context.console.history.events_since(time.time() - DAY_S),
-        day_s=DAY_S,
+        **day_chart(context),
     )
 
 
-async def _targets(
-    context: RequestContext, lags: list[PartitionLag], form: dict[str, str]
-) -> dict[TopicPartition, int]:
+async def _targets(context: RequestContext, lags: list[PartitionLag], form: Form) -> Positions:
     """Return the target offsets of a reset form. Raises HTTPException."""
     target, value = form.get("to", ""), form.get("value", "").strip()
     if target == "start":
@@ -115,24 +109,19 @@ async def _targets(
     raise HTTPException(400, f"unknown reset target {target!r}")
 
 
-async def _reset(request: Request) -> Response:
+@ROUTES.post("/groups/{group:quoted}/reset")
+async def _reset(context: RequestContext, form: Form) -> Response:
     """Preview an offset reset, or apply it once it is confirmed."""
-    context, form = RequestContext(request), await read_form(request)
-    name = request.path_params["group"]
+    name = context.params["group"]
     topic, _, index = form.get("place", "").rpartition("/")
     selected = TopicPartition(topic, parse_int(index, "place")) if topic else None
     lags = [entry for entry in await partition_lags(context, name) if selected in {None, entry.tp}]
     if "sure" in form:
-        targets = {
-            entry.tp: parse_int(form[f"{entry.tp.topic}/{entry.tp.partition}"], "offset")
-            for entry in lags
-            if f"{entry.tp.topic}/{entry.tp.partition}" in form
-        }
-        previous = {entry.tp: entry.committed for entry in lags}
+        by_field = {f"{entry.tp.topic}/{entry.tp.partition}": entry for entry in lags}
+        confirmed = {key: entry for key, entry in by_field.items() if key in form}
+        targets = {entry.tp: parse_int(form[key], "offset") for key, entry in confirmed.items()}
         await context.kafka.commit(name, targets)
-        values = {
-            f"{tp.topic}/{tp.partition}": [previous[tp], target] for tp, target in targets.items()
-        }
+        values = {key: [entry.committed, targets[entry.tp]] for key, entry in confirmed.items()}
         await context.audit_change("offsets", name, values)
         url = f"/groups/{quote(name, safe='')}"
         count = f"{len(targets)} {plural('partition', len(targets))}"
@@ -151,8 +140,8 @@ async def _reset(request: Request) -> Response:
     )
 
 
-async def _transactions(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/transactions")
+async def _transactions(context: RequestContext) -> Response:
     transactions, unreachable = await context.admin.transactions.describe_all()
     transactions.sort(
         key=lambda txn: (txn["transaction_state"] != "Ongoing", txn["transaction_start_time_ms"])
@@ -163,11 +152,3 @@ async def _transactions(request: Request) -> Response:
         transactions=transactions,
         unreachable=unreachable,
     )
-
-
-ROUTES = [
-    Route("/transactions", _transactions),
-    Route("/groups", _groups),
-    Route("/groups/{group:quoted}", _group),
-    Route("/groups/{group:quoted}/reset", _reset, methods=["POST"]),
-]

@@ -5,20 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
-from headrace.console.context import RequestContext, read_form
+from headrace.console.context import Form, RequestContext, Routes
 from headrace.console.plots import NODE_CHARTS, node_history
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
 LIST_LIMIT = 20
 
+ROUTES = Routes()
 
-async def _nodes(request: Request) -> Response:
-    context = RequestContext(request)
+
+@ROUTES.get("/nodes")
+async def _nodes(context: RequestContext) -> Response:
     if context.console.settings.login:
         await context.authorize("describe")
     brokers, usage = await context.console.monitor.nodes()
@@ -32,10 +32,10 @@ async def _nodes(request: Request) -> Response:
     )
 
 
-async def _node(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/nodes/{node:int}")
+async def _node(context: RequestContext) -> Response:
     await context.authorize("describe")
-    node_id = request.path_params["node"]
+    node_id = context.params["node"]
     brokers, loads = await context.console.monitor.nodes()
     broker = next((broker for broker in brokers if broker["id"] == node_id), None)
     if broker is None:
@@ -53,17 +53,10 @@ async def _node(request: Request) -> Response:
     )
 
 
-async def _maintenance(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
-    node_id, enabled = request.path_params["node"], form.get("on") == "yes"
+@ROUTES.post("/nodes/{node:int}/maintenance")
+async def _maintenance(context: RequestContext, form: Form) -> Response:
+    node_id, enabled = context.params["node"], form.get("on") == "yes"
     await context.authorize("alter")
     await context.cluster.nodes.set_maintenance(node_id, enabled=enabled)
     action = "entered" if enabled else "exited"
     return context.redirect(f"/nodes/{node_id}", f"Node {node_id} {action} maintenance mode.")
-
-
-ROUTES = [
-    Route("/nodes", _nodes),
-    Route("/nodes/{node:int}", _node),
-    Route("/nodes/{node:int}/maintenance", _maintenance, methods=["POST"]),
-]

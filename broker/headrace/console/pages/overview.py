@@ -5,21 +5,20 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from starlette.responses import RedirectResponse, Response
-from starlette.routing import Route
 
-from headrace.console.context import RequestContext
+from headrace.console.context import RequestContext, Routes
 from headrace.console.plots import node_history
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
-
     from headrace.bridge.models import Broker
 
 RESULTS_MAX = 20
 
+ROUTES = Routes()
 
-async def _overview(request: Request) -> Response:
-    context = RequestContext(request)
+
+@ROUTES.get("/")
+async def _overview(context: RequestContext) -> Response:
     if context.hides_health:
         # Sign-in lands here, so redirect instead of showing an error.
         return RedirectResponse("/topics", 303)
@@ -42,9 +41,9 @@ def _bootstrap(brokers: list[Broker]) -> str:
     return ",".join(f"{listener['host']}:{listener['port']}" for listener in listeners)
 
 
-async def _search(request: Request) -> Response:
+@ROUTES.get("/find")
+async def _search(context: RequestContext) -> Response:
     """Search topic and group names."""
-    context = RequestContext(request)
     text = context.query("q")
     matches = await context.admin.topics.page(search=text, limit=RESULTS_MAX)
     listings, _ = await context.admin.groups.list_all()
@@ -59,6 +58,3 @@ async def _search(request: Request) -> Response:
         topics=names,
         groups=groups[:RESULTS_MAX],
     )
-
-
-ROUTES = [Route("/", _overview), Route("/find", _search)]

@@ -4,13 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal
 
-from starlette.routing import Route
-
-from headrace.console.context import RequestContext, read_form
+from headrace.console.context import Form, RequestContext, Routes
 from headrace.console.partition_map import partition_map
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
     from headrace.bridge.models import NodeUsage
@@ -24,6 +21,8 @@ BARS: dict[Metric, str] = {
     "bytes": "Size",
     "bytes_per_second": "Bytes in/s",
 }
+
+ROUTES = Routes()
 
 
 def bars(loads: list[NodeUsage], key: Metric) -> dict[int, dict[str, float]]:
@@ -43,8 +42,8 @@ def bars(loads: list[NodeUsage], key: Metric) -> dict[int, dict[str, float]]:
     return by_node
 
 
-async def _partitions(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/partitions")
+async def _partitions(context: RequestContext) -> Response:
     await context.authorize("describe")
     nodes, loads = await context.console.monitor.nodes()
     brokers = {broker["id"]: broker for broker in nodes}
@@ -65,9 +64,9 @@ async def _partitions(request: Request) -> Response:
     )
 
 
-async def _change(request: Request) -> Response:
+@ROUTES.post("/partitions")
+async def _change(context: RequestContext, form: Form) -> Response:
     """Start a rebalance, or cancel the reassignments in progress."""
-    context, form = RequestContext(request), await read_form(request)
     await context.authorize("alter")
     if "cancel" in form:
         await context.cluster.reassignments.cancel_all()
@@ -76,6 +75,3 @@ async def _change(request: Request) -> Response:
         )
     await context.cluster.reassignments.release_manual_placements()
     return context.redirect("/partitions", "Rebalance started.")
-
-
-ROUTES = [Route("/partitions", _partitions), Route("/partitions", _change, methods=["POST"])]

@@ -7,18 +7,18 @@ from collections import Counter
 from typing import TYPE_CHECKING, Any
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
-from headrace.console.context import RequestContext, parse_int, read_form
+from headrace.console.context import Form, RequestContext, Routes, parse_int
 from headrace.words import plural
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
     from headrace.bridge.models import Assignment, NodeUsage, PlannedReassignment
 
 LIST_LIMIT = 50
+
+ROUTES = Routes()
 
 
 async def _propose(context: RequestContext) -> list[PlannedReassignment]:
@@ -76,8 +76,8 @@ def _loads(loads: list[NodeUsage], plan: list[PlannedReassignment]) -> list[dict
     ]
 
 
-async def _preview(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/partitions/plan")
+async def _preview(context: RequestContext) -> Response:
     await context.authorize("alter")
     plan = await _propose(context)
     with_added = [
@@ -106,8 +106,8 @@ async def _preview(request: Request) -> Response:
     )
 
 
-async def _start(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
+@ROUTES.post("/partitions/plan")
+async def _start(context: RequestContext, form: Form) -> Response:
     await context.authorize("alter")
     try:
         plan = json.loads(form.get("plan", ""))
@@ -143,9 +143,3 @@ async def replicas_of(
         for topic in metadata
         for partition in topic["partitions"]
     }
-
-
-ROUTES = [
-    Route("/partitions/plan", _preview),
-    Route("/partitions/plan", _start, methods=["POST"]),
-]

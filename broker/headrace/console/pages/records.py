@@ -4,24 +4,20 @@ from __future__ import annotations
 
 from base64 import b64decode, b64encode
 from datetime import datetime
-from typing import TYPE_CHECKING, Any
+from typing import Any
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response, StreamingResponse
-from starlette.routing import Route
 
 from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
-from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
-from headrace.console.context import OFFSET_MAX, RequestContext, read_form
+from headrace.cluster.kafka import Positions, TopicPartition, partitions_in
+from headrace.console.context import OFFSET_MAX, Form, RequestContext, Routes
 from headrace.console.download import lines
 from headrace.console.pages.topics import topic_header, topic_url
 from headrace.console.record_decoder import RecordDecoder
-from headrace.console.scan import ROWS, Positions, Scan, Search, syntax_error
+from headrace.console.scan import ROWS, Scan, Search, syntax_error
 from headrace.console.tail import tail
 from headrace.console.templating import zone
-
-if TYPE_CHECKING:
-    from starlette.requests import Request
 
 SEEK_MODES = {
     "newest": "Newest first",
@@ -37,13 +33,20 @@ NOT_EDITABLE = (
 )
 RECORDS_DISABLED = "viewing records is disabled in this console (headrace.console.mode)"
 
+ROUTES = Routes()
+
 
 def _check_records_enabled(context: RequestContext) -> None:
     if context.console.mode == "no_payloads":
         raise HTTPException(403, RECORDS_DISABLED)
 
 
-def _parse_cursor(text: str, topic: str) -> dict[TopicPartition, int]:
+def _attachment(file_name: str) -> dict[str, str]:
+    disposition = f'attachment; filename="{file_name}"'
+    return {"content-disposition": disposition, "content-security-policy": "sandbox"}
+
+
+def _parse_cursor(text: str, topic: str) -> Positions:
     """Parse partitions and offsets such as `0-41800.1-400`. Raises HTTPException."""
     positions = {}
     for part in text.split(".") if text else []:
@@ -65,28 +68,16 @@ def parse_time(text: str) -> int:
         parsed = datetime.fromisoformat(local_time if has_abbreviation else text)
     except ValueError as error:
         raise HTTPException(400, f"invalid time {text!r}; example: 2026-01-31 14:00") from error
-    candidates = [
-        parsed if parsed.tzinfo else parsed.replace(tzinfo=zone(), fold=fold) for fold in (0, 1)
-    ]
-    resolved = next(
-        (
-            candidate
-            for candidate in candidates
-            if not has_abbreviation or candidate.tzname() == abbreviation
-        ),
-        None,
-    )
-    if resolved is None:
-        raise HTTPException(400, f"{text!r}: {zone()} does not use {abbreviation} at that time")
-    return int(resolved.timestamp() * 1000)
+    for fold in (0, 1):
+        candidate = parsed if parsed.tzinfo else parsed.replace(tzinfo=zone(), fold=fold)
+        if not has_abbreviation or candidate.tzname() == abbreviation:
+            return int(candidate.timestamp() * 1000)
+    raise HTTPException(400, f"{text!r}: {zone()} does not use {abbreviation} at that time")
 
 
 async def _start_offsets(
-    context: RequestContext,
-    partitions: list[TopicPartition],
-    log_start: dict[TopicPartition, int],
-    end: dict[TopicPartition, int],
-) -> dict[TopicPartition, int]:
+    context: RequestContext, partitions: list[TopicPartition], log_start: Positions, end: Positions
+) -> Positions:
     """Return the offsets at which a forward scan starts."""
     start, value = context.query("start"), context.query("value")
     if start == "time" and value:
@@ -115,12 +106,11 @@ def _selected_partitions(context: RequestContext, topic: dict[str, Any]) -> list
 
 async def _scan(
     context: RequestContext, decoder: RecordDecoder, topic: dict[str, Any]
-) -> tuple[Scan, dict[TopicPartition, int], dict[TopicPartition, int]]:
+) -> tuple[Scan, Positions, Positions]:
     name, partitions = topic["name"], _selected_partitions(context, topic)
     if not partitions:
         return Scan(), {}, {}
-    log_start = await context.kafka.offsets(dict.fromkeys(partitions, EARLIEST))
-    end = await context.kafka.offsets(dict.fromkeys(partitions, LATEST))
+    log_start, end = await context.kafka.bounds(partitions)
     cursor = _parse_cursor(context.query("at"), name)
     cursor = {tp: offset for tp, offset in cursor.items() if tp in end}
     search = Search(context.kafka, decoder, context.query("q"))
@@ -145,29 +135,25 @@ async def newest_records(
 ) -> Scan | None:
     """Return the newest records of an internal topic, or None if it does not exist yet."""
     try:
-        (metadata,) = await context.kafka.topics([topic])
+        metadata = await context.kafka.topic(topic)
     except RequestError as error:
         if error.code == NO_TOPIC:
             return None
         raise
-    partitions = [
-        TopicPartition(topic, partition["partition_index"]) for partition in metadata["partitions"]
-    ]
-    log_start = await context.kafka.offsets(dict.fromkeys(partitions, EARLIEST))
-    end = await context.kafka.offsets(dict.fromkeys(partitions, LATEST))
+    log_start, end = await context.kafka.bounds(partitions_in(metadata))
     positions = {tp: offset for tp, offset in _parse_cursor(cursor, topic).items() if tp in end}
     decoder = RecordDecoder(context.console.schemas(context.user), topic)
     return await Search(context.kafka, decoder, query).backward(positions or end, log_start)
 
 
-async def _records(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/topics/{topic:quoted}")
+async def _records(context: RequestContext) -> Response:
     header = await topic_header(context)
     if context.console.mode == "no_payloads":
         return context.render(
             "topic_records.html", **header, disabled_reason=RECORDS_DISABLED, seek_modes=SEEK_MODES
         )
-    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
+    decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
     log_start: Positions = {}
     end: Positions = {}
     if filter_error := await syntax_error(context.kafka, context.query("q")):
@@ -198,21 +184,17 @@ async def _records(request: Request) -> Response:
     )
 
 
-async def _download_results(request: Request) -> Response:
+@ROUTES.get("/topics/{topic:quoted}/download")
+async def _download_results(context: RequestContext) -> Response:
     """Download all search results as NDJSON."""
-    context = RequestContext(request)
     _check_records_enabled(context)
-    name = request.path_params["topic"]
-    (topic,) = await context.kafka.topics([name])
+    name = context.params["topic"]
+    topic = await context.kafka.topic(name)
     partitions = _selected_partitions(context, topic)
-    log_start = await context.kafka.offsets(dict.fromkeys(partitions, EARLIEST))
-    end = await context.kafka.offsets(dict.fromkeys(partitions, LATEST))
+    log_start, end = await context.kafka.bounds(partitions)
     start = await _start_offsets(context, partitions, log_start, end)
-    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
-    headers = {
-        "content-disposition": f'attachment; filename="{name}.ndjson"',
-        "content-security-policy": "sandbox",
-    }
+    decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
+    headers = _attachment(f"{name}.ndjson")
     chunks = lines(context.kafka, decoder, start, end, context.query("q"))
     return StreamingResponse(chunks, media_type="application/x-ndjson", headers=headers)
 
@@ -233,16 +215,13 @@ async def record_at(context: RequestContext, topic: str, partition: int, offset:
     return list(record)
 
 
-async def _record(request: Request) -> Response:
-    context = RequestContext(request)
-    record = await record_at(context, **request.path_params)
-    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
-    params = request.path_params
+@ROUTES.get("/topics/{topic:quoted}/records/{partition:int}/{offset:int}")
+async def _record(context: RequestContext) -> Response:
+    record = await record_at(context, **context.params)
+    decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
+    params = context.params
     key, value, *header_values = await decoder.details(record)
-    headers = [
-        (name, header_value)
-        for (name, _), header_value in zip(record[4], header_values, strict=True)
-    ]
+    headers = list(zip((name for name, _ in record[4]), header_values, strict=True))
     return context.render(
         "record.html",
         title=f"{params['topic']}, partition {params['partition']}, offset {params['offset']}",
@@ -256,51 +235,39 @@ async def _record(request: Request) -> Response:
     )
 
 
-async def _tail(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/topics/{topic:quoted}/follow")
+async def _tail(context: RequestContext) -> Response:
     _check_records_enabled(context)
-    name = request.path_params["topic"]
-    (topic,) = await context.kafka.topics([name])
-    partitions = [
-        TopicPartition(name, partition["partition_index"]) for partition in topic["partitions"]
-    ]
-    decoder = RecordDecoder(context.console.schemas(context.user), request.path_params["topic"])
-    stream = tail(context.kafka, decoder, partitions, as_html="hx-request" in request.headers)
+    partitions = partitions_in(await context.kafka.topic(context.params["topic"]))
+    decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
+    stream = tail(
+        context.kafka, decoder, partitions, as_html="hx-request" in context.request.headers
+    )
     return StreamingResponse(stream, media_type="text/event-stream")
 
 
-async def _download_value(request: Request) -> Response:
+@ROUTES.get("/topics/{topic:quoted}/records/{partition:int}/{offset:int}/value")
+async def _download_value(context: RequestContext) -> Response:
     """Download a record's raw value."""
-    context = RequestContext(request)
-    record = await record_at(context, **request.path_params)
-    params = request.path_params
-    name = f"record-{params['partition']}-{params['offset']}.bin"
-    headers = {
-        "content-disposition": f'attachment; filename="{name}"',
-        "content-security-policy": "sandbox",
-    }
+    record = await record_at(context, **context.params)
+    params = context.params
+    headers = _attachment(f"record-{params['partition']}-{params['offset']}.bin")
     raw = b64decode(record[3] or "")
     return Response(raw, media_type="application/octet-stream", headers=headers)
 
 
-async def _produce_form(request: Request) -> Response:
+@ROUTES.get("/topics/{topic:quoted}/produce")
+async def _produce_form(context: RequestContext) -> Response:
     """Render the produce form, optionally filled in from an existing record."""
-    context = RequestContext(request)
     source = context.query("again")
-    fields: dict[str, Any] = {
-        "key": "",
-        "value": "",
-        "headers": "",
-        "no_key": True,
-        "no_value": False,
-    }
+    fields = {"key": "", "value": "", "headers": "", "no_key": True, "no_value": False}
     if source:
         partition, _, offset = source.partition("-")
         if not (partition.isdecimal() and offset.isdecimal()):
             raise HTTPException(400, f"again: expected PARTITION-OFFSET, got {source!r}")
-        record = await record_at(context, request.path_params["topic"], int(partition), int(offset))
+        record = await record_at(context, context.params["topic"], int(partition), int(offset))
         fields = _form_fields(record)
-    name = request.path_params["topic"]
+    name = context.params["topic"]
     if source and context.kafka.masked_fields(name):
         raise HTTPException(403, "cannot resend a record that has masked fields")
     is_allowed = await context.is_allowed("write", "topic", name)
@@ -345,9 +312,9 @@ def _parse_headers(text: str) -> list[list[str]]:
     return headers
 
 
-async def _produce(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
-    name = request.path_params["topic"]
+@ROUTES.post("/topics/{topic:quoted}/produce")
+async def _produce(context: RequestContext, form: Form) -> Response:
+    name = context.params["topic"]
     partition = form.get("partition", "").strip()
     if partition and not partition.isdecimal():
         raise HTTPException(400, f"partition: {partition!r} is not a valid partition ID")
@@ -364,14 +331,3 @@ async def _produce(request: Request) -> Response:
         raise KafkaError(result["error"], result["message"], name)
     url = f"{topic_url(name)}/records/{result['partition']}/{result['offset']}"
     return context.redirect(url, "Record produced.")
-
-
-ROUTES = [
-    Route("/topics/{topic:quoted}", _records),
-    Route("/topics/{topic:quoted}/follow", _tail),
-    Route("/topics/{topic:quoted}/download", _download_results),
-    Route("/topics/{topic:quoted}/produce", _produce_form),
-    Route("/topics/{topic:quoted}/produce", _produce, methods=["POST"]),
-    Route("/topics/{topic:quoted}/records/{partition:int}/{offset:int}", _record),
-    Route("/topics/{topic:quoted}/records/{partition:int}/{offset:int}/value", _download_value),
-]

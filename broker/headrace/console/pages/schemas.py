@@ -6,19 +6,19 @@ from typing import TYPE_CHECKING
 from urllib.parse import quote
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
-from headrace.console.context import PAGE_ROWS, RequestContext, paginate, read_form
+from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
 from headrace.registry import jobs
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
 from headrace.registry.routes import authorize_subject
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
     from headrace.registry.service import Registry
+
+ROUTES = Routes()
 
 
 def _registry(context: RequestContext) -> Registry:
@@ -30,19 +30,15 @@ def _registry(context: RequestContext) -> Registry:
     return registry
 
 
-async def _subjects(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/schemas")
+async def _subjects(context: RequestContext) -> Response:
     registry = _registry(context)
     state = await registry.state()
     text = context.query("q").lower()
     names = [name for name in sorted(state.subjects) if text in name.lower()]
     readable = await context.console.caller(context.user).filter_allowed("read", names)
     # Hide soft-deleted versions.
-    subjects = [
-        (name, [version for version in state.subjects[name] if not version.deleted])
-        for name in names
-        if name in readable
-    ]
+    subjects = [(name, state.versions(name)) for name in names if name in readable]
     subjects = [(name, versions) for name, versions in subjects if versions]
     start = context.number("from")
     return context.render(
@@ -54,15 +50,12 @@ async def _subjects(request: Request) -> Response:
     )
 
 
-async def _subject(request: Request) -> Response:
-    return await _render_subject(RequestContext(request))
-
-
+@ROUTES.get("/schemas/{subject:quoted}")
 async def _render_subject(
     context: RequestContext, draft: str | None = None, problems: list[str] | None = None
 ) -> Response:
     """Render a subject. `problems` is the result of a compatibility check of `draft`."""
-    registry, name = _registry(context), context.request.path_params["subject"]
+    registry, name = _registry(context), context.params["subject"]
     await context.console.caller(context.user).check("read", name)
     state = await registry.state()
     versions = registry.versions(state, name)
@@ -93,10 +86,10 @@ async def _render_subject(
     )
 
 
-async def _change(request: Request) -> Response:
+@ROUTES.post("/schemas/{subject:quoted}")
+async def _change(context: RequestContext, form: Form) -> Response:
     """Register a version, check its compatibility or delete one."""
-    context, form = RequestContext(request), await read_form(request)
-    registry, name = _registry(context), request.path_params["subject"]
+    registry, name = _registry(context), context.params["subject"]
     caller, url = context.console.caller(context.user), f"/schemas/{quote(name, safe='')}"
     if "delete" in form:
         _, subject = await authorize_subject(registry, caller, "delete", name)
@@ -108,11 +101,8 @@ async def _change(request: Request) -> Response:
         return context.redirect("/schemas" if all_deleted else url, message)
     # Browsers submit CRLF line endings.
     draft = form.get("schema", "").replace("\r\n", "\n")
-    (latest, *_) = reversed(registry.versions(await registry.state(), name))
-    references = [
-        {"name": reference.name, "subject": reference.subject, "version": reference.version}
-        for reference in latest.content.references
-    ]
+    latest = registry.versions(await registry.state(), name)[-1]
+    references = [reference._asdict() for reference in latest.content.references]
     body = SchemaBody.model_validate(
         {"schema": draft, "schemaType": latest.content.type, "references": references}
     )
@@ -129,10 +119,3 @@ async def _change(request: Request) -> Response:
     except RegistryError as error:
         problems = [error.message]
     return await _render_subject(context, draft, problems)
-
-
-ROUTES = [
-    Route("/schemas", _subjects),
-    Route("/schemas/{subject:quoted}", _subject),
-    Route("/schemas/{subject:quoted}", _change, methods=["POST"]),
-]

@@ -3,36 +3,35 @@
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
 from headrace.cluster.configs import ConfigChange, ConfigSource, ResourceType
 from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
 from headrace.cluster.topic_spec import TopicSpec
-from headrace.console.context import PAGE_ROWS, RequestContext, paginate, read_form
+from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
 from headrace.console.lag import topic_groups
-from headrace.console.plots import DAY_S
+from headrace.console.plots import day_chart
 from headrace.units import InvalidValueError, config_value
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
 TIMEOUT_MS = 15_000
 OVERRIDE = ConfigSource.DYNAMIC_TOPIC_CONFIG
 SORTS = frozenset({"name", "partitions", "trouble", "size", "written"})
 
+ROUTES = Routes()
+
 
 def topic_url(name: str) -> str:
     return f"/topics/{quote(name, safe='')}"
 
 
-async def _topics(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/topics")
+async def _topics(context: RequestContext) -> Response:
     category, sort = context.query("only", "own"), context.query("sort", "name")
     start = context.number("from")
     listing = await context.admin.topics.page(
@@ -54,8 +53,8 @@ async def _topics(request: Request) -> Response:
     )
 
 
-async def _create(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
+@ROUTES.post("/topics")
+async def _create(context: RequestContext, form: Form) -> Response:
     name = form.get("name", "").strip()
     numbers = [form.get(key, "").strip() or "-1" for key in ("partitions", "replicas")]
     if not all(text.lstrip("-").isdecimal() for text in numbers):
@@ -69,8 +68,8 @@ async def _create(request: Request) -> Response:
 
 async def topic_header(context: RequestContext) -> dict[str, Any]:
     """Return the template variables that all tabs of a topic share. Raises RequestError."""
-    name = context.request.path_params["topic"]
-    (topic,) = await context.kafka.topics([name])
+    name = context.params["topic"]
+    topic = await context.kafka.topic(name)
     sizes, unreachable = await context.admin.topics.sizes([name])
     return {
         "title": name,
@@ -82,8 +81,8 @@ async def topic_header(context: RequestContext) -> dict[str, Any]:
     }
 
 
-async def _partitions(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/topics/{topic:quoted}/partitions")
+async def _partitions(context: RequestContext) -> Response:
     header = await topic_header(context)
     rows = sorted(header["topic"]["partitions"], key=lambda partition: partition["partition_index"])
     start = context.number("from")
@@ -100,7 +99,6 @@ async def _partitions(request: Request) -> Response:
     nodes = sorted({node for partition in rows for node in partition["replica_nodes"]})
     bounds = {tp.partition: (log_start[tp], end[tp]) for tp in partitions}
     page = paginate(len(rows), start, 2 * PAGE_ROWS)
-    now = time.time()
     return context.render(
         "topic_partitions.html",
         **header,
@@ -108,22 +106,21 @@ async def _partitions(request: Request) -> Response:
         nodes=nodes,
         bounds=bounds,
         page=page,
-        day_s=DAY_S,
         write_rate=await context.console.sampler.topic(header["name"]),
-        events=[] if context.hides_health else context.console.history.events_since(now - DAY_S),
+        **day_chart(context),
     )
 
 
-async def _groups(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/topics/{topic:quoted}/groups")
+async def _groups(context: RequestContext) -> Response:
     header = await topic_header(context)
     return context.render(
         "topic_groups.html", **header, groups=await topic_groups(context, header["name"])
     )
 
 
-async def _config(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/topics/{topic:quoted}/settings")
+async def _config(context: RequestContext) -> Response:
     header = await topic_header(context)
     configs = await context.admin.configs.describe(
         ResourceType.TOPIC, header["name"], documentation=True
@@ -142,37 +139,26 @@ async def _config(request: Request) -> Response:
     )
 
 
-async def _alter_config(request: Request) -> Response:
+@ROUTES.post("/topics/{topic:quoted}/settings")
+async def _alter_config(context: RequestContext, form: Form) -> Response:
     """Set a configuration override or remove it."""
-    context, form = RequestContext(request), await read_form(request)
-    name, key = request.path_params["topic"], form.get("key", "")
+    name, key = context.params["topic"], form.get("key", "")
     try:
         value = config_value(key, form.get("value", "").strip())
     except InvalidValueError as error:
         raise HTTPException(400, str(error)) from error
     change = ConfigChange(key, delete=True) if "default" in form else ConfigChange(key, value)
-    await context.admin.configs.alter(ResourceType.TOPIC, name, [change])
+    await context.admin.configs.alter(ResourceType.TOPIC, name, [change], about=key)
     message = f"Reset {key} to its default." if change.delete else f"Set {key} to {value}."
     return context.redirect(f"{topic_url(name)}/settings", message)
 
 
-async def _delete(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
-    name = request.path_params["topic"]
+@ROUTES.post("/topics/{topic:quoted}/delete")
+async def _delete(context: RequestContext, form: Form) -> Response:
+    name = context.params["topic"]
     if form.get("name", "").strip() != name:
         raise HTTPException(
             400, f"the confirmation does not match the topic name {name}; nothing was deleted"
         )
     await context.admin.topics.delete(name, timeout_ms=TIMEOUT_MS)
     return context.redirect("/topics", f"Topic {name} deleted.")
-
-
-ROUTES = [
-    Route("/topics", _topics),
-    Route("/topics", _create, methods=["POST"]),
-    Route("/topics/{topic:quoted}/partitions", _partitions),
-    Route("/topics/{topic:quoted}/groups", _groups),
-    Route("/topics/{topic:quoted}/settings", _config),
-    Route("/topics/{topic:quoted}/settings", _alter_config, methods=["POST"]),
-    Route("/topics/{topic:quoted}/delete", _delete, methods=["POST"]),
-]

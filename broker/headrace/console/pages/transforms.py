@@ -7,25 +7,25 @@ from base64 import b64decode
 from typing import TYPE_CHECKING
 
 from starlette.exceptions import HTTPException
-from starlette.routing import Route
 
 from headrace.cluster.errors import RequestError
-from headrace.console.context import RequestContext, read_form
+from headrace.console.context import Form, RequestContext, Routes
 from headrace.console.pages.records import newest_records
 from headrace.transforms.logs import LOGS_TOPIC, parse_line
 from headrace.transforms.status import statuses
 from headrace.words import plural
 
 if TYPE_CHECKING:
-    from starlette.requests import Request
     from starlette.responses import Response
 
     from headrace.transforms.logs import Line
     from headrace.transforms.status import TransformStatus
 
+ROUTES = Routes()
 
-async def _transforms(request: Request) -> Response:
-    context = RequestContext(request)
+
+@ROUTES.get("/transforms")
+async def _transforms(context: RequestContext) -> Response:
     await context.authorize("describe")
     transforms = context.console.state.transforms
     return context.render(
@@ -37,7 +37,7 @@ async def _transforms(request: Request) -> Response:
 
 
 async def _find(context: RequestContext) -> tuple[str, TransformStatus]:
-    name = context.request.path_params["name"]
+    name = context.params["name"]
     transforms = await statuses(context.console.state.transforms)
     if name not in transforms:
         raise HTTPException(404, f"transform {name} not found")
@@ -50,8 +50,8 @@ def _failed_records(transform: TransformStatus) -> str:
     return ".".join(f"{processor.partition}-{processor.offset}" for processor in stopped)
 
 
-async def _transform(request: Request) -> Response:
-    context = RequestContext(request)
+@ROUTES.get("/transforms/{name}")
+async def _transform(context: RequestContext) -> Response:
     await context.authorize("describe")
     name, transform = await _find(context)
     definition = transform.deployed.revision.definition
@@ -86,8 +86,8 @@ async def _log_lines(context: RequestContext, name: str) -> list[Line] | None:
     return lines
 
 
-async def _change(request: Request) -> Response:
-    context, form = RequestContext(request), await read_form(request)
+@ROUTES.post("/transforms/{name}")
+async def _change(context: RequestContext, form: Form) -> Response:
     await context.authorize("alter")
     name, transform = await _find(context)
     transforms = context.console.state.transforms
@@ -110,10 +110,3 @@ async def _change(request: Request) -> Response:
             )
             message = f"Transform {name} resumed. Skipped {records}: {positions}."
     return context.redirect(f"/transforms/{name}", message)
-
-
-ROUTES = [
-    Route("/transforms", _transforms),
-    Route("/transforms/{name}", _transform),
-    Route("/transforms/{name}", _change, methods=["POST"]),
-]

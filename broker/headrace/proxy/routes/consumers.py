@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 import json
-from typing import TYPE_CHECKING, Annotated, Any, Literal
+from typing import Annotated, Any, Literal
 from urllib.parse import quote
 
 from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
@@ -18,10 +18,6 @@ from headrace.proxy.formats import Delivery, json_array
 from headrace.proxy.protocol import ACCEPT_FORMAT
 from headrace.proxy.routes import INT_MAX, LONG_MAX, Authenticated, Model, base_url, proxy_of
 from headrace.web.numbers import NUMBER
-
-if TYPE_CHECKING:
-    from headrace.proxy.consumers import Consumers
-    from headrace.proxy.credentials import Credentials
 
 router = APIRouter(prefix="/consumers/{group:quoted}", tags=["v2: consumers"])
 
@@ -137,23 +133,17 @@ class ConsumerHandle:
     """The consumer in a request's path, which may be on another node."""
 
     def __init__(
-        self, consumers: Consumers, credentials: Credentials, group: str, name: str
+        self, request: Request, credentials: Authenticated, group: Group, instance: Name
     ) -> None:
-        self._consumers = consumers
-        self._target = (credentials, group, name)
+        self._consumers = proxy_of(request).consumers
+        self._target = (credentials, group, instance)
 
     async def call(self, action: str, wait_ms: int = 0, **arguments: Any) -> Any:
         """Run an action on the consumer. Raises RequestError."""
         return await self._consumers.dispatch(*self._target, action, wait_ms, **arguments)
 
 
-def _handle(
-    request: Request, credentials: Authenticated, group: Group, instance: Name
-) -> ConsumerHandle:
-    return ConsumerHandle(proxy_of(request).consumers, credentials, group, instance)
-
-
-Instance = Annotated[ConsumerHandle, Depends(_handle)]
+Instance = Annotated[ConsumerHandle, Depends(ConsumerHandle)]
 INSTANCE = "/instances/{instance:quoted}"
 
 

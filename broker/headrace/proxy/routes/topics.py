@@ -69,7 +69,7 @@ async def topics(kafka: UserKafka) -> list[str]:
 @router.get("/topics/{topic:quoted}", summary="Get a topic", name="one")
 async def get_topic(kafka: UserKafka, topic: TopicName) -> dict[str, Any]:
     """Return the topic's configuration and partitions."""
-    metadata = (await kafka.topics([topic]))[0]
+    metadata = await kafka.topic(topic)
     configs = await Configs(kafka).describe(ResourceType.TOPIC, topic)
     return {
         "name": topic,
@@ -93,7 +93,7 @@ def _partition_json(partition: dict[str, Any]) -> dict[str, Any]:
 @router.get("/topics/{topic:quoted}/partitions", summary="List partitions")
 async def partitions(kafka: UserKafka, topic: TopicName) -> list[dict[str, Any]]:
     """Return the leader and replicas of each partition."""
-    metadata = (await kafka.topics([topic]))[0]
+    metadata = await kafka.topic(topic)
     return [_partition_json(partition) for partition in metadata["partitions"]]
 
 
@@ -102,16 +102,16 @@ async def partition(
     kafka: UserKafka, topic: TopicName, partition: PartitionNumber
 ) -> dict[str, Any]:
     """Return the partition's leader and replicas."""
-    return _partition_json(partition_of((await kafka.topics([topic]))[0], partition))
+    return _partition_json(partition_of(await kafka.topic(topic), partition))
 
 
 @router.get("/topics/{topic:quoted}/partitions/{partition}/offsets", summary="Get offsets")
 async def offsets(kafka: UserKafka, topic: TopicName, partition: PartitionNumber) -> dict[str, int]:
     """Return the log start offset and the log end offset."""
-    partition_of((await kafka.topics([topic]))[0], partition)
+    partition_of(await kafka.topic(topic), partition)
     tp = TopicPartition(topic, partition)
-    start, end = await kafka.bounds(tp)
-    return {"beginning_offset": start, "end_offset": end}
+    start, end = await kafka.bounds([tp])
+    return {"beginning_offset": start[tp], "end_offset": end[tp]}
 
 
 @router.get(
@@ -134,7 +134,7 @@ async def read(
     ] = READ_BYTES,
 ) -> Response:
     """Fetch from an offset without creating a consumer. Any node can serve the request."""
-    partition_of((await kafka.topics([topic]))[0], partition)
+    partition_of(await kafka.topic(topic), partition)
     decode = proxy_of(request).decoder(user, request.scope[ACCEPT_FORMAT] or "binary")
     tp = TopicPartition(topic, partition)
     responses = await kafka.fetch({tp: offset}, wait_s=wait_ms / 1000, max_bytes=max_bytes)

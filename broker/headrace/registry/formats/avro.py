@@ -15,7 +15,7 @@ from headrace.registry.formats.base import (
     Parsed,
     Referenced,
 )
-from headrace.registry.formats.jsontext import dump, load
+from headrace.registry.formats.jsontext import dump, load, sort_keys
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -112,16 +112,7 @@ def _sorted(node: Any, *, legacy: bool, is_field: bool = False) -> Any:
         return [_sorted(branch, legacy=legacy, is_field=is_field) for branch in node]
     if not isinstance(node, dict):
         return node
-    standard_keys = {
-        "items",
-        "values",
-        "fields",
-        "symbols",
-        "size",
-        "default",
-        *SCHEMA_KEYS,
-        *FIELD_KEYS,
-    }
+    standard_keys = RESERVED_KEYS | FIELD_KEYS
     leading = LOGICAL_KEYS
     if not legacy:
         standard_keys = FIELD_KEYS if is_field else SCHEMA_KEYS | TYPE_KEYS.get(node["type"], set())
@@ -139,14 +130,7 @@ def _sorted(node: Any, *, legacy: bool, is_field: bool = False) -> Any:
         if key in standard:
             standard[key] = _sorted(standard[key], legacy=legacy, is_field=key == "fields")
     custom_keys = sorted(node.keys() - standard_keys, key=lambda key: (leading.get(key, 9), key))
-    return standard | {key: _sort_keys(node[key]) for key in custom_keys}
-
-
-def _sort_keys(value: Any) -> Any:
-    """Sort the keys of all objects in a property value. Arrays keep their order."""
-    if isinstance(value, dict):
-        return {key: _sort_keys(value[key]) for key in sorted(value)}
-    return [_sort_keys(element) for element in value] if isinstance(value, list) else value
+    return standard | {key: sort_keys(node[key]) for key in custom_keys}
 
 
 class _Writer:
@@ -211,7 +195,7 @@ class _Writer:
     def _name(self, name: str, namespace: str, depth: int) -> Any:
         if name in PRIMITIVES:
             return name
-        fullname = name if "." in name or not namespace else f"{namespace}.{name}"
+        fullname = qualify(name, namespace)
         if fullname not in self.definitions and fullname not in self._inlined:
             # Types in the null namespace are visible from every namespace.
             fullname = name
@@ -246,11 +230,9 @@ class _Writer:
         canonical |= self._properties(node, SCHEMA_KEYS | TYPE_KEYS[kind])
         if node.get("aliases"):
             canonical["aliases"] = _aliases(node["aliases"], fullname)
-        return (
-            canonical
-            if first is canonical
-            else self._redefined(fullname, canonical, namespace, depth)
-        )
+        if first is canonical:
+            return canonical
+        return self._redefined(fullname, canonical, namespace, depth)
 
     def _redefined(
         self, fullname: str, definition: dict[str, Any], namespace: str, depth: int
@@ -289,28 +271,22 @@ class _Writer:
         name = field["name"]
         if "type" not in field:
             raise InvalidSchemaError(f"the field {name} of {record} has no type")
-        canonical: dict[str, Any] = {
-            "name": name,
-            "type": self.write(field["type"], namespace, depth + 1),
-        }
+        type_ = self.write(field["type"], namespace, depth + 1)
+        canonical: dict[str, Any] = {"name": name, "type": type_}
         if field.get("doc") is not None:
             canonical["doc"] = field["doc"]
         if "default" in field:
             canonical["default"] = field["default"]
-            kind = (
-                canonical["type"]["type"]
-                if isinstance(canonical["type"], dict)
-                else canonical["type"]
-            )
+            kind = type_["type"] if isinstance(type_, dict) else type_
             is_quoted = kind in ("float", "double") and isinstance(canonical["default"], str)
             if is_quoted and NUMBER.fullmatch(canonical["default"]):
                 canonical["default"] = float(canonical["default"])
             if self._validate and not self._is_valid_default(
-                canonical["default"], canonical["type"], namespace
+                canonical["default"], type_, namespace
             ):
                 raise InvalidSchemaError(
                     f"Invalid default for field {name}: {dump(field['default'])} not a "
-                    f"{dump(canonical['type'])[:200]}"
+                    f"{dump(type_)[:200]}"
                 )
         order = field.get("order")
         if isinstance(order, str) and order.lower() != "ascending":
@@ -326,7 +302,7 @@ class _Writer:
         if isinstance(kind, list):
             return any(self._is_valid_default(value, branch, namespace) for branch in kind)
         if isinstance(kind, str) and kind not in PRIMITIVES:
-            fullname = kind if "." in kind or not namespace else f"{namespace}.{kind}"
+            fullname = qualify(kind, namespace)
             fullname = fullname if fullname in self.definitions else kind
             kind, namespace = self.definitions[fullname], fullname.rpartition(".")[0]
         elif isinstance(kind, dict):

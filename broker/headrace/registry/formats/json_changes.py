@@ -50,12 +50,9 @@ BOUNDS = {
 
 def compare(reader: JsonParsed, writer: JsonParsed, *, lenient: bool = False) -> list[Finding]:
     """Return the reasons why `reader` may reject data that `writer` accepts."""
-    comparison = _Comparison()
-    findings = comparison.compare(
-        _Subschema(reader.tree, reader.resolver, reader),
-        _Subschema(writer.tree, writer.resolver, writer),
-        "#",
-    )
+    new = _Subschema(reader.tree, reader.resolver, reader)
+    old = _Subschema(writer.tree, writer.resolver, writer)
+    findings = _Comparison().compare(new, old, "#")
     return [finding for finding in findings if not lenient or finding.kind not in LENIENT]
 
 

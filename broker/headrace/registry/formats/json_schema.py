@@ -17,14 +17,8 @@ from referencing.exceptions import NoSuchResource, Unresolvable
 from referencing.jsonschema import specification_with
 
 from headrace.registry.formats import json_changes
-from headrace.registry.formats.base import (
-    DEPTH_MAX,
-    PARTS_MAX,
-    Finding,
-    InvalidSchemaError,
-    Parsed,
-)
-from headrace.registry.formats.jsontext import dump, load
+from headrace.registry.formats.base import DEPTH_MAX, PARTS_MAX, Finding, InvalidSchemaError, Parsed
+from headrace.registry.formats.jsontext import dump, load, sort_keys
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -146,7 +140,7 @@ class JsonParsed(Parsed):
         raise InvalidSchemaError(f"the schema has more than {PARTS_MAX} parts")
 
     def normalized(self) -> Parsed:
-        return JsonParsed(_sorted(self.tree), self.references, is_new=False)
+        return JsonParsed(sort_keys(self.tree), self.references, is_new=False)
 
     def formatted(self, form: str) -> str:  # noqa: ARG002
         return self.text
@@ -196,9 +190,3 @@ def _check(tree: Any, dialect: str) -> None:
         raise InvalidSchemaError(f"{error.json_path}: {error.message[:300]}") from None
     except RecursionError:
         raise InvalidSchemaError("the schema is nested too deeply") from None
-
-
-def _sorted(value: Any) -> Any:
-    if isinstance(value, dict):
-        return {key: _sorted(value[key]) for key in sorted(value)}
-    return [_sorted(element) for element in value] if isinstance(value, list) else value

@@ -48,6 +48,13 @@ def dump(value: Any) -> str:
     return json.dumps(value)
 
 
+def sort_keys(value: Any) -> Any:
+    """Sort the keys of all objects. Arrays keep their order."""
+    if isinstance(value, dict):
+        return {key: sort_keys(value[key]) for key in sorted(value)}
+    return [sort_keys(element) for element in value] if isinstance(value, list) else value
+
+
 def quote(text: str) -> str:
     """Quote a string, with uppercase hex digits in escapes."""
     quoted = encode_basestring(text)

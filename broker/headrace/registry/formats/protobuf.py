@@ -46,8 +46,7 @@ def read(
 ) -> Parsed:
     """Parse .proto source or a base64 descriptor. Raise InvalidSchemaError."""
     files = {referenced.name: referenced.text for referenced in references}
-    for name, file_text in files.items():
-        files[name] = _as_source(file_text)
+    files = {name: _as_source(file_text) for name, file_text in files.items()}
     descriptor = _descriptor(text)
     if descriptor is None:
         descriptors = _compile(MAIN, {**files, MAIN: text.removeprefix("\ufeff")})

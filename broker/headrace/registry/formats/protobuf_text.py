@@ -27,8 +27,6 @@ OPTIONS = "google.protobuf."
 DESCRIPTORS = "google/protobuf/descriptor.proto"
 NUMBERS_MAX = 2**29
 ENUM_MAX = 2**31 - 1
-FLOATS = {FieldDescriptorProto.TYPE_FLOAT, FieldDescriptorProto.TYPE_DOUBLE}
-TEXTS = {FieldDescriptorProto.TYPE_STRING, FieldDescriptorProto.TYPE_BYTES}
 
 
 class Printer:
@@ -156,20 +154,17 @@ class Printer:
     ) -> str:
         short_name = field.type_name.rpartition(".")[2]
         is_nested = field.type_name == f".{scope}.{short_name}"
-        extras = list(self._field_extras(field))
+        options = self._inline("FieldOptions", field, list(self._field_extras(field)))
         if is_nested and short_name in entries:
             key, value = entries[short_name].field
             # Map types are resolved from the enclosing message, not the entry.
             kind = f"map<{self._type(key, scope)}, {self._type(value, scope)}>"
-            options = self._inline("FieldOptions", field, extras)
             return f"{kind} {field.name} = {field.number}{options};\n"
         label = "" if in_oneof else self._label(field)
         if field.type == FieldDescriptorProto.TYPE_GROUP and message is not None:
             (group,) = (nested for nested in message.nested_type if nested.name == short_name)
-            options = self._inline("FieldOptions", field, extras)
             body = self._body(group, scope)
             return f"{label}group {short_name} = {field.number}{options} {{{body}}}\n"
-        options = self._inline("FieldOptions", field, extras)
         return f"{label}{self._type(field, scope)} {field.name} = {field.number}{options};\n"
 
     def _label(self, field: FieldDescriptorProto) -> str:

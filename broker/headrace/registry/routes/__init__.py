@@ -14,6 +14,7 @@ from headrace.registry.middleware import CONTEXT
 from headrace.registry.reading import resolved, source_of
 from headrace.registry.service import Registry
 from headrace.registry.settings import resolve_alias
+from headrace.web.auth import authenticate, client_host
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -31,8 +32,10 @@ def _registry(request: Request) -> Registry:
 
 
 async def _caller(request: Request) -> Caller:
-    state = request.app.state
-    return await Caller.of(request, state.engine, login=state.login)
+    engine, login = request.app.state.engine, request.app.state.login
+    header = request.headers.get("authorization", "")
+    user = await authenticate(engine, header, client_host(request.scope), required=login)
+    return Caller(engine, user, f"{request.method} {request.url.path}", enforce=login)
 
 
 def context_of(request: Request) -> str:
@@ -119,7 +122,6 @@ def page(items: Iterable[T], offset: int, limit: int) -> list[T]:
 
 
 async def version_response(registry: Registry, version: Version, form: str = "") -> dict[str, Any]:
-    """Return the response body for a version."""
     content = version.content
     response: dict[str, Any] = {
         "subject": version.subject,

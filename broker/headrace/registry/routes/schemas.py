@@ -80,7 +80,7 @@ async def schemas(
 ) -> list[dict[str, Any]]:
     """Return at most 1,000 schemas per request."""
     state = await registry.state()
-    prefix = names.join(context_of(request), subjectPrefix) or ""
+    prefix = names.join(context_of(request), subjectPrefix)
     matching = [name for name in sorted(state.subjects) if names.matches(name, prefix)]
     visible = await caller.filter_allowed("describe", matching)
     selected: list[Version] = []

@@ -77,9 +77,12 @@ async def subject_config(
     return state.configs[subject]
 
 
-async def _change(registry: Service, scope: str, body: ConfigBody) -> dict[str, Any]:
+async def _change(
+    registry: Service, caller: CurrentCaller, scope: str, body: ConfigBody
+) -> dict[str, Any]:
     updates = body.model_dump(exclude_unset=True)
     changed = await settings.change(registry.log, scope, updates)
+    await caller.audit()
     return {("compatibility" if k == settings.LEVEL else k): v for k, v in changed.items()}
 
 
@@ -89,9 +92,7 @@ async def set_config(
 ) -> dict[str, Any]:
     """Omitted settings are unchanged."""
     await caller.check("alter_configs")
-    response = await _change(registry, scope, body)
-    await caller.audit()
-    return response
+    return await _change(registry, caller, scope, body)
 
 
 @router.put("/config/{subject:quoted}", summary="Update the configuration of a subject")
@@ -100,9 +101,7 @@ async def set_subject_config(
 ) -> dict[str, Any]:
     """The subject need not exist."""
     await caller.check_scope("alter_configs", subject)
-    response = await _change(registry, subject, body)
-    await caller.audit()
-    return response
+    return await _change(registry, caller, subject, body)
 
 
 @router.delete("/config", summary="Delete the configuration of the context")

@@ -40,6 +40,7 @@ Permanent = Annotated[
     bool, IS_TRUE, Query(description="Delete permanently. Requires a prior soft delete.")
 ]
 JSON = "application/json"
+VERSION = "/subjects/{subject:quoted}/versions/{version:quoted}"
 
 
 async def _in_any_context(
@@ -194,7 +195,7 @@ async def register(
     return {key: value for key, value in response.items() if key not in {"subject", "deleted"}}
 
 
-@router.get("/subjects/{subject:quoted}/versions/{version:quoted}", summary="Get a version")
+@router.get(VERSION, summary="Get a version")
 async def version(
     registry: Service,
     caller: CurrentCaller,
@@ -209,7 +210,7 @@ async def version(
 
 
 @router.get(
-    "/subjects/{subject:quoted}/versions/{version:quoted}/schema",
+    f"{VERSION}/schema",
     summary="Get the schema text of a version",
     response_class=PlainTextResponse,
 )
@@ -226,10 +227,7 @@ async def schema(
     return Response((await version_response(registry, stored, form))["schema"], media_type=JSON)
 
 
-@router.get(
-    "/subjects/{subject:quoted}/versions/{version:quoted}/referencedby",
-    summary="List the schemas that reference a version",
-)
+@router.get(f"{VERSION}/referencedby", summary="List the schemas that reference a version")
 async def referenced_by(
     registry: Service,
     caller: CurrentCaller,
@@ -247,7 +245,7 @@ async def referenced_by(
     return page(ids, offset, limit)
 
 
-@router.delete("/subjects/{subject:quoted}/versions/{version:quoted}", summary="Delete a version")
+@router.delete(VERSION, summary="Delete a version")
 async def delete_version(
     registry: Service,
     caller: CurrentCaller,

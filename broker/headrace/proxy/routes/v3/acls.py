@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated, Any
 
 from fastapi import APIRouter, Query
 from pydantic import BeforeValidator, Field
@@ -16,10 +16,7 @@ from headrace.cluster.acls import (
 )
 from headrace.cluster.errors import INVALID, RequestError
 from headrace.proxy.routes import Model
-from headrace.proxy.routes.v3.context import PREFIX, PathCluster
-
-if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.context import ClusterContext
+from headrace.proxy.routes.v3.context import PREFIX, ClusterContext, Json, PathCluster
 
 router = APIRouter(tags=["v3: ACLs"])
 
@@ -53,7 +50,7 @@ class NewRules(Model):
     data: list[NewRule] = Field(max_length=1_000)
 
 
-def _acl(cluster: ClusterContext, acl: AclBinding) -> dict[str, Any]:
+def _acl(cluster: ClusterContext, acl: AclBinding) -> Json:
     return cluster.resource("Acl", ["acls"], "acl", **acl._asdict())
 
 
@@ -83,7 +80,7 @@ async def acls(
     host: Host = None,
     operation: OperationFilter = "ANY",
     permission: PermissionFilter = "ANY",
-) -> dict[str, Any]:
+) -> Json:
     """Return the ACLs that match the filters."""
     acl_filter = AclBinding(
         resource_type, resource_name, pattern_type, principal, host, operation, permission
@@ -114,7 +111,7 @@ async def delete(
     resource_name: ResourceName = None,
     principal: Principal = None,
     host: Host = None,
-) -> dict[str, Any]:
+) -> Json:
     """Delete the matching ACLs. Four filters are required to prevent deleting all by accident."""
     acl_filter = AclBinding(
         resource_type, resource_name, pattern_type, principal, host, operation, permission

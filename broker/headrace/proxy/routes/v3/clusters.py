@@ -2,23 +2,29 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 from fastapi import APIRouter, Path
 
 from headrace.cluster.errors import RequestError
 from headrace.proxy.routes import INT_MAX
-from headrace.proxy.routes.v3.context import PREFIX, LocalCluster, PathCluster
+from headrace.proxy.routes.v3.context import (
+    BROKER,
+    PREFIX,
+    ClusterContext,
+    Json,
+    LocalCluster,
+    PathCluster,
+)
 
 if TYPE_CHECKING:
     from headrace.cluster.kafka import BrokerEndpoint
-    from headrace.proxy.routes.v3.context import ClusterContext
 
 router = APIRouter(tags=["v3: cluster"])
 BrokerId = Annotated[int, Path(description="The broker ID.", ge=0, le=INT_MAX)]
 
 
-def _cluster(cluster: ClusterContext) -> dict[str, Any]:
+def _cluster(cluster: ClusterContext) -> Json:
     return cluster.resource(
         "Cluster",
         [],
@@ -33,7 +39,7 @@ def _cluster(cluster: ClusterContext) -> dict[str, Any]:
 
 
 @router.get("/clusters", summary="List clusters")
-async def clusters(cluster: LocalCluster) -> dict[str, Any]:
+async def clusters(cluster: LocalCluster) -> Json:
     """Return a list with one entry: this node's cluster."""
     response = cluster.collection("Cluster", [], [_cluster(cluster)])
     response["metadata"]["self"] = cluster.url().rpartition("/")[0]
@@ -41,12 +47,12 @@ async def clusters(cluster: LocalCluster) -> dict[str, Any]:
 
 
 @router.get(PREFIX, summary="Get the cluster", name="one")
-async def get_cluster(cluster: PathCluster) -> dict[str, Any]:
+async def get_cluster(cluster: PathCluster) -> Json:
     """Return the cluster with links to its resources."""
     return _cluster(cluster)
 
 
-def _broker(cluster: ClusterContext, broker: BrokerEndpoint) -> dict[str, Any]:
+def _broker(cluster: ClusterContext, broker: BrokerEndpoint) -> Json:
     path = ["brokers", broker["broker_id"]]
     return cluster.resource(
         "Broker",
@@ -62,7 +68,7 @@ def _broker(cluster: ClusterContext, broker: BrokerEndpoint) -> dict[str, Any]:
 
 
 @router.get(f"{PREFIX}/brokers", summary="List brokers")
-async def brokers(cluster: PathCluster) -> dict[str, Any]:
+async def brokers(cluster: PathCluster) -> Json:
     """Return the live brokers."""
     live = sorted(cluster.description["brokers"], key=lambda broker: broker["broker_id"])
     return cluster.collection("Broker", ["brokers"], [_broker(cluster, broker) for broker in live])
@@ -76,14 +82,14 @@ def find_broker(cluster: ClusterContext, broker_id: int) -> BrokerEndpoint:
     raise RequestError(404, f"Broker {broker_id} cannot be found.")
 
 
-@router.get(f"{PREFIX}/brokers/{{broker_id}}", summary="Get a broker")
-async def broker(cluster: PathCluster, broker_id: BrokerId) -> dict[str, Any]:
+@router.get(BROKER, summary="Get a broker")
+async def broker(cluster: PathCluster, broker_id: BrokerId) -> Json:
     """Return the broker's host, port and rack."""
     return _broker(cluster, find_broker(cluster, broker_id))
 
 
-@router.get(f"{PREFIX}/brokers/{{broker_id}}/partition-replicas", summary="List broker replicas")
-async def replicas(cluster: PathCluster, broker_id: BrokerId) -> dict[str, Any]:
+@router.get(f"{BROKER}/partition-replicas", summary="List broker replicas")
+async def replicas(cluster: PathCluster, broker_id: BrokerId) -> Json:
     """Return the broker's replicas of all topics that the caller can describe."""
     from headrace.proxy.routes.v3.topics import replica  # noqa: PLC0415 - circular import
 

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any, Literal, NamedTuple
+from typing import Annotated, Any, Literal, NamedTuple
 
 from fastapi import APIRouter, Path, Response
 from fastapi.responses import JSONResponse
@@ -12,14 +12,17 @@ from headrace.cluster.configs import ConfigChange, ConfigEntry, ConfigSource, Re
 from headrace.cluster.errors import RequestError
 from headrace.proxy.routes import Model, TopicName
 from headrace.proxy.routes.v3.clusters import BrokerId, find_broker
-from headrace.proxy.routes.v3.context import PREFIX, PathCluster
-
-if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.context import ClusterContext
+from headrace.proxy.routes.v3.context import (
+    BROKER,
+    PREFIX,
+    TOPIC,
+    ClusterContext,
+    Json,
+    PathCluster,
+)
 
 router = APIRouter(tags=["v3: configuration"])
 
-TOPIC, BROKER = ResourceType.TOPIC, ResourceType.BROKER
 SOURCES = {source.value: source.name for source in ConfigSource}
 
 
@@ -75,40 +78,38 @@ class ConfigResource(NamedTuple):
     type: ResourceType
     name: str
     path: list[object]
-    fields: dict[str, Any]
+    fields: Json
 
     @property
     def node(self) -> int | None:
         """The broker to send the request to; each broker serves only its own configuration."""
-        return int(self.name) if self.type == BROKER and self.name else None
+        return int(self.name) if self.type == ResourceType.BROKER and self.name else None
 
 
-def _cluster_resource() -> ConfigResource:
-    return ConfigResource(
-        "ClusterConfig", BROKER, "", ["broker-configs"], {"config_type": "BROKER"}
-    )
+CLUSTER = ConfigResource(
+    "ClusterConfig", ResourceType.BROKER, "", ["broker-configs"], {"config_type": "BROKER"}
+)
 
 
 def _broker_resource(cluster: ClusterContext, broker_id: int) -> ConfigResource:
     find_broker(cluster, broker_id)
     path: list[object] = ["brokers", broker_id, "configs"]
-    return ConfigResource("BrokerConfig", BROKER, str(broker_id), path, {"broker_id": broker_id})
-
-
-def _topic_resource(topic: str) -> ConfigResource:
     return ConfigResource(
-        "TopicConfig", TOPIC, topic, ["topics", topic, "configs"], {"topic_name": topic}
+        "BrokerConfig", ResourceType.BROKER, str(broker_id), path, {"broker_id": broker_id}
     )
 
 
-async def _describe(cluster: ClusterContext, resource: ConfigResource) -> list[dict[str, Any]]:
+def _topic_resource(topic: str) -> ConfigResource:
+    path: list[object] = ["topics", topic, "configs"]
+    return ConfigResource("TopicConfig", ResourceType.TOPIC, topic, path, {"topic_name": topic})
+
+
+async def _describe(cluster: ClusterContext, resource: ConfigResource) -> list[Json]:
     configs = await cluster.admin.configs.describe(resource.type, resource.name, node=resource.node)
     return [_config(cluster, resource, config) for config in configs]
 
 
-def _config(
-    cluster: ClusterContext, resource: ConfigResource, config: ConfigEntry
-) -> dict[str, Any]:
+def _config(cluster: ClusterContext, resource: ConfigResource, config: ConfigEntry) -> Json:
     source = SOURCES.get(config["config_source"], "UNKNOWN")
     crn = "/".join(
         f"{key}={value}" for key, value in resource.fields.items() if key != "config_type"
@@ -135,11 +136,11 @@ def _config(
     )
 
 
-async def _list(cluster: ClusterContext, resource: ConfigResource) -> dict[str, Any]:
+async def _list(cluster: ClusterContext, resource: ConfigResource) -> Json:
     return cluster.collection(resource.kind, resource.path, await _describe(cluster, resource))
 
 
-async def _get(cluster: ClusterContext, resource: ConfigResource, name: str) -> dict[str, Any]:
+async def _get(cluster: ClusterContext, resource: ConfigResource, name: str) -> Json:
     for config in await _describe(cluster, resource):
         if config["name"] == name:
             return config
@@ -164,29 +165,29 @@ Config = Annotated[str, Path(description="The name of the configuration property
 
 
 @router.get(f"{PREFIX}/broker-configs", summary="List cluster configs", name="of_cluster")
-async def list_cluster_configs(cluster: PathCluster) -> dict[str, Any]:
+async def list_cluster_configs(cluster: PathCluster) -> Json:
     """Return the cluster-wide broker defaults."""
-    return await _list(cluster, _cluster_resource())
+    return await _list(cluster, CLUSTER)
 
 
 @router.post(f"{PREFIX}/broker-configs:alter", status_code=204, summary="Alter cluster configs")
 async def alter_cluster(cluster: PathCluster, body: Changes) -> None:
     """Apply the changes atomically."""
-    await alter(cluster, _cluster_resource(), body)
+    await alter(cluster, CLUSTER, body)
 
 
 @router.get(
     f"{PREFIX}/broker-configs/{{name}}", summary="Get a cluster config", name="one_of_cluster"
 )
-async def get_cluster_config(cluster: PathCluster, name: Config) -> dict[str, Any]:
+async def get_cluster_config(cluster: PathCluster, name: Config) -> Json:
     """Return the property's value and source."""
-    return await _get(cluster, _cluster_resource(), name)
+    return await _get(cluster, CLUSTER, name)
 
 
 @router.put(f"{PREFIX}/broker-configs/{{name}}", status_code=204, summary="Set a cluster config")
 async def set_for_cluster(cluster: PathCluster, name: Config, body: Value) -> None:
     """Set the property for all brokers."""
-    await alter(cluster, _cluster_resource(), _change(name, body.value, "SET"))
+    await alter(cluster, CLUSTER, _change(name, body.value, "SET"))
 
 
 @router.delete(
@@ -194,7 +195,7 @@ async def set_for_cluster(cluster: PathCluster, name: Config, body: Value) -> No
 )
 async def reset_for_cluster(cluster: PathCluster, name: Config) -> None:
     """Reset the property to its default."""
-    await alter(cluster, _cluster_resource(), _change(name, None, "DELETE"))
+    await alter(cluster, CLUSTER, _change(name, None, "DELETE"))
 
 
 @router.get(
@@ -202,47 +203,33 @@ async def reset_for_cluster(cluster: PathCluster, name: Config) -> None:
     summary="List the configuration of all brokers",
     name="of_brokers",
 )
-async def list_all_broker_configs(cluster: PathCluster) -> dict[str, Any]:
+async def list_all_broker_configs(cluster: PathCluster) -> Json:
     """Return the configuration of every live broker."""
-    configs: list[dict[str, Any]] = []
+    configs: list[Json] = []
     for broker in cluster.description["brokers"]:
         configs += await _describe(cluster, _broker_resource(cluster, broker["broker_id"]))
     return cluster.collection("BrokerConfig", ["brokers", "-", "configs"], configs)
 
 
-@router.get(
-    f"{PREFIX}/brokers/{{broker_id}}/configs", summary="List broker configs", name="of_broker"
-)
-async def list_broker_configs(cluster: PathCluster, broker_id: BrokerId) -> dict[str, Any]:
+@router.get(f"{BROKER}/configs", summary="List broker configs", name="of_broker")
+async def list_broker_configs(cluster: PathCluster, broker_id: BrokerId) -> Json:
     """Return the configuration in effect on the broker."""
     return await _list(cluster, _broker_resource(cluster, broker_id))
 
 
-@router.post(
-    f"{PREFIX}/brokers/{{broker_id}}/configs:alter", status_code=204, summary="Alter broker configs"
-)
+@router.post(f"{BROKER}/configs:alter", status_code=204, summary="Alter broker configs")
 async def alter_broker(cluster: PathCluster, broker_id: BrokerId, body: Changes) -> None:
     """Apply the changes atomically."""
     await alter(cluster, _broker_resource(cluster, broker_id), body)
 
 
-@router.get(
-    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}",
-    summary="Get a broker config",
-    name="one_of_broker",
-)
-async def get_broker_config(
-    cluster: PathCluster, broker_id: BrokerId, name: Config
-) -> dict[str, Any]:
+@router.get(f"{BROKER}/configs/{{name}}", summary="Get a broker config", name="one_of_broker")
+async def get_broker_config(cluster: PathCluster, broker_id: BrokerId, name: Config) -> Json:
     """Return the property's value and source."""
     return await _get(cluster, _broker_resource(cluster, broker_id), name)
 
 
-@router.put(
-    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}",
-    status_code=204,
-    summary="Set a broker config",
-)
+@router.put(f"{BROKER}/configs/{{name}}", status_code=204, summary="Set a broker config")
 async def set_for_broker(
     cluster: PathCluster, broker_id: BrokerId, name: Config, body: Value
 ) -> None:
@@ -250,11 +237,7 @@ async def set_for_broker(
     await alter(cluster, _broker_resource(cluster, broker_id), _change(name, body.value, "SET"))
 
 
-@router.delete(
-    f"{PREFIX}/brokers/{{broker_id}}/configs/{{name}}",
-    status_code=204,
-    summary="Reset a broker config",
-)
+@router.delete(f"{BROKER}/configs/{{name}}", status_code=204, summary="Reset a broker config")
 async def reset_for_broker(cluster: PathCluster, broker_id: BrokerId, name: Config) -> None:
     """Remove the override, so that the cluster default applies."""
     await alter(cluster, _broker_resource(cluster, broker_id), _change(name, None, "DELETE"))
@@ -263,9 +246,9 @@ async def reset_for_broker(cluster: PathCluster, broker_id: BrokerId, name: Conf
 @router.get(
     f"{PREFIX}/topics/-/configs", summary="List the configs of all topics", name="of_topics"
 )
-async def list_all_topic_configs(cluster: PathCluster) -> dict[str, Any]:
+async def list_all_topic_configs(cluster: PathCluster) -> Json:
     """Return the configuration of all non-internal topics that the caller can describe."""
-    configs: list[dict[str, Any]] = []
+    configs: list[Json] = []
     for topic in await cluster.kafka.topics():
         if not topic["is_internal"]:
             configs += await _describe(cluster, _topic_resource(topic["name"]))
@@ -292,49 +275,31 @@ async def alter_topics(cluster: PathCluster, body: TopicsChanges) -> Response:
     return JSONResponse({"failures": failures}, 207) if failures else Response(status_code=204)
 
 
-@router.get(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs", summary="List topic configs", name="of_topic"
-)
-async def list_topic_configs(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+@router.get(f"{TOPIC}/configs", summary="List topic configs", name="of_topic")
+async def list_topic_configs(cluster: PathCluster, topic: TopicName) -> Json:
     """Return the topic's configuration, including inherited defaults."""
     return await _list(cluster, _topic_resource(topic))
 
 
-@router.post(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs:alter",
-    status_code=204,
-    summary="Alter topic configs",
-)
+@router.post(f"{TOPIC}/configs:alter", status_code=204, summary="Alter topic configs")
 async def alter_topic(cluster: PathCluster, topic: TopicName, body: Changes) -> None:
     """Apply the changes atomically."""
     await alter(cluster, _topic_resource(topic), body)
 
 
-@router.get(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}",
-    summary="Get a topic config",
-    name="one_of_topic",
-)
-async def get_topic_config(cluster: PathCluster, topic: TopicName, name: Config) -> dict[str, Any]:
+@router.get(f"{TOPIC}/configs/{{name}}", summary="Get a topic config", name="one_of_topic")
+async def get_topic_config(cluster: PathCluster, topic: TopicName, name: Config) -> Json:
     """Return the property's value and source."""
     return await _get(cluster, _topic_resource(topic), name)
 
 
-@router.put(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}",
-    status_code=204,
-    summary="Set a topic config",
-)
+@router.put(f"{TOPIC}/configs/{{name}}", status_code=204, summary="Set a topic config")
 async def set_for_topic(cluster: PathCluster, topic: TopicName, name: Config, body: Value) -> None:
     """Override the property for this topic."""
     await alter(cluster, _topic_resource(topic), _change(name, body.value, "SET"))
 
 
-@router.delete(
-    f"{PREFIX}/topics/{{topic:quoted}}/configs/{{name}}",
-    status_code=204,
-    summary="Reset a topic config",
-)
+@router.delete(f"{TOPIC}/configs/{{name}}", status_code=204, summary="Reset a topic config")
 async def reset_for_topic(cluster: PathCluster, topic: TopicName, name: Config) -> None:
     """Remove the override, so that the cluster default applies."""
     await alter(cluster, _topic_resource(topic), _change(name, None, "DELETE"))

@@ -13,6 +13,10 @@ from headrace.cluster.kafka import ClusterDescription, Kafka
 from headrace.proxy.routes import UserKafka, base_url
 
 PREFIX = "/clusters/{cluster_id}"
+BROKER = PREFIX + "/brokers/{broker_id}"
+TOPIC = PREFIX + "/topics/{topic:quoted}"
+
+Json = dict[str, Any]
 
 
 class ClusterContext:
@@ -31,17 +35,13 @@ class ClusterContext:
     def related(self, *parts: object) -> dict[str, str]:
         return {"related": self.url(*parts)}
 
-    def resource(
-        self, kind: str, path: list[object], crn: str = "", **fields: Any
-    ) -> dict[str, Any]:
+    def resource(self, kind: str, path: list[object], crn: str = "", **fields: Any) -> Json:
         """Build a resource. `crn` is the suffix of its Confluent Resource Name."""
         name = f"crn:///kafka={self.id}{f'/{crn}' if crn else ''}"
         metadata = {"self": self.url(*path), "resource_name": name}
         return {"kind": f"Kafka{kind}", "metadata": metadata, "cluster_id": self.id, **fields}
 
-    def collection(
-        self, kind: str, path: list[object], data: list[dict[str, Any]]
-    ) -> dict[str, Any]:
+    def collection(self, kind: str, path: list[object], data: list[Json]) -> Json:
         metadata = {"self": self.url(*path), "next": None}
         return {"kind": f"Kafka{kind}List", "metadata": metadata, "data": data}
 

@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 from fastapi import APIRouter, Path
 
 from headrace.cluster.errors import NO_GROUP, RequestError
 from headrace.cluster.kafka import LATEST
 from headrace.proxy.routes import PartitionNumber, TopicName
-from headrace.proxy.routes.v3.context import PREFIX, PathCluster
+from headrace.proxy.routes.v3.context import PREFIX, ClusterContext, Json, PathCluster
 
 if TYPE_CHECKING:
     from headrace.cluster.groups import GroupMember
-    from headrace.proxy.routes.v3.context import ClusterContext
 
 router = APIRouter(tags=["v3: consumer groups"])
 GROUP = f"{PREFIX}/consumer-groups/{{group:quoted}}"
@@ -30,7 +29,7 @@ def _group(
     assignor: str = "",
     *,
     has_members: bool = False,
-) -> dict[str, Any]:
+) -> Json:
     path: list[object] = ["consumer-groups", group]
     return cluster.resource(
         "ConsumerGroup",
@@ -52,7 +51,7 @@ def _state(name: str) -> str:
 
 
 @router.get(f"{PREFIX}/consumer-groups", summary="List consumer groups")
-async def groups(cluster: PathCluster) -> dict[str, Any]:
+async def groups(cluster: PathCluster) -> Json:
     """Return the consumer groups that the caller can describe."""
     listings = []
     for broker in cluster.description["brokers"]:
@@ -66,7 +65,7 @@ async def groups(cluster: PathCluster) -> dict[str, Any]:
 
 
 @router.get(GROUP, summary="Get a consumer group", name="one")
-async def get_group(cluster: PathCluster, group: Group) -> dict[str, Any]:
+async def get_group(cluster: PathCluster, group: Group) -> Json:
     """Return the group's state, type and assignor."""
     details = await cluster.admin.groups.describe(group)
     return _group(
@@ -79,7 +78,7 @@ async def get_group(cluster: PathCluster, group: Group) -> dict[str, Any]:
     )
 
 
-def _member(cluster: ClusterContext, group: str, member: GroupMember) -> dict[str, Any]:
+def _member(cluster: ClusterContext, group: str, member: GroupMember) -> Json:
     path: list[object] = ["consumer-groups", group, "consumers", member.member_id]
     return cluster.resource(
         "Consumer",
@@ -94,7 +93,7 @@ def _member(cluster: ClusterContext, group: str, member: GroupMember) -> dict[st
 
 
 @router.get(f"{GROUP}/consumers", summary="List consumers")
-async def consumers(cluster: PathCluster, group: Group) -> dict[str, Any]:
+async def consumers(cluster: PathCluster, group: Group) -> Json:
     """Return the members of the group."""
     description = await cluster.admin.groups.describe(group)
     resources = [_member(cluster, group, member) for member in description.members]
@@ -109,13 +108,13 @@ async def _find_member(cluster: ClusterContext, group: str, consumer: str) -> Gr
 
 
 @router.get(f"{GROUP}/consumers/{{consumer:quoted}}", summary="Get a consumer")
-async def consumer(cluster: PathCluster, group: Group, consumer: Consumer) -> dict[str, Any]:
+async def consumer(cluster: PathCluster, group: Group, consumer: Consumer) -> Json:
     """Return a member of the group, with a link to its assignments."""
     return _member(cluster, group, await _find_member(cluster, group, consumer))
 
 
 @router.get(f"{GROUP}/consumers/{{consumer:quoted}}/assignments", summary="List assignments")
-async def assignments(cluster: PathCluster, group: Group, consumer: Consumer) -> dict[str, Any]:
+async def assignments(cluster: PathCluster, group: Group, consumer: Consumer) -> Json:
     """Return the partitions that are assigned to a member."""
     member = await _find_member(cluster, group, consumer)
     path: list[object] = ["consumer-groups", group, "consumers", consumer, "assignments"]
@@ -145,22 +144,20 @@ async def assignment(
     consumer: Consumer,
     topic: TopicName,
     partition: PartitionNumber,
-) -> dict[str, Any]:
+) -> Json:
     """Return one partition of a consumer's assignment."""
-    items = (await assignments(cluster, group, consumer))["data"]
-    return _select(items, topic, partition, f"Consumer {consumer} has no assignment")
+    resources = (await assignments(cluster, group, consumer))["data"]
+    return _select(resources, topic, partition, f"Consumer {consumer} has no assignment")
 
 
-def _select(
-    items: list[dict[str, Any]], topic: str, partition: int, missing: str
-) -> dict[str, Any]:
-    for item in items:
-        if (item["topic_name"], item["partition_id"]) == (topic, partition):
-            return item
+def _select(resources: list[Json], topic: str, partition: int, missing: str) -> Json:
+    for resource in resources:
+        if (resource["topic_name"], resource["partition_id"]) == (topic, partition):
+            return resource
     raise RequestError(404, f"{missing} for {topic}-{partition}.")
 
 
-async def _lags(cluster: ClusterContext, group: str) -> list[dict[str, Any]]:
+async def _lags(cluster: ClusterContext, group: str) -> list[Json]:
     """Return the lag on each partition that has a committed offset."""
     description = await cluster.admin.groups.describe(group)
     committed = await cluster.admin.groups.committed_offsets(group)
@@ -169,49 +166,42 @@ async def _lags(cluster: ClusterContext, group: str) -> list[dict[str, Any]]:
     entries = []
     for tp, offset in sorted(committed.items()):
         owner = owners.get(tp)
-        entries.append(
-            {
-                "consumer_group_id": group,
-                "topic_name": tp.topic,
-                "partition_id": tp.partition,
-                "consumer_id": owner.member_id if owner else "",
-                "instance_id": owner.instance_id if owner else None,
-                "client_id": owner.client_id if owner else "",
-                "current_offset": offset,
-                "log_end_offset": ends[tp],
-                "lag": max(0, ends[tp] - offset),
-            }
+        lag = cluster.resource(
+            "ConsumerLag",
+            ["consumer-groups", group, "lags", tp.topic, "partitions", tp.partition],
+            f"consumer-group={group}/lag={tp.topic}-{tp.partition}",
+            consumer_group_id=group,
+            topic_name=tp.topic,
+            partition_id=tp.partition,
+            consumer_id=owner.member_id if owner else "",
+            instance_id=owner.instance_id if owner else None,
+            client_id=owner.client_id if owner else "",
+            current_offset=offset,
+            log_end_offset=ends[tp],
+            lag=max(0, ends[tp] - offset),
         )
+        entries.append(lag)
     return entries
 
 
 @router.get(f"{GROUP}/lags", summary="List consumer lags")
-async def lags(cluster: PathCluster, group: Group) -> dict[str, Any]:
+async def lags(cluster: PathCluster, group: Group) -> Json:
     """Return the committed offset, log end offset and lag of each partition."""
     path: list[object] = ["consumer-groups", group, "lags"]
-    resources = [
-        cluster.resource(
-            "ConsumerLag",
-            [*path, lag["topic_name"], "partitions", lag["partition_id"]],
-            f"consumer-group={group}/lag={lag['topic_name']}-{lag['partition_id']}",
-            **lag,
-        )
-        for lag in await _lags(cluster, group)
-    ]
-    return cluster.collection("ConsumerLag", path, resources)
+    return cluster.collection("ConsumerLag", path, await _lags(cluster, group))
 
 
 @router.get(f"{GROUP}/lags/{PARTITION}", summary="Get the lag on a partition")
 async def partition_lag(
     cluster: PathCluster, group: Group, topic: TopicName, partition: PartitionNumber
-) -> dict[str, Any]:
+) -> Json:
     """Return the group's committed offset and lag on one partition."""
-    items = (await lags(cluster, group))["data"]
-    return _select(items, topic, partition, f"Consumer group {group} has no committed offset")
+    resources = await _lags(cluster, group)
+    return _select(resources, topic, partition, f"Consumer group {group} has no committed offset")
 
 
 @router.get(f"{GROUP}/lag-summary", summary="Get the lag summary")
-async def lag_summary(cluster: PathCluster, group: Group) -> dict[str, Any]:
+async def lag_summary(cluster: PathCluster, group: Group) -> Json:
     """Return the total lag and the partition with the highest lag."""
     entries = await _lags(cluster, group)
     if not entries:

@@ -12,20 +12,16 @@ from headrace.proxy.envelope import split_v3_batch
 from headrace.proxy.produce_stream import ProduceStream
 from headrace.proxy.produce_v3 import SUCCESS, V3Producer
 from headrace.proxy.routes import Authenticated, TopicName, proxy_of
-from headrace.proxy.routes.v3.context import PREFIX, ClusterContext, PathCluster
+from headrace.proxy.routes.v3.context import TOPIC, ClusterContext, PathCluster
 
 if TYPE_CHECKING:
     from headrace.proxy.credentials import Credentials
 
 router = APIRouter(tags=["v3: records"])
-TOPIC = f"{PREFIX}/topics/{{topic:quoted}}"
 ENTRIES_MAX = 10
 ID_CHARS_MAX = 80
 MULTI_STATUS = 207
-PART = {
-    "type": ["object", "null"],
-    "properties": {"type": {"type": "string"}, "data": {}},
-}
+PART = {"type": ["object", "null"], "properties": {"type": {"type": "string"}, "data": {}}}
 RECORD: dict[str, Any] = {
     "type": "object",
     "properties": {

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import Annotated
 
 from fastapi import APIRouter, Response
 from pydantic import Field
@@ -14,11 +14,8 @@ from headrace.cluster.topics import OngoingReassignment
 from headrace.proxy.routes import INT_MAX, Model, PartitionNumber, TopicName, partition_of
 from headrace.proxy.routes.v3.clusters import BrokerId
 from headrace.proxy.routes.v3.configs import Text
-from headrace.proxy.routes.v3.context import PREFIX, PathCluster
+from headrace.proxy.routes.v3.context import PREFIX, TOPIC, ClusterContext, Json, PathCluster
 from headrace.web.numbers import NUMBER
-
-if TYPE_CHECKING:
-    from headrace.proxy.routes.v3.context import ClusterContext
 
 router = APIRouter(tags=["v3: topics"])
 OK = 200
@@ -55,7 +52,7 @@ class Partitions(Model):
     partitions_count: Annotated[int, NUMBER] = Field(ge=1, le=INT_MAX)
 
 
-def _topic(cluster: ClusterContext, topic: dict[str, Any]) -> dict[str, Any]:
+def _topic(cluster: ClusterContext, topic: Json) -> Json:
     name, partitions = topic["name"], topic["partitions"]
     path: list[object] = ["topics", name]
     return cluster.resource(
@@ -74,14 +71,14 @@ def _topic(cluster: ClusterContext, topic: dict[str, Any]) -> dict[str, Any]:
 
 
 @router.get(f"{PREFIX}/topics", summary="List topics")
-async def topics(cluster: PathCluster) -> dict[str, Any]:
+async def topics(cluster: PathCluster) -> Json:
     """Return the topics that the caller can describe."""
     metadata = sorted(await cluster.kafka.topics(), key=lambda topic: topic["name"])
     return cluster.collection("Topic", ["topics"], [_topic(cluster, topic) for topic in metadata])
 
 
 @router.post(f"{PREFIX}/topics", status_code=201, summary="Create a topic")
-async def create(cluster: PathCluster, body: NewTopic, response: Response) -> dict[str, Any]:
+async def create(cluster: PathCluster, body: NewTopic, response: Response) -> Json:
     """With `validate_only`, check the request without creating the topic and return 200."""
     spec = TopicSpec(
         body.topic_name,
@@ -101,32 +98,26 @@ async def create(cluster: PathCluster, body: NewTopic, response: Response) -> di
     )
 
 
-async def _metadata(cluster: ClusterContext, topic: str) -> dict[str, Any]:
-    return (await cluster.kafka.topics([topic]))[0]
-
-
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}", summary="Get a topic", name="one")
-async def get_topic(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+@router.get(TOPIC, summary="Get a topic", name="one")
+async def get_topic(cluster: PathCluster, topic: TopicName) -> Json:
     """Return the topic with links to its partitions and configuration."""
-    return _topic(cluster, await _metadata(cluster, topic))
+    return _topic(cluster, await cluster.kafka.topic(topic))
 
 
-@router.patch(f"{PREFIX}/topics/{{topic:quoted}}", summary="Add partitions", name="grow")
-async def add_partitions(
-    cluster: PathCluster, topic: TopicName, body: Partitions
-) -> dict[str, Any]:
+@router.patch(TOPIC, summary="Add partitions", name="grow")
+async def add_partitions(cluster: PathCluster, topic: TopicName, body: Partitions) -> Json:
     """Increase the partition count. It cannot be decreased."""
     await cluster.admin.topics.set_partition_count(topic, body.partitions_count)
-    return _topic(cluster, await _metadata(cluster, topic))
+    return _topic(cluster, await cluster.kafka.topic(topic))
 
 
-@router.delete(f"{PREFIX}/topics/{{topic:quoted}}", status_code=204, summary="Delete a topic")
+@router.delete(TOPIC, status_code=204, summary="Delete a topic")
 async def delete(cluster: PathCluster, topic: TopicName) -> None:
     """Delete the topic and all of its records."""
     await cluster.admin.topics.delete(topic)
 
 
-def _partition(cluster: ClusterContext, topic: str, partition: dict[str, Any]) -> dict[str, Any]:
+def _partition(cluster: ClusterContext, topic: str, partition: Json) -> Json:
     index, leader = partition["partition_index"], partition["leader_id"]
     path: list[object] = ["topics", topic, "partitions", index]
     return cluster.resource(
@@ -141,22 +132,22 @@ def _partition(cluster: ClusterContext, topic: str, partition: dict[str, Any]) -
     )
 
 
-@router.get(f"{PREFIX}/topics/{{topic:quoted}}/partitions", summary="List partitions")
-async def partitions(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+@router.get(f"{TOPIC}/partitions", summary="List partitions")
+async def partitions(cluster: PathCluster, topic: TopicName) -> Json:
     """Return the topic's partitions with links to their leaders."""
-    metadata = (await _metadata(cluster, topic))["partitions"]
+    metadata = (await cluster.kafka.topic(topic))["partitions"]
     resources = [_partition(cluster, topic, partition) for partition in metadata]
     return cluster.collection("Partition", ["topics", topic, "partitions"], resources)
 
 
-async def _reassignments(cluster: ClusterContext, topic: str | None) -> list[dict[str, Any]]:
+async def _reassignments(cluster: ClusterContext, topic: str | None) -> list[Json]:
     return [
         _reassignment(cluster, ongoing)
         for ongoing in await cluster.admin.topics.reassignments(topic)
     ]
 
 
-def _reassignment(cluster: ClusterContext, reassignment: OngoingReassignment) -> dict[str, Any]:
+def _reassignment(cluster: ClusterContext, reassignment: OngoingReassignment) -> Json:
     topic, index, adding, removing = reassignment
     path: list[object] = ["topics", topic, "partitions", index]
     return cluster.resource(
@@ -176,68 +167,60 @@ def _reassignment(cluster: ClusterContext, reassignment: OngoingReassignment) ->
     summary="List all reassignments",
     name="all_moves",
 )
-async def list_reassignments(cluster: PathCluster) -> dict[str, Any]:
+async def list_reassignments(cluster: PathCluster) -> Json:
     """Return the reassignments in progress for all topics."""
     path: list[object] = ["topics", "-", "partitions", "-", "reassignment"]
     return cluster.collection("Reassignment", path, await _reassignments(cluster, None))
 
 
 @router.get(
-    f"{PREFIX}/topics/{{topic:quoted}}/partitions/-/reassignment",
-    summary="List a topic's reassignments",
-    name="moves",
+    f"{TOPIC}/partitions/-/reassignment", summary="List a topic's reassignments", name="moves"
 )
-async def list_topic_reassignments(cluster: PathCluster, topic: TopicName) -> dict[str, Any]:
+async def list_topic_reassignments(cluster: PathCluster, topic: TopicName) -> Json:
     """Return the topic's reassignments in progress."""
     path: list[object] = ["topics", topic, "partitions", "-", "reassignment"]
     return cluster.collection("Reassignment", path, await _reassignments(cluster, topic))
 
 
-PARTITION = f"{PREFIX}/topics/{{topic:quoted}}/partitions/{{partition}}"
+PARTITION = f"{TOPIC}/partitions/{{partition}}"
 
 
 @router.get(PARTITION, summary="Get a partition")
-async def partition(
-    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
-) -> dict[str, Any]:
+async def partition(cluster: PathCluster, topic: TopicName, partition: PartitionNumber) -> Json:
     """Return the partition with a link to its leader."""
-    return _partition(cluster, topic, partition_of(await _metadata(cluster, topic), partition))
+    return _partition(cluster, topic, partition_of(await cluster.kafka.topic(topic), partition))
 
 
 @router.get(f"{PARTITION}/offset", summary="Get partition offsets")
-async def offset(
-    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
-) -> dict[str, Any]:
+async def offset(cluster: PathCluster, topic: TopicName, partition: PartitionNumber) -> Json:
     """Return the log start offset and the log end offset."""
-    partition_of(await _metadata(cluster, topic), partition)
+    partition_of(await cluster.kafka.topic(topic), partition)
     tp = TopicPartition(topic, partition)
-    start, end = await cluster.kafka.bounds(tp)
+    start, end = await cluster.kafka.bounds([tp])
     return cluster.resource(
         "PartitionOffset",
         ["topics", topic, "partitions", partition, "offset"],
         f"topic={topic}/partition={partition}/offset",
         topic_name=topic,
         partition_id=partition,
-        earliest_offset=start,
-        latest_offset=end,
+        earliest_offset=start[tp],
+        latest_offset=end[tp],
     )
 
 
 @router.get(f"{PARTITION}/reassignment", summary="Get a partition's reassignment", name="move")
 async def get_reassignment(
     cluster: PathCluster, topic: TopicName, partition: PartitionNumber
-) -> dict[str, Any]:
+) -> Json:
     """The replica lists are empty if no reassignment is in progress."""
-    partition_of(await _metadata(cluster, topic), partition)
+    partition_of(await cluster.kafka.topic(topic), partition)
     for reassignment in await _reassignments(cluster, topic):
         if reassignment["partition_id"] == partition:
             return reassignment
     return _reassignment(cluster, OngoingReassignment(topic, partition, [], []))
 
 
-def replica(
-    cluster: ClusterContext, topic: str, partition: dict[str, Any], broker_id: int
-) -> dict[str, Any]:
+def replica(cluster: ClusterContext, topic: str, partition: Json, broker_id: int) -> Json:
     index = partition["partition_index"]
     path: list[object] = ["topics", topic, "partitions", index, "replicas", broker_id]
     return cluster.resource(
@@ -254,11 +237,9 @@ def replica(
 
 
 @router.get(f"{PARTITION}/replicas", summary="List replicas")
-async def replicas(
-    cluster: PathCluster, topic: TopicName, partition: PartitionNumber
-) -> dict[str, Any]:
+async def replicas(cluster: PathCluster, topic: TopicName, partition: PartitionNumber) -> Json:
     """Return each replica's broker and whether it is the leader or in sync."""
-    metadata = partition_of(await _metadata(cluster, topic), partition)
+    metadata = partition_of(await cluster.kafka.topic(topic), partition)
     resources = [replica(cluster, topic, metadata, broker) for broker in metadata["replica_nodes"]]
     path: list[object] = ["topics", topic, "partitions", partition, "replicas"]
     return cluster.collection("Replica", path, resources)
@@ -267,9 +248,9 @@ async def replicas(
 @router.get(f"{PARTITION}/replicas/{{broker_id}}", summary="Get a replica", name="one_replica")
 async def get_replica(
     cluster: PathCluster, topic: TopicName, partition: PartitionNumber, broker_id: BrokerId
-) -> dict[str, Any]:
+) -> Json:
     """Return the partition's replica on a broker."""
-    metadata = partition_of(await _metadata(cluster, topic), partition)
+    metadata = partition_of(await cluster.kafka.topic(topic), partition)
     if broker_id not in metadata["replica_nodes"]:
         raise RequestError(404, f"Replica {broker_id} cannot be found.")
     return replica(cluster, topic, metadata, broker_id)
