@@ -25,7 +25,7 @@ def test_inline_scripts_are_allowed_only_by_hash(tmp_path):
     assert (missing.status_code, missing.text) == (404, "documentation page not found")
 
 
-def test_link_is_shown_only_if_the_site_is_built(page):
+def test_console_links_to_the_site(page):
     page.goto("/topics")
     expect(page.get_by_role("link", name="Documentation", exact=True)).to_have_count(1)
     assert page.request.get("/manual/").status == 200

@@ -124,7 +124,7 @@ fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion]
 
 impl Loaded {
     pub fn read(files: &TlsFiles) -> Result<Loaded, LoadError> {
-        let contents = files.paths().map(contents).collect::<Result<Vec<_>, _>>()?;
+        let contents = files.paths().map(read).collect::<Result<Vec<_>, _>>()?;
         let chain = certificates(&files.certificate, &contents[0])?;
         let secret = key(&files.key, &contents[1])?;
         let mut expires = earliest_expiry(&files.certificate, &chain)?;
