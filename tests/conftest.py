@@ -38,10 +38,11 @@ def pytest_configure(config: pytest.Config) -> None:
     # Results must not depend on earlier runs or on machine load.
     suppressed = [HealthCheck.too_slow]
     settings.register_profile(
-        "stable", database=None, deadline=None, suppress_health_check=suppressed
+        "stable", database=None, derandomize=False, deadline=None, suppress_health_check=suppressed
     )
     settings.load_profile("stable")
-    config.option.hypothesis_seed = config.option.hypothesis_seed or SEED
+    # Hypothesis ignores a seed of 0 unless it is a string.
+    config.option.hypothesis_seed = config.option.hypothesis_seed or str(SEED)
     # A shell's background job ignores SIGINT, and child processes would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
