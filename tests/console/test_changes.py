@@ -186,3 +186,18 @@ def test_reassignment_in_progress_is_canceled(page, cluster):
     page.get_by_role("button", name="Cancel reassignments").click()
     expect(page.locator("main")).to_contain_text("No reassignments in progress", timeout=60_000)
     assert replicas(page) == before
+
+
+@pytest.mark.parametrize(
+    ("path", "form", "message"),
+    [
+        ("/topics", {"name": "new", "partitions": "--1"}, "is not an integer"),
+        ("/topics", {"name": "new", "replicas": "9" * 5000}, "is not an integer"),
+        (f"/topics/{TOPIC}/settings", {"key": "cleanup.policy", "value": "x"}, "cleanup.policy: "),
+    ],
+)
+def test_invalid_form_value_is_explained(cluster, path, form, message):
+    console = cluster.info["nodes"][0]["console"]
+    response = httpx.post(console + path, data=form, headers={"sec-fetch-site": "same-origin"})
+    assert response.status_code == 400
+    assert message in response.text

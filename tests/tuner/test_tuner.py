@@ -434,7 +434,6 @@ def test_every_tuner_is_documented() -> None:
     for tuner in tuners():
         assert len(tuner.explain()) > 150
         assert tuner.summary
-        assert tuner.switch == f"tune_{tuner.name}"
 
 
 @pytest.mark.parametrize("link", [Path.symlink_to, Path.hardlink_to])

@@ -23,6 +23,8 @@ HEALTH_REASONS = Literal[
     "leaderless_partitions",
     "under_replicated_partitions",
 ]
+# Pydantic and JSON Schema disagree on whether these two characters are whitespace.
+NOT_BLANK = r"[\S\x85\uFEFF]"
 
 
 class Answer(BaseModel):
@@ -290,7 +292,7 @@ class PermitWish(RequestModel):
     holder: str = Field(
         min_length=1,
         max_length=200,
-        pattern=r"\S",
+        pattern=NOT_BLANK,
         description="Name of the holder; requests with the same name share the permit.",
     )
     node_id: Annotated[int, Field(ge=0, le=2**31 - 1), NUMBER] | None = Field(

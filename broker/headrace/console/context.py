@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from typing import TYPE_CHECKING, Any, TypeVar
 from urllib.parse import parse_qsl, quote, unquote, urlencode
 
@@ -157,7 +158,7 @@ async def read_form(request: Request) -> Form:
 
 def parse_int(text: str, field: str) -> int:
     """Parse a signed integer from user input. Raises HTTPException."""
-    if not text.lstrip("+-").isdecimal() or abs(int(text)) > OFFSET_MAX:
+    if not re.fullmatch(r"[+-]?\d{1,19}", text) or abs(int(text)) > OFFSET_MAX:
         raise HTTPException(400, f"{field}: {text!r} is not an integer")
     return int(text)
 

@@ -37,7 +37,7 @@ def number(count: int | None) -> str:
 
 def config_hint(name: str, value: str | None) -> str:
     """Return a size or duration setting in readable units, or "" if it needs no conversion."""
-    if value is None or not value.lstrip("-").isdecimal():
+    if value is None or not value.removeprefix("-").isdecimal():
         return ""
     count = int(value)
     if name.endswith((".ms", ".bytes")) and (count < 0 or count >= 2**63 - 1):

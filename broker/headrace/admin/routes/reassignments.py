@@ -5,7 +5,15 @@ from typing import Annotated
 from fastapi import APIRouter, Query, Response
 
 from headrace.admin.errors import CONFLICT, NOT_FOUND
-from headrace.admin.models import Decommission, Leave, LeaveWish, Moves, Permit, PermitWish
+from headrace.admin.models import (
+    NOT_BLANK,
+    Decommission,
+    Leave,
+    LeaveWish,
+    Moves,
+    Permit,
+    PermitWish,
+)
 from headrace.admin.routes.brokers import NodeId
 from headrace.admin.state import State
 from headrace.errors import NotFoundError
@@ -13,7 +21,13 @@ from headrace.errors import NotFoundError
 router = APIRouter(prefix="/v1", tags=["nodes"])
 
 Holder = Annotated[
-    str, Query(min_length=1, max_length=200, pattern=r"\S", description="The permit holder's name.")
+    str,
+    Query(
+        min_length=1,
+        max_length=200,
+        pattern=NOT_BLANK,
+        description="The permit holder's name.",
+    ),
 ]
 
 

@@ -11,7 +11,7 @@ from starlette.exceptions import HTTPException
 from headrace.cluster.configs import ConfigChange, ConfigSource, ResourceType
 from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
 from headrace.cluster.topic_spec import TopicSpec
-from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
+from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate, parse_int
 from headrace.console.lag import topic_groups
 from headrace.console.plots import day_chart
 from headrace.units import InvalidValueError, config_value
@@ -56,12 +56,9 @@ async def _topics(context: RequestContext) -> Response:
 @ROUTES.post("/topics")
 async def _create(context: RequestContext, form: Form) -> Response:
     name = form.get("name", "").strip()
-    numbers = [form.get(key, "").strip() or "-1" for key in ("partitions", "replicas")]
-    if not all(text.lstrip("-").isdecimal() for text in numbers):
-        raise HTTPException(
-            400, "partitions and replication factor must be integers, or empty for the default"
-        )
-    spec = TopicSpec(name, int(numbers[0]), int(numbers[1]))
+    partitions = parse_int(form.get("partitions", "").strip() or "-1", "partitions")
+    replicas = parse_int(form.get("replicas", "").strip() or "-1", "replication factor")
+    spec = TopicSpec(name, partitions, replicas)
     await context.admin.topics.create(spec, timeout_ms=TIMEOUT_MS)
     return context.redirect(topic_url(name), f"Topic {name} created.")
 
