@@ -58,7 +58,7 @@ def test_producers_block_until_space_is_freed(volume, start_cluster):
 
     producer = Producer({"bootstrap.servers": cluster.bootstrap})
     produced = 0
-    while readiness(admins[0])[0] == 200:
+    while any(readiness(node)[0] == 200 for node in admins):
         assert produced < RECORDS_MAX, "the disk did not fill up"
         for _ in range(50):
             produced += 1
@@ -69,7 +69,9 @@ def test_producers_block_until_space_is_freed(volume, start_cluster):
     assert (status, "nearly full" in body) == (503, True)
     health = admin_get(admins[1], "/v1/cluster/health_overview")
     assert "nodes_out_of_service" in health["unhealthy_reasons"]
-    # The error is retriable, so the records stay queued.
+    # The error is retriable, so a record that is produced now stays queued.
+    produced += 1
+    producer.produce(TOPIC, VALUE, partition=0, on_delivery=on_delivery)
     waiting = producer.flush(3)
     assert waiting > 0
     # Existing records can still be read and deleted.

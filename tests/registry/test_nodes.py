@@ -91,7 +91,7 @@ def test_registry_starts_once_its_port_is_free(cluster):
         environment = {**os.environ, "PYTHONPATH": str(ROOT / "broker")}
         with (directory / "log").open("a") as log:
             process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
-        message = "no schema registry on this node yet"
+        message = "schema registry not started, retrying"
         eventually(lambda: message in (directory / "log").read_text(), "the node logs the conflict")
     eventually(lambda: is_ready(node["registry"]), "clients find the registry")
     process.terminate()

@@ -44,7 +44,7 @@ def test_permissions_are_checked_at_deployment_and_at_run_time(cluster):
         return partition["state"], partition["error"]
 
     headrace("topic", "create", "orders", "clean", "--brokers", cluster.bootstrap)
-    assert "User:ann may not alter the cluster" in deploy()
+    assert "User:ann needs ALTER on the cluster" in deploy()
     acl("create", "alter", "cluster")
     acl("create", "describe", "cluster")
     assert "User:ann is not authorized to read topic 'orders'" in deploy()
