@@ -27,7 +27,7 @@ HEALTH_REASONS = Literal[
 NOT_BLANK = r"[\S\x85\uFEFF]"
 
 
-class Answer(BaseModel):
+class ResponseModel(BaseModel):
     """An empty response, and the base of all others."""
 
     model_config = ConfigDict(extra="ignore", frozen=True)
@@ -44,33 +44,33 @@ def leader_or_minus_one(node_id: int | None) -> int:
     return -1 if node_id is None else node_id
 
 
-class ErrorBody(Answer):
+class ErrorBody(ResponseModel):
     code: str = Field(description="Machine-readable error code.", examples=["not_found"])
     message: str = Field(description="Human-readable error message.")
 
 
-class Ready(Answer):
+class Ready(ResponseModel):
     """The node's readiness."""
 
     status: Literal["ready", "starting", "stopping", "out_of_service"]
     reason: str | None = Field(default=None, description="Why the node is out of service.")
 
 
-class Live(Answer):
+class Live(ResponseModel):
     """The node's liveness."""
 
     status: Literal["live", "lost"]
     reason: str | None = Field(default=None, description="Why the node must be restarted.")
 
 
-class CaughtUp(Answer):
+class CaughtUp(ResponseModel):
     """Whether the node's replicas have caught up since startup."""
 
     status: Literal["caught_up", "behind"]
     reason: str | None = Field(default=None, description="Why the node has not caught up.")
 
 
-class Address(Answer):
+class Address(ResponseModel):
     address: str
     port: int
 
@@ -81,7 +81,7 @@ class KafkaListener(Address):
     name: str
 
 
-class MaintenanceStatus(Answer):
+class MaintenanceStatus(ResponseModel):
     """The progress of draining leadership from a node in maintenance mode."""
 
     draining: bool
@@ -109,7 +109,7 @@ class MaintenanceStatus(Answer):
         )
 
 
-class Broker(Answer):
+class Broker(ResponseModel):
     """A registered node."""
 
     node_id: int
@@ -163,7 +163,7 @@ class Broker(Answer):
         )
 
 
-class Risks(Answer):
+class Risks(ResponseModel):
     """Partitions affected if the node stopped now. Long lists are truncated."""
 
     rf1_offline: list[str] = Field(description="Partitions whose only replica is on this node.")
@@ -173,7 +173,7 @@ class Risks(Answer):
     )
 
 
-class RestartProbe(Answer):
+class RestartProbe(ResponseModel):
     """Whether a node can be stopped safely, and whether its replicas are in sync."""
 
     node_id: int
@@ -194,7 +194,7 @@ class RestartProbe(Answer):
         return cls.model_validate({**raw, "in_sync_percent": percent})
 
 
-class Move(Answer):
+class Move(ResponseModel):
     """An ongoing partition reassignment."""
 
     topic: str
@@ -205,7 +205,7 @@ class Move(Answer):
     left_bytes: int = Field(description="Bytes remaining to be copied.")
 
 
-class LeavingNode(Answer):
+class LeavingNode(ResponseModel):
     """A node that is being decommissioned."""
 
     node_id: int
@@ -216,7 +216,7 @@ class LeavingNode(Answer):
     )
 
 
-class Moves(Answer):
+class Moves(ResponseModel):
     """Ongoing reassignments and decommissions."""
 
     moves: list[Move]
@@ -225,7 +225,7 @@ class Moves(Answer):
     balancer: bool = Field(description="Whether the partition balancer is enabled.")
 
 
-class Decommission(Answer):
+class Decommission(ResponseModel):
     """The progress of decommissioning a node."""
 
     finished: Literal[False] = False
@@ -246,7 +246,7 @@ class Decommission(Answer):
         )
 
 
-class Permit(Answer):
+class Permit(ResponseModel):
     """The restart permit."""
 
     holder: str
@@ -261,7 +261,7 @@ class Permit(Answer):
         return cls(holder=raw["holder"], node_id=raw["node_id"], until=until)
 
 
-class Leave(Answer):
+class Leave(ResponseModel):
     """Whether this node may stop now."""
 
     may_stop: bool
@@ -308,7 +308,7 @@ class PermitWish(RequestModel):
     )
 
 
-class Partition(Answer):
+class Partition(ResponseModel):
     """A partition, its leader and its replicas."""
 
     ns: Literal["kafka"]
@@ -333,7 +333,7 @@ class Partition(Answer):
         return cls.model_validate({**raw, "raft_group_id": raw["group"], "leader": leader})
 
 
-class Replica(Answer):
+class Replica(ResponseModel):
     """A replica on this node."""
 
     topic: str | None = Field(description="Null for the controller replica.")
@@ -349,7 +349,7 @@ class Replica(Answer):
     )
 
 
-class Copy(Answer):
+class Copy(ResponseModel):
     """The recoverable data of one replica."""
 
     node_id: int
@@ -370,14 +370,14 @@ class Copy(Answer):
     error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
 
 
-class Copies(Answer):
+class Copies(ResponseModel):
     """The recoverable data of each replica of a partition."""
 
     leader_id: int | None = Field(description="Null if the partition is leaderless.")
     copies: list[Copy]
 
 
-class Recovered(Answer):
+class Recovered(ResponseModel):
     """The result of recovering a partition from one replica."""
 
     leader_id: int
@@ -387,13 +387,13 @@ class Recovered(Answer):
     )
 
 
-class TransferResult(Answer):
+class TransferResult(ResponseModel):
     """The leader after a transfer."""
 
     leader_id: int
 
 
-class InternalTopicBelowTarget(Answer):
+class InternalTopicBelowTarget(ResponseModel):
     """An internal topic with fewer replicas than its configuration and the cluster allow."""
 
     topic: str
@@ -401,14 +401,14 @@ class InternalTopicBelowTarget(Answer):
     target_replication_factor: int
 
 
-class NodeTrouble(Answer):
+class NodeTrouble(ResponseModel):
     """A node that is running but out of service."""
 
     node_id: int
     why: str = Field(description="The problem and how to fix it.")
 
 
-class HealthOverview(Answer):
+class HealthOverview(ResponseModel):
     """Cluster health. Each list has at most `limit` partitions."""
 
     is_healthy: bool
@@ -438,11 +438,11 @@ class HealthOverview(Answer):
     bytes_in_cloud_storage: Literal[0] = 0
 
 
-class ClusterUuid(Answer):
+class ClusterUuid(ResponseModel):
     cluster_uuid: str
 
 
-class ClusterInfo(Answer):
+class ClusterInfo(ResponseModel):
     """The identity of the cluster and of this node."""
 
     cluster_uuid: str | None
@@ -455,7 +455,7 @@ class ClusterInfo(Answer):
     ready: bool
 
 
-class Topic(Answer):
+class Topic(ResponseModel):
     name: str
     topic_id: str
     internal: bool
@@ -463,7 +463,7 @@ class Topic(Answer):
     replication_factor: int
 
 
-class ConfigEntry(Answer):
+class ConfigEntry(ResponseModel):
     """A property and its effective value."""
 
     name: str
@@ -485,7 +485,7 @@ class ClusterConfigChange(RequestModel):
     remove: list[str] = Field(default_factory=list, max_length=256)
 
 
-class ClusterConfigResult(Answer):
+class ClusterConfigResult(ResponseModel):
     """The metadata version after the change."""
 
     config_version: int

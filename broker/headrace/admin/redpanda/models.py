@@ -6,7 +6,14 @@ from typing import TYPE_CHECKING, Any, Literal
 
 from pydantic import Field
 
-from headrace.admin.models import Address, Answer, Broker, KafkaListener, Risks, leader_or_minus_one
+from headrace.admin.models import (
+    Address,
+    Broker,
+    KafkaListener,
+    ResponseModel,
+    Risks,
+    leader_or_minus_one,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -14,12 +21,12 @@ if TYPE_CHECKING:
     from headrace.bridge import models as engine
 
 
-class RedpandaError(Answer):
+class RedpandaError(ResponseModel):
     code: int = Field(description="The HTTP status.")
     message: str = Field(description="Human-readable error message.")
 
 
-class ReplicaPlace(Answer):
+class ReplicaPlace(ResponseModel):
     """The location of a replica."""
 
     node_id: int = Field(ge=0, le=2**31 - 1)
@@ -32,7 +39,7 @@ class ReplicaPlace(Answer):
         return [cls(node_id=node) for node in nodes]
 
 
-class RedpandaPartition(Answer):
+class RedpandaPartition(ResponseModel):
     """A partition with its replicas as objects."""
 
     ns: str
@@ -58,7 +65,7 @@ class RedpandaPartition(Answer):
         )
 
 
-class LocalSummary(Answer):
+class LocalSummary(ResponseModel):
     """Partitions with a replica on this node."""
 
     count: int
@@ -66,13 +73,13 @@ class LocalSummary(Answer):
     under_replicated: int = Field(description="Under-replicated partitions that this node leads.")
 
 
-class PartitionName(Answer):
+class PartitionName(ResponseModel):
     ns: str
     topic: str
     partition: int
 
 
-class MajorityLost(Answer):
+class MajorityLost(ResponseModel):
     """A partition that has no quorum without the dead nodes."""
 
     ntp: PartitionName
@@ -80,7 +87,7 @@ class MajorityLost(Answer):
     dead_nodes: list[int] = Field(description="Dead nodes that host a replica.")
 
 
-class NodeConfig(Answer):
+class NodeConfig(ResponseModel):
     """This node's ID, rack and advertised addresses."""
 
     node_id: int
@@ -89,14 +96,14 @@ class NodeConfig(Answer):
     advertised_kafka_api: list[KafkaListener]
 
 
-class BrokerUuid(Answer):
+class BrokerUuid(ResponseModel):
     """The UUID of a node's data directory."""
 
     node_id: int
     uuid: str
 
 
-class ClusterView(Answer):
+class ClusterView(ResponseModel):
     """This node's view of the cluster membership."""
 
     version: int = Field(description="Index of the last applied controller entry.")
@@ -112,19 +119,19 @@ class RestartRisks(Risks):
     )
 
 
-class PreRestart(Answer):
+class PreRestart(ResponseModel):
     """The risks of stopping this node now."""
 
     risks: RestartRisks
 
 
-class PostRestart(Answer):
+class PostRestart(ResponseModel):
     """The node's progress in catching up after a restart."""
 
     load_reclaimed_pc: int = Field(description="Percentage of replicas that are in sync.")
 
 
-class ConfigStatus(Answer):
+class ConfigStatus(ResponseModel):
     """The version of the cluster configuration that a node has applied."""
 
     node_id: int
@@ -138,12 +145,12 @@ class ConfigStatus(Answer):
     unknown: list[str] = Field(default=[], description="Always empty; unknown keys are rejected.")
 
 
-class BalancerStatus(Answer):
+class BalancerStatus(ResponseModel):
     status: Literal["off", "ready", "in_progress"]
     current_reassignments_count: int = Field(description="Number of ongoing reassignments.")
 
 
-class Reconfiguration(Answer):
+class Reconfiguration(ResponseModel):
     """An ongoing partition reassignment."""
 
     ns: Literal["kafka"] = "kafka"
@@ -169,7 +176,7 @@ class Reconfiguration(Answer):
         )
 
 
-class Features(Answer):
+class Features(ResponseModel):
     """Feature levels of the cluster and of this node."""
 
     cluster_version: int = Field(description="The cluster's feature level.")
@@ -179,13 +186,13 @@ class Features(Answer):
     )
 
 
-class License(Answer):
+class License(ResponseModel):
     """Headrace needs no license key."""
 
     loaded: Literal[False] = False
 
 
-class Enterprise(Answer):
+class Enterprise(ResponseModel):
     """Every feature is free."""
 
     license_status: Literal["not_present"] = "not_present"

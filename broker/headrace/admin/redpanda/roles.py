@@ -7,7 +7,7 @@ from fastapi import Path, Query, Request, Response
 from pydantic import BeforeValidator, Field
 
 from headrace.admin.auth import authenticated_user
-from headrace.admin.models import Answer, RequestModel
+from headrace.admin.models import RequestModel, ResponseModel
 from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import AdminState, State
@@ -49,24 +49,24 @@ class RoleFilter(RequestModel):
     principal_type: PrincipalType = Field(default="User", description="The type of `principal`.")
 
 
-class RoleLine(Answer):
+class RoleLine(ResponseModel):
     name: str
 
 
-class RoleList(Answer):
+class RoleList(ResponseModel):
     roles: list[RoleLine]
 
 
-class Role(Answer):
+class Role(ResponseModel):
     name: str
     members: list[Member]
 
 
-class Members(Answer):
+class Members(ResponseModel):
     members: list[Member]
 
 
-class Changed(Answer):
+class Changed(ResponseModel):
     """The result of a membership change."""
 
     role: str

@@ -7,7 +7,7 @@ from fastapi import Query
 from pydantic import BeforeValidator, Field, IPvAnyAddress, WithJsonSchema, model_validator
 
 from headrace.admin.alerts import Interface, Issue, alerts
-from headrace.admin.models import Answer, RequestModel
+from headrace.admin.models import RequestModel, ResponseModel
 from headrace.admin.redpanda.errors import NOT_FOUND, redpanda_router
 from headrace.admin.redpanda.users import MAX_NAME_LENGTH
 from headrace.admin.state import State
@@ -136,7 +136,7 @@ class NewRules(RequestModel):
     rules: list[Rule] = Field(max_length=1000)
 
 
-class Verdict(Answer):
+class Verdict(ResponseModel):
     """The result of an authorization check."""
 
     allowed: bool
@@ -150,7 +150,7 @@ class Verdict(Answer):
     rule: Rule | None
 
 
-class Alert(Answer):
+class Alert(ResponseModel):
     """A security weakness or an expiring certificate."""
 
     affected_interface: Interface
@@ -159,13 +159,13 @@ class Alert(Answer):
     description: str = Field(description="The problem and how to fix it.")
 
 
-class Report(Answer):
+class Report(ResponseModel):
     """This node's security alerts."""
 
     alerts: list[Alert]
 
 
-class Stored(Answer):
+class Stored(ResponseModel):
     """An empty response."""
 
 

@@ -10,7 +10,7 @@ from pydantic import ConfigDict, Field, ValidationError
 from starlette.exceptions import HTTPException
 
 from headrace.admin.auth import authenticated_user
-from headrace.admin.models import Answer, RequestModel
+from headrace.admin.models import RequestModel, ResponseModel
 from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.state import State  # noqa: TC001 - FastAPI reads it at run time
 from headrace.errors import InvalidArgumentError
@@ -48,13 +48,13 @@ class Deploy(Definition):
     )
 
 
-class Revised(Answer):
+class Revised(ResponseModel):
     """The deployed revision."""
 
     revision: int
 
 
-class PartitionStatus(Answer):
+class PartitionStatus(ResponseModel):
     """A transform's progress on one input partition."""
 
     node_id: int = Field(description="The partition leader, or -1 if there is none.")
@@ -96,7 +96,7 @@ class Resume(RequestModel):
     skip: bool = Field(default=False, description="Skip the failed record instead of retrying it.")
 
 
-class Resumed(Answer):
+class Resumed(ResponseModel):
     """The skipped offset of each partition."""
 
     skipped: dict[int, int]
@@ -212,14 +212,14 @@ def _status(progress: PartitionProgress) -> PartitionStatus:
 
 
 @router.delete("/{name}", responses=NOT_FOUND | CONFLICT)
-async def delete_transform(name: Name, state: State) -> Answer:
+async def delete_transform(name: Name, state: State) -> ResponseModel:
     """Delete a transform with its code and offsets. Its output records are kept."""
     await state.transforms.delete(name)
-    return Answer()
+    return ResponseModel()
 
 
 @router.put("/{name}/meta", responses=NOT_FOUND | CONFLICT)
-async def change_transform(name: Name, patch: Patch, state: State) -> Answer:
+async def change_transform(name: Name, patch: Patch, state: State) -> ResponseModel:
     """Pause or resume a transform, or change its variables or compression."""
     if patch.env is not None or patch.compression is not None:
         await state.transforms.set_variables(name, patch.env, patch.compression)
@@ -227,7 +227,7 @@ async def change_transform(name: Name, patch: Patch, state: State) -> Answer:
         await state.transforms.pause(name)
     elif patch.is_paused is not None:
         await state.transforms.change(name, is_paused=False)
-    return Answer()
+    return ResponseModel()
 
 
 @router.post("/{name}/resume", responses=NOT_FOUND | CONFLICT)

@@ -6,7 +6,7 @@ from urllib.parse import unquote
 from fastapi import Path
 from pydantic import BeforeValidator, Field
 
-from headrace.admin.models import Answer, RequestModel
+from headrace.admin.models import RequestModel, ResponseModel
 from headrace.admin.redpanda.errors import CONFLICT, NOT_FOUND, redpanda_router
 from headrace.admin.state import State
 
@@ -37,7 +37,7 @@ class NewUser(Password):
     )
 
 
-class Done(Answer):
+class Done(ResponseModel):
     """The result of a change to a user."""
 
     changed: bool = Field(default=True, description="False if the user already had this password.")

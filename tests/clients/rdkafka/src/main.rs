@@ -115,7 +115,10 @@ async fn admin(bootstrap: &str, topic: &str) {
     );
     let metadata = admin.inner().fetch_metadata(None, WAIT).expect("metadata");
     assert_eq!(metadata.brokers().len(), bootstrap.split(',').count());
-    assert!(metadata.topics().iter().any(|listed| listed.name() == topic));
+    assert!(metadata
+        .topics()
+        .iter()
+        .any(|listed| listed.name() == topic));
     let deleted = admin
         .delete_topics(&[topic], &options)
         .await
