@@ -83,7 +83,7 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 .PHONY: bench bench-proxy bench-console bench-transforms
 # test-python is mostly idle, so the Rust checks run in parallel with it.
 test: build test-tools docs ## run the checks required before merging (see also test-hosts)
-	@$(MAKE) --no-print-directory -j2 --output-sync=line test-python tidy test-rust
+	@$(MAKE) --no-print-directory -j2 --output-sync=line -o docs test-python tidy test-rust
 
 test-tools: setup
 	@tools/setup test
