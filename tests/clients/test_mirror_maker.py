@@ -60,7 +60,18 @@ VALUES = {
 }
 # Keys that only one system supports; see docs/protocol/configuration-keys.md.
 SYSTEM_SPECIFIC_VALUES = {
-    "headrace": {"write.caching": "true"},
+    "headrace": {
+        "confluent.key.schema.validation": "true",
+        "confluent.key.subject.name.strategy": "RecordNameStrategy",
+        "confluent.value.schema.validation": "true",
+        "confluent.value.subject.name.strategy": "RecordNameStrategy",
+        "redpanda.key.schema.id.validation": "true",
+        "redpanda.key.subject.name.strategy": "RecordNameStrategy",
+        "redpanda.value.schema.id.validation": "true",
+        "redpanda.value.subject.name.strategy": "RecordNameStrategy",
+        "redpanda.leaders.preference": "racks:a",
+        "write.caching": "true",
+    },
     "kafka": {"unclean.leader.election.enable": "true"},
 }
 # The first line overrides MirrorMaker's longer default exclusion list.
@@ -131,13 +142,19 @@ def mirrored_configs(admin: AdminClient, topic: str) -> dict[str, str]:
     }
 
 
+def sample_record(topic: str) -> tuple[bytes | None, bytes | None]:
+    """Return a key and a value. A part that requires a registered schema is null."""
+    key = None if ".key.schema." in topic else b"key"
+    return key, None if ".value.schema." in topic else topic.encode()
+
+
 def first_record(bootstrap: str, topic: str) -> tuple[bytes | None, bytes | None] | None:
     """Return the key and value of the first record, if any."""
     reader = Consumer({"bootstrap.servers": bootstrap, "group.id": "reader"})
     try:
         reader.assign([TopicPartition(topic, 0, 0)])
         message = reader.poll(5)
-        return (message.key(), message.value()) if message and not message.error() else None
+        return None if message is None or message.error() else (message.key(), message.value())
     finally:
         reader.close()
 
@@ -159,7 +176,8 @@ def test_all_configs_and_records_are_mirrored(clusters, request):
     assert [key for key, value in values.items() if defaults[key][0] == value] == []
     producer = Producer({"bootstrap.servers": clusters[0].bootstrap})
     for name in topics:
-        producer.produce(name, name.encode(), b"key")
+        key, value = sample_record(name)
+        producer.produce(name, value, key)
     assert producer.flush(SECONDS) == 0
 
     mirror = request.getfixturevalue("mirror")
@@ -173,4 +191,4 @@ def test_all_configs_and_records_are_mirrored(clusters, request):
     assert {name: mirrored_configs(target, name) for name in topics} == expected
     for name in topics:
         read = partial(first_record, clusters[1].bootstrap, name)
-        assert eventually(read, f"{name}'s record is mirrored") == (b"key", name.encode())
+        assert eventually(read, f"{name}'s record is mirrored") == sample_record(name)
