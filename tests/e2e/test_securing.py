@@ -15,7 +15,8 @@ from confluent_kafka.admin import AdminClient
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 PRIVATE = Path(__file__).parents[2] / "inventories/e2e/private"
 TOPIC = "secured"
-RATE = 200
+# Low enough that the bounded load outlasts the playbook timeout.
+RATE = 100
 OPEN = "--extra-vars=headrace_security=false"
 CLOSED = "headrace_open_ports=false"
 
