@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
     from headrace.bridge.peers import Peers
-    from headrace.cluster.evidence import Evidence
+    from headrace.cluster.evidence import Evidence, Membership
     from headrace.cluster.kafka import Kafka, TopicPartition
     from headrace.cluster.lag import PartitionLag
 
@@ -132,9 +132,14 @@ class Diagnosis:
     causes: list[Cause]
 
 
-async def diagnose(kafka: Kafka, peers: Peers, group: str) -> Diagnosis:
-    """Diagnose a group with the caller's permissions. Raises RequestError."""
-    return explain(await collect(kafka, peers, group))
+async def diagnose(
+    kafka: Kafka, peers: Peers, group: str, membership: Membership | None = None
+) -> Diagnosis:
+    """Diagnose a group with the caller's permissions. Raises RequestError.
+
+    The group is described first, unless the caller passes its `membership`.
+    """
+    return explain(await collect(kafka, peers, group, membership))
 
 
 def explain(evidence: Evidence) -> Diagnosis:

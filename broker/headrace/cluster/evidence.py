@@ -20,6 +20,9 @@ if TYPE_CHECKING:
     from headrace.cluster.lag import PartitionLag
     from headrace.cluster.transactions import Transaction
 
+    # A group's state and members.
+    Membership = tuple[str, list[GroupMember]]
+
 PEER_TIMEOUT_S = 2.0
 
 
@@ -49,9 +52,11 @@ class Evidence:
     offline: dict[TopicPartition, list[int]] = field(default_factory=dict)
 
 
-async def collect(kafka: Kafka, peers: Peers, group: str) -> Evidence:
+async def collect(
+    kafka: Kafka, peers: Peers, group: str, membership: Membership | None = None
+) -> Evidence:
     """Return the evidence. Raises RequestError if the group cannot be described."""
-    state, members = await _membership(Groups(kafka), group)
+    state, members = membership or await _membership(Groups(kafka), group)
     committed = await Groups(kafka).committed_offsets(group)
     assigned = {tp: 0 for member in members for tp in member.assignment}
     lags = (await ConsumerLag(kafka).of_offsets({group: assigned | committed}))[group]
@@ -76,7 +81,7 @@ async def collect(kafka: Kafka, peers: Peers, group: str) -> Evidence:
     return evidence
 
 
-async def _membership(groups: Groups, group: str) -> tuple[str, list[GroupMember]]:
+async def _membership(groups: Groups, group: str) -> Membership:
     try:
         description = await groups.describe(group)
     except RequestError as error:

@@ -61,7 +61,7 @@ class Groups:
         except KafkaError as error:
             if error.code != NO_GROUP:
                 raise
-            return await self._describe_classic(group_id)
+            return await self.describe_classic(group_id)
         members = [
             _member(member, "instance_id", member["assignment"]["topic_partitions"], "topic_name")
             for member in group["members"]
@@ -70,7 +70,8 @@ class Groups:
             group_id, group["group_state"], "consumer", group["assignor_name"], members
         )
 
-    async def _describe_classic(self, group_id: str) -> GroupDescription:
+    async def describe_classic(self, group_id: str) -> GroupDescription:
+        """Describe a classic group without the failed request that `describe` sends first."""
         group = await self._kafka.call_coordinator(
             "DescribeGroups", {"groups": [group_id]}, group_id
         )

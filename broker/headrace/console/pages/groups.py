@@ -24,7 +24,8 @@ from headrace.words import plural
 if TYPE_CHECKING:
     from starlette.responses import Response
 
-    from headrace.cluster.groups import GroupListing
+    from headrace.cluster.evidence import Membership
+    from headrace.cluster.groups import GroupDescription, GroupListing
 
 ROUTES = Routes()
 
@@ -65,9 +66,20 @@ async def _find(context: RequestContext, name: str) -> GroupListing:
     raise HTTPException(404, f"consumer group {name} not found")
 
 
-async def _diagnosis(context: RequestContext, name: str) -> dict[str, Any]:
+async def _describe(context: RequestContext, listing: GroupListing) -> GroupDescription | None:
+    """Use only the API for the group's type: any other would count in the error metrics."""
+    match listing["group_type"].lower():
+        case "classic":
+            return await context.admin.groups.describe_classic(listing["group_id"])
+        case "consumer":
+            return await context.admin.groups.describe(listing["group_id"])
+    # Share and streams groups have describe APIs of their own.
+    return None
+
+
+async def _diagnosis(context: RequestContext, name: str, membership: Membership) -> dict[str, Any]:
     try:
-        diagnosis = await diagnose(context.kafka, context.console.state.peers, name)
+        diagnosis = await diagnose(context.kafka, context.console.state.peers, name, membership)
     except RequestError as error:
         return {"summary": f"No diagnosis is available: {error.message}", "causes": []}
     return {"summary": diagnosis.summary, "causes": diagnosis.causes}
@@ -77,12 +89,11 @@ async def _diagnosis(context: RequestContext, name: str) -> dict[str, Any]:
 async def _group(context: RequestContext) -> Response:
     name, start = context.params["group"], context.number("from")
     listing = await _find(context, name)
-    # Share and streams groups have describe APIs of their own.
-    is_consumer = listing["group_type"].lower() in {"classic", "consumer"}
-    description = await context.admin.groups.describe(name) if is_consumer else None
+    description = await _describe(context, listing)
     members = description.members if description else []
+    state = description.state if description else listing["group_state"]
     lags, diagnosis = await asyncio.gather(
-        context.admin.lag.of_group(name), _diagnosis(context, name)
+        context.admin.lag.of_group(name), _diagnosis(context, name, (state, members))
     )
     if len(lags) > PAGE_ROWS:
         lags.sort(key=lambda entry: (entry.lag is not None, -(entry.lag or 0)))
