@@ -295,6 +295,18 @@ def test_set_applies_to_all_nodes(directory: Path, capsys: pytest.CaptureFixture
     assert "did you mean headrace.shards?" in errors
 
 
+def test_set_reads_quantities_like_config_set(
+    directory: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
+    options = ("--nodes", "1", "--base-port", "0", "--set")
+    (node,) = up(directory, capsys, *options, "headrace.log_retention_ms=6e4")["nodes"]
+    assert load(Path(node["dir"]) / "headrace.yaml").headrace.log_retention_ms == 60_000
+    ambiguous = "headrace.log_retention_ms=500.000"
+    status, _, errors = run_dev(capsys, "up", "--dir", str(directory), *options, ambiguous)
+    assert status == 1
+    assert "the separator is ambiguous" in errors
+
+
 def test_ids_racks_and_addresses_may_differ_between_nodes(
     directory: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:

@@ -267,6 +267,7 @@ def _parse_overrides(assignments: list[str]) -> "list[Override]":
         return []
     from ruamel.yaml.error import YAMLError
 
+    from headrace.settings.describe import properties, template_key
     from headrace.settings.loader import split_key
 
     overrides: list[Override] = []
@@ -275,17 +276,20 @@ def _parse_overrides(assignments: list[str]) -> "list[Override]":
         if not separator:
             raise CliError(f"--set {assignment}: expected KEY=VALUE", USAGE)
         try:
-            _value_for_node(text, 0)
-            overrides.append((split_key(key), partial(_value_for_node, text)))
+            path = split_key(key)
+            entry = properties().get(template_key(path))
+            value_for_node = partial(_value_for_node, text, entry.unit if entry else None)
+            value_for_node(0)
+            overrides.append((path, value_for_node))
         except (YAMLError, ValueError) as error:
             raise CliError(f"--set {assignment}: {error}", USAGE) from error
     return overrides
 
 
-def _value_for_node(text: str, node_id: int) -> Any:
-    from headrace.yamlfile import load_plain
+def _value_for_node(text: str, unit: str | None, node_id: int) -> Any:
+    from headrace.settings.source import typed_value
 
-    return load_plain(text.replace("{id}", str(node_id)))
+    return typed_value(text.replace("{id}", str(node_id)), unit)
 
 
 def _load_or_plan(
