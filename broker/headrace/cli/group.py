@@ -173,20 +173,14 @@ def _partition_lag(
     session: Session, admin: Any, group: str, members: list[dict[str, Any]]
 ) -> list[dict[str, Any]]:
     """Return offsets and lag for every partition that is assigned or has a committed offset."""
-    from confluent_kafka import ConsumerGroupTopicPartitions
-
+    from headrace.cli.clients.kafka_admin import committed_offsets
     from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
     from headrace.cluster.lag import lag_queries, partition_lags
 
-    request = [ConsumerGroupTopicPartitions(group)]
-    futures = session.call(
-        lambda: admin.list_consumer_group_offsets(request, request_timeout=session.timeout_s)
+    offsets = session.call(
+        lambda: committed_offsets(admin, group, request_timeout=session.timeout_s), group
     )
-    committed = {
-        TopicPartition(partition.topic, partition.partition): partition.offset
-        for partition in session.call(futures[group].result, group).topic_partitions
-        if partition.offset >= 0
-    }
+    committed = {TopicPartition(*tp): offset for tp, offset in offsets.items()}
     owners = {
         TopicPartition(**partition): member["member_id"]
         for member in members

@@ -7,11 +7,14 @@ from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition, admin
+from confluent_kafka import KafkaException, TopicPartition, admin
 
+from headrace.cli.clients import kafka_admin
+from headrace.cli.clients.kafka_admin import result
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.output import escape, table
-from headrace.dropin.client import TIMEOUT_S, Parser, assignments, connect, require, result
+from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
+from headrace.dropin.client import TIMEOUT_S, Parser, assignments, connect, require
 from headrace.dropin.properties import split_list
 
 SCRAM_ITERATIONS = 4096
@@ -22,7 +25,7 @@ def topics(parser: Parser, arguments: list[str]) -> None:
     parser.flags("--if-not-exists", "--if-exists", "--exclude-internal")
     parser.add_argument("--topic", help="a name or, except with --create, a regular expression")
     parser.add_argument("--partitions", type=int)
-    parser.add_argument("--replication-factor", type=int, default=-1)
+    parser.add_argument("--replication-factor", type=int, default=CLUSTER_DEFAULT)
     parser.repeated("--config")
     options = parser.parse_args(arguments)
     if not (options.list or options.describe):
@@ -42,8 +45,7 @@ def topics(parser: Parser, arguments: list[str]) -> None:
         elif options.describe:
             _describe_topic(client, name, partitions)
         elif options.alter:
-            count = require(options, "partitions")
-            result(client.create_partitions([admin.NewPartitions(name, count)]))
+            kafka_admin.set_partition_count(client, name, require(options, "partitions"))
         else:
             result(client.delete_topics([name]))
 
@@ -62,11 +64,11 @@ def _matching(client: Any, pattern: str | None, *, may_be_empty: bool = False) -
 
 
 def _create_topic(client: Any, options: Namespace) -> None:
-    partitions = -1 if options.partitions is None else options.partitions
+    partitions = CLUSTER_DEFAULT if options.partitions is None else options.partitions
     config = assignments("--config", options.config)
-    topic = admin.NewTopic(options.topic, partitions, options.replication_factor, config=config)
+    spec = TopicSpec(options.topic, partitions, options.replication_factor, list(config.items()))
     try:
-        result(client.create_topics([topic]))
+        result(kafka_admin.create_topics(client, [spec]))
     except KafkaException as error:
         if not (options.if_not_exists and error.args[0].name() == "TOPIC_ALREADY_EXISTS"):
             raise
@@ -89,11 +91,10 @@ def _describe_topic(client: Any, name: str, partitions: dict[int, Any]) -> None:
 
 
 def _topic_configs(client: Any, topic: str, *, with_defaults: bool = False) -> list[str]:
-    entries = result(client.describe_configs([admin.ConfigResource("topic", topic)]))
     return [
-        f"{key}={entry.value}"
-        for key, entry in sorted(entries.items())
-        if with_defaults or admin.ConfigSource(entry.source).name == "DYNAMIC_TOPIC_CONFIG"
+        f"{entry['name']}={entry['value']}"
+        for entry in kafka_admin.topic_config(client, topic)
+        if with_defaults or entry["source"] == kafka_admin.TOPIC_SOURCE
     ]
 
 
@@ -123,13 +124,8 @@ def configs(parser: Parser, arguments: list[str]) -> None:
         scope = "All" if options.all else "Dynamic"
         print(f"{scope} configs for topic {name} are:", *lines, sep="\n  ")
     else:
-        changes: dict[str, Any] = dict.fromkeys(split_list(options.delete_config)) | added
-        resource = admin.ConfigResource("topic", name)
-        for key, value in changes.items():
-            operation = admin.AlterConfigOpType["SET" if key in added else "DELETE"]
-            entry = admin.ConfigEntry(key, value, incremental_operation=operation)
-            resource.add_incremental_config(entry)
-        result(client.incremental_alter_configs([resource]))
+        changes = dict.fromkeys(split_list(options.delete_config)) | added
+        kafka_admin.alter_topic_config(client, name, changes)
         print(f"Completed updating config for topic {name}.")
 
 
@@ -164,11 +160,10 @@ def groups(parser: Parser, arguments: list[str]) -> None:
 
 
 def _describe_group(client: Any, group: str) -> None:
-    committed = result(client.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)]))
     rows = []
-    for entry in committed.topic_partitions:
-        end = _offset(client, entry.topic, entry.partition, "latest")
-        rows.append((group, entry.topic, entry.partition, entry.offset, end, end - entry.offset))
+    for (topic, partition), offset in kafka_admin.committed_offsets(client, group).items():
+        end = _offset(client, topic, partition, "latest")
+        rows.append((group, topic, partition, offset, end, end - offset))
     headers = ("GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG")
     print(f"\n{table(headers, sorted(rows))}")
 

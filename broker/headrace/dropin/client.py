@@ -81,9 +81,3 @@ def connect(options: argparse.Namespace) -> Any:
                 raise CliError(error.str())
     reason = errors[0].str() if errors else "timed out"
     raise CliError(f"no response from {options.bootstrap_server}: {reason}")
-
-
-def result(futures: dict[Any, Any]) -> Any:
-    """Wait for the only future of an admin request."""
-    (future,) = futures.values()
-    return future.result()

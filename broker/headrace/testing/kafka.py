@@ -13,16 +13,17 @@ from typing import Any
 from confluent_kafka import (
     OFFSET_BEGINNING,
     Consumer,
-    ConsumerGroupTopicPartitions,
     KafkaError,
     KafkaException,
     Producer,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-defined]
+from confluent_kafka.admin import AdminClient
 
+from headrace.cli.clients.kafka_admin import committed_offsets, create_topics
 from headrace.cli.clients.properties import read_properties
 from headrace.cli.dev.child import client_environment
+from headrace.cluster.topic_spec import TopicSpec
 
 TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
@@ -92,8 +93,8 @@ class Kafka:
                 key: str(value).lower() if isinstance(value, bool) else str(value)
                 for key, value in (config or {}).items()
             }
-            topic = NewTopic(actual, partitions, config=settings)
-            self._admin.create_topics([topic], request_timeout=TIMEOUT_S)[actual].result()
+            spec = TopicSpec(actual, partitions, configs=list(settings.items()))
+            create_topics(self._admin, [spec], request_timeout=TIMEOUT_S)[actual].result()
             self._topics[name] = self._topics[actual] = actual
         return self._topics[name]
 
@@ -216,14 +217,10 @@ class Kafka:
     def _unread(self, group: str, topics: set[str]) -> str:
         """Describe what a group has not committed yet, or return an empty string."""
         try:
-            request = [ConsumerGroupTopicPartitions(group)]
-            offsets = self._admin.list_consumer_group_offsets(request)[group].result()
+            committed = committed_offsets(self._admin, group)
             members = self._admin.describe_consumer_groups([group])[group].result().members
         except KafkaException as error:
             return f"is unavailable: {error.args[0].str()}"
-        committed = {
-            (p.topic, p.partition): p.offset for p in offsets.topic_partitions if p.offset >= 0
-        }
         assigned = {p.topic for member in members for p in member.assignment.topic_partitions}
         partitions = self._partitions(topics or assigned | {topic for topic, _ in committed})
         if missing := topics - {topic for topic, _ in partitions}:

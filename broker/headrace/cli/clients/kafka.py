@@ -129,20 +129,12 @@ class Session:
 
     def create_topics(self, specs: list[TopicSpec], *, dry_run: bool) -> dict[str, Any]:
         """Send a CreateTopics request and return a future for each topic name."""
-        from confluent_kafka.admin import NewTopic  # type: ignore[attr-defined]
+        from headrace.cli.clients import kafka_admin
 
-        new_topics = [
-            NewTopic(
-                spec.name,
-                spec.partitions,
-                spec.replication_factor,
-                config={key: value for key, value in spec.configs if value is not None},
-            )
-            for spec in specs
-        ]
         return self.call(
-            lambda: self.admin().create_topics(
-                new_topics,
+            lambda: kafka_admin.create_topics(
+                self.admin(),
+                specs,
                 operation_timeout=self.timeout_s,
                 request_timeout=self.timeout_s,
                 validate_only=dry_run,
@@ -221,7 +213,6 @@ def list_offsets(
 
 
 def format_broker_error(error: "KafkaError") -> str:
-    """Format a broker error with its Kafka error name."""
     return f"{error.str().removeprefix('Broker: ')} ({error.name()})"
 
 

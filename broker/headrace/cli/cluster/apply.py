@@ -3,6 +3,7 @@
 Anything that the manifest omits is left unchanged. Nothing is deleted.
 """
 
+from functools import partial
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field
@@ -169,25 +170,17 @@ class Reconciler:
         if topic.partitions < partition_count:
             mismatch = f"topic {name} has {partition_count} partitions, not {topic.partitions}"
             return [*errors, f"{mismatch}; the partition count cannot be reduced"]
-        from confluent_kafka.admin import NewPartitions  # type: ignore[attr-defined]
+        from headrace.cli.clients.kafka_admin import set_partition_count
 
         session = Session(self._brokers, self._timeout)
-        request = NewPartitions(name, topic.partitions)
-        futures = session.call(
-            lambda: session.admin().create_partitions(
-                [request], operation_timeout=self._timeout, validate_only=self._dry_run
-            )
-        )
-        session.call(futures[name].result, name)
+        options = {"operation_timeout": self._timeout, "validate_only": self._dry_run}
+        request = partial(set_partition_count, session.admin(), name, topic.partitions, **options)
+        session.call(request, name)
         self.changes.append(f"topic {name}: {topic.partitions} partitions (was {partition_count})")
         return errors
 
     def _apply_topic_config(self, name: str, desired: dict[str, str]) -> None:
-        from confluent_kafka.admin import (  # type: ignore[attr-defined]
-            AlterConfigOpType,
-            ConfigEntry,
-            ConfigResource,
-        )
+        from headrace.cli.clients.kafka_admin import alter_topic_config
 
         if not desired:
             return
@@ -195,16 +188,7 @@ class Reconciler:
         if not updates:
             return
         session = Session(self._brokers, self._timeout)
-        entries = [
-            ConfigEntry(key, value, incremental_operation=AlterConfigOpType.SET)
-            for key, value in updates.items()
-        ]
-        resource = ConfigResource(ConfigResource.Type.TOPIC, name, incremental_configs=entries)
-        futures = session.call(
-            lambda: session.admin().incremental_alter_configs(
-                [resource], validate_only=self._dry_run, request_timeout=self._timeout
-            )
-        )
-        session.call(next(iter(futures.values())).result, name)
+        options = {"request_timeout": self._timeout, "validate_only": self._dry_run}
+        session.call(partial(alter_topic_config, session.admin(), name, updates, **options), name)
         text = ", ".join(f"{key}={value}" for key, value in updates.items())
         self.changes.append(f"topic {name}: {text}")

@@ -119,19 +119,15 @@ def _export_schemas(registries: str | None, timeout: float) -> tuple[list[Json],
 
 def _committed_offsets(session: Session) -> dict[str, dict[str, dict[int, int]]]:
     """Return committed offsets by group, topic and partition."""
-    from confluent_kafka import ConsumerGroupTopicPartitions
+    from headrace.cli.clients.kafka_admin import committed_offsets
 
     admin = session.admin()
     listing = session.call(lambda: admin.list_consumer_groups(request_timeout=session.timeout_s))
     committed: dict[str, dict[str, dict[int, int]]] = {}
     for group in sorted(listed.group_id for listed in session.call(listing.result).valid):
-        request = ConsumerGroupTopicPartitions(group)
-        futures = session.call(partial(admin.list_consumer_group_offsets, [request]))
-        partitions = session.call(futures[group].result, group).topic_partitions
-        for partition in partitions:
-            if partition.offset >= 0:
-                topics = committed.setdefault(group, {})
-                topics.setdefault(partition.topic, {})[partition.partition] = partition.offset
+        offsets = session.call(partial(committed_offsets, admin, group), group)
+        for (topic, partition), offset in offsets.items():
+            committed.setdefault(group, {}).setdefault(topic, {})[partition] = offset
     return committed
 
 

@@ -28,9 +28,6 @@ app.command("produce")(produce)
 app.command("consume")(consume)
 app.command("trim")(trim)
 
-# The configuration source of topic-level overrides.
-TOPIC_SOURCE = "dynamic_topic"
-
 
 def parse_topic_configs(assignments: list[str]) -> dict[str, str]:
     """Parse assignments such as `retention.ms=7d`, converting units to plain numbers."""
@@ -128,6 +125,8 @@ def describe(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Show a topic's partitions, offsets and configuration."""
+    from headrace.cli.clients.kafka_admin import TOPIC_SOURCE, topic_config
+
     session = Session(brokers, timeout)
     admin = session.admin()
     metadata = session.topic_partitions(admin, topic)
@@ -145,7 +144,7 @@ def describe(
         }
         for number in numbers
     ]
-    configs = _describe_configs(session, admin, topic, timeout)
+    configs = session.call(lambda: topic_config(admin, topic, request_timeout=timeout), topic)
     headers = ("PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END")
     ignored = _ignored_config_keys()
     overridden = [
@@ -164,22 +163,6 @@ def _ignored_config_keys() -> frozenset[str]:
     except ImportError:
         return frozenset()
     return frozenset(_engine.WITHOUT_EFFECT)
-
-
-def _describe_configs(session: Any, admin: Any, topic: str, timeout: float) -> list[dict[str, Any]]:
-    from confluent_kafka.admin import ConfigResource, ConfigSource  # type: ignore[attr-defined]
-
-    resource = ConfigResource(ConfigResource.Type.TOPIC, topic)
-    futures = session.call(lambda: admin.describe_configs([resource], request_timeout=timeout))
-    entries = session.call(next(iter(futures.values())).result, topic)
-    return [
-        {
-            "name": name,
-            "value": entry.value,
-            "source": ConfigSource(entry.source).name.lower().removesuffix("_config"),
-        }
-        for name, entry in sorted(entries.items())
-    ]
 
 
 @app.command("delete")

@@ -220,7 +220,9 @@ def _finish(session: Session, producer: Any, topic: str, deliveries: "_DeliveryT
 def _batch_bytes(session: Session, topic: str) -> int:
     """Return a batch size that the topic accepts, if the user may read its configuration."""
     from confluent_kafka import KafkaException, TopicCollection
-    from confluent_kafka.admin import AclOperation, ConfigResource  # type: ignore[attr-defined]
+    from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
+
+    from headrace.cli.clients.kafka_admin import topic_config
 
     admin = session.admin()
     try:
@@ -232,10 +234,9 @@ def _batch_bytes(session: Session, topic: str) -> int:
         )[topic].result()
         if AclOperation.DESCRIBE_CONFIGS not in (description.authorized_operations or ()):
             return BATCH_BYTES
-        resource = ConfigResource("topic", topic)
-        futures = admin.describe_configs([resource], request_timeout=LOOKUP_TIMEOUT_S)
-        configs = futures[resource].result()
-        return max(1, min(BATCH_BYTES, int(configs["max.message.bytes"].value)))
+        entries = topic_config(admin, topic, request_timeout=LOOKUP_TIMEOUT_S)
+        values = {entry["name"]: entry["value"] for entry in entries}
+        return max(1, min(BATCH_BYTES, int(values["max.message.bytes"])))
     except (KafkaException, KeyError):
         return BATCH_BYTES
 
