@@ -82,11 +82,6 @@ def setting_value(name: str, text: str, unit: str) -> str:
     return str(count)
 
 
-def byte_count(key: str, text: str) -> str:
-    """Convert a size to a number of bytes, or to -1 for `unlimited`."""
-    return setting_value(key, text, "bytes")
-
-
 def parse_duration_ms(name: str, text: str, default_unit: str = "ms") -> int:
     """Parse `7d`, `1.5 hours`, `1h30m` or `PT5M`."""
     spelling = _tidy(name, text)

@@ -104,11 +104,10 @@ def partition_lags(
 class ConsumerLag:
     _kafka: Kafka
 
-    async def of_group(self, group: str, topic: str | None = None) -> list[PartitionLag]:
+    async def of_group(self, group: str) -> list[PartitionLag]:
         """Return the lag on each partition that has a committed offset, in order."""
         offsets = await Groups(self._kafka).committed_offsets(group)
-        selected = {tp: offset for tp, offset in offsets.items() if topic in {None, tp.topic}}
-        return (await self.of_offsets({group: selected}))[group]
+        return (await self.of_offsets({group: offsets}))[group]
 
     async def of_offsets(
         self, groups: Mapping[str, Positions], *, read_committed: bool = False

@@ -114,13 +114,8 @@ class GroupLags:
     def __init__(self, engine: EngineApi, peers: Peers) -> None:
         self._engine = engine
         self._histories: dict[str, GroupHistory] = {}
-        self._by_group: dict[str, Lag] = {}
         self.by_group_and_topic: dict[tuple[str, str], Lag] = {}
         peers.serve(PEER_SERVICE, self._activity)
-
-    def by_group(self) -> dict[str, Lag]:
-        """Return each group's lag across all of its topics."""
-        return self._by_group
 
     async def run(self) -> None:
         """Sample the lag periodically until canceled."""
@@ -131,7 +126,7 @@ class GroupLags:
             try:
                 await self.sample()
             except RequestError as error:
-                self._by_group, self.by_group_and_topic = {}, {}
+                self.by_group_and_topic = {}
                 log.debug("cannot sample consumer lag: error=%s", error)
             durations_s.append(time.monotonic() - started_at)
             idle_s = IDLE_FACTOR * min(durations_s)
@@ -150,7 +145,6 @@ class GroupLags:
             for group, offsets in committed.items()
         }
         lags = await ConsumerLag(kafka).of_offsets(committed)
-        self._by_group = {group: total(entries) for group, entries in lags.items() if entries}
         self.by_group_and_topic = {
             (group, topic): total(in_topic)
             for group, entries in lags.items()

@@ -32,8 +32,6 @@ Record = list[Any]
 
 @dataclass(frozen=True)
 class Row:
-    """A record and its partition."""
-
     tp: TopicPartition
     record: Record
 

@@ -22,7 +22,7 @@ from headrace.errors import EngineError
 from headrace.proxy.envelope import COLUMNS, parse_v2, unpack
 from headrace.proxy.errors import NO_KEY_SCHEMA, NO_PARTITION, NO_VALUE_SCHEMA, SERIALIZATION_FAILED
 from headrace.proxy.protocol import CONTENT_FORMAT
-from headrace.proxy.routes import proxy_of, user_of
+from headrace.proxy.routes import credentials_of, proxy_of
 from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
@@ -74,7 +74,7 @@ OPENAPI_BODY = {
 
 async def from_request(request: Request, topic: str, partition: int | None = None) -> Response:
     """Produce a request's records. Raises RequestError if the request fails as a whole."""
-    user = await user_of(request)
+    user = (await credentials_of(request)).user
     format_ = request.scope[CONTENT_FORMAT] or "binary"
     text = await write(proxy_of(request), user, (topic, partition), format_, await request.body())
     return Response(text, media_type="application/json")

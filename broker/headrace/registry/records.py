@@ -18,7 +18,6 @@ MODE = "MODE"
 DELETE_SUBJECT = "DELETE_SUBJECT"
 CLEAR_SUBJECT = "CLEAR_SUBJECT"
 CONTEXT = "CONTEXT"
-NOOP = "NOOP"
 
 # A key and a value, which is None for a tombstone.
 Change = tuple[str, str | None]

@@ -88,9 +88,9 @@ class ConfigFile:
         return True
 
 
-def write_atomically(file: Path, text: str, *, new_file_mode: int = 0o640) -> None:
+def write_atomically(file: Path, text: str) -> None:
     """Call `files.write_atomically`, reporting a failure as a ConfigError."""
     try:
-        files.write_atomically(file, text, new_file_mode=new_file_mode)
+        files.write_atomically(file, text)
     except OSError as error:
         raise ConfigError.single(file, f"cannot be written: {error.strerror or error}") from error

@@ -55,20 +55,13 @@ async def authenticate(
     return User(names, host)
 
 
-async def authorize(
-    engine: EngineApi,
-    user: User,
-    operation: str,
-    resource_type: str = "cluster",
-    name: str = "",
-    *,
-    request: str,
-) -> None:
-    """Raise HTTPException (403) unless the user has the permission. Requires AuditMiddleware.
+async def authorize(engine: EngineApi, user: User, operation: str, *, request: str) -> None:
+    """Raise HTTPException (403) unless the user has a permission on the cluster.
 
-    `request` is the method and path under which a denial is logged and audited.
+    `request` is the method and path under which a denial is logged and audited. Requires
+    AuditMiddleware.
     """
-    if not await Access(engine).is_allowed(user, operation, resource_type, name, request=request):
+    if not await Access(engine).is_allowed(user, operation, "cluster", request=request):
         audit.discard()
-        permission = f"{operation.upper()} on the {resource_type}"
+        permission = f"{operation.upper()} on the cluster"
         raise HTTPException(403, f"access denied: {user.principal} needs {permission}")

@@ -34,8 +34,8 @@ class ProcessIdentity:
             return None
         return cls(pid, int(fields[START_TIME_FIELD]))
 
-    def is_running(self, proc: Path = PROC) -> bool:
-        return ProcessIdentity.of(self.pid, proc) == self
+    def is_running(self) -> bool:
+        return ProcessIdentity.of(self.pid) == self
 
     def send(self, signum: signal.Signals) -> bool:
         """Send a signal. Return False if the process has exited."""

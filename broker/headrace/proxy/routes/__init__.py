@@ -11,7 +11,7 @@ from fastapi import Depends, Path, Request
 from pydantic import BaseModel, ConfigDict
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import Kafka, User
+from headrace.cluster.kafka import Kafka
 from headrace.proxy.credentials import Credentials
 from headrace.proxy.errors import NO_PARTITION
 from headrace.web.auth import authenticate, client_host
@@ -43,11 +43,6 @@ async def credentials_of(request: Request, token: str | None = None) -> Credenti
     )
 
 
-async def user_of(request: Request) -> User:
-    """Return the authenticated user. Raises HTTPException."""
-    return (await credentials_of(request)).user
-
-
 async def _credentials(request: Request) -> Credentials:
     return await credentials_of(request)
 
@@ -65,7 +60,6 @@ def base_url(request: Request) -> str:
     return public_url.rstrip("/") if public_url else f"{request.url.scheme}://{request.url.netloc}"
 
 
-CurrentUser = Annotated[User, Depends(user_of)]
 UserKafka = Annotated[Kafka, Depends(_kafka)]
 TopicName = Annotated[str, Path(description="The topic name.")]
 PartitionNumber = Annotated[int, Path(description="The partition ID.", ge=0, le=INT_MAX)]

@@ -15,7 +15,6 @@ from headrace.proxy.formats import json_array, readable
 from headrace.proxy.protocol import ACCEPT_FORMAT
 from headrace.proxy.routes import (
     LONG_MAX,
-    CurrentUser,
     PartitionNumber,
     TopicName,
     UserKafka,
@@ -121,7 +120,6 @@ async def offsets(kafka: UserKafka, topic: TopicName, partition: PartitionNumber
 )
 async def read(
     request: Request,
-    user: CurrentUser,
     kafka: UserKafka,
     topic: TopicName,
     partition: PartitionNumber,
@@ -135,7 +133,7 @@ async def read(
 ) -> Response:
     """Fetch from an offset without creating a consumer. Any node can serve the request."""
     partition_of(await kafka.topic(topic), partition)
-    decode = proxy_of(request).decoder(user, request.scope[ACCEPT_FORMAT] or "binary")
+    decode = proxy_of(request).decoder(kafka.user, request.scope[ACCEPT_FORMAT] or "binary")
     tp = TopicPartition(topic, partition)
     responses = await kafka.fetch({tp: offset}, wait_s=wait_ms / 1000, max_bytes=max_bytes)
     records: list[str] = []

@@ -298,7 +298,6 @@ class _Writer:
     def _is_valid_default(  # noqa: C901, PLR0911 - a case for each type
         self, value: Any, kind: Any, namespace: str
     ) -> bool:
-        """Return whether a default value is valid for the type."""
         if isinstance(kind, list):
             return any(self._is_valid_default(value, branch, namespace) for branch in kind)
         if isinstance(kind, str) and kind not in PRIMITIVES:

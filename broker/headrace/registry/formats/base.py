@@ -70,8 +70,8 @@ class Finding:
 class Steps:
     """A budget that bounds the work of one comparison."""
 
-    def __init__(self, limit: int = STEPS_MAX) -> None:
-        self._left = limit
+    def __init__(self) -> None:
+        self._left = STEPS_MAX
 
     def take(self) -> None:
         """Consume one step. Raise TooComplexError when none are left."""
@@ -81,8 +81,6 @@ class Steps:
 
 
 class Parsed(ABC):
-    """A parsed schema."""
-
     # The canonical text, which is stored and compared.
     text: str
     # Direct and indirect references, dependencies first.
