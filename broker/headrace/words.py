@@ -1,6 +1,15 @@
-"""Text helpers for user-facing messages."""
+"""Text helpers for messages and option values."""
 
 
 def plural(noun: str, number: int) -> str:
     """Inflect a regular noun for a count: 1 record, 2 records."""
     return noun if number == 1 else f"{noun}s"
+
+
+def counted(number: int, noun: str) -> str:
+    return f"{number} {plural(noun, number)}"
+
+
+def split_list(text: str) -> list[str]:
+    """Split at commas, dropping white space and empty items."""
+    return [item.strip() for item in text.split(",") if item.strip()]

@@ -224,6 +224,13 @@ class Kafka:
             offsets[TopicPartition(entry["topic"], entry["partition"])] = entry["offset"]
         return offsets
 
+    async def offsets_or_end(self, timestamps: dict[TopicPartition, int]) -> Positions:
+        """Like `offsets`, but return the log end offset where all records are older."""
+        offsets = await self.offsets(timestamps)
+        if past_end := {tp: LATEST for tp, offset in offsets.items() if offset < 0}:
+            offsets |= await self.offsets(past_end)
+        return offsets
+
     async def bounds(self, partitions: list[TopicPartition]) -> tuple[Positions, Positions]:
         """Return the start offsets and the end offsets."""
         start = await self.offsets(dict.fromkeys(partitions, EARLIEST))

@@ -15,7 +15,7 @@ from headrace.cli.errors import USAGE, CliError
 from headrace.cli.output import escape, table
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.dropin.client import TIMEOUT_S, Parser, assignments, connect, require
-from headrace.dropin.properties import split_list
+from headrace.words import split_list
 
 SCRAM_ITERATIONS = 4096
 

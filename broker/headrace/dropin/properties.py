@@ -23,10 +23,6 @@ def jaas_options(text: str) -> dict[str, str]:
     }
 
 
-def split_list(text: str) -> list[str]:
-    return [item.strip() for item in text.split(",") if item.strip()]
-
-
 class Properties:
     """Broker properties. `take` removes one, so `values` ends up with those that are unhandled."""
 

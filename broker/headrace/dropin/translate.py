@@ -6,10 +6,11 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from headrace.dropin.properties import Properties, jaas_options, split_list
+from headrace.dropin.properties import Properties, jaas_options
 from headrace.settings.addresses import DEFAULT_RPC_PORT, is_wildcard
 from headrace.settings.table import GIB, MIB, REPLICATED_BATCH_MAX_BYTES, NodeSettings
 from headrace.textfile import read_text
+from headrace.words import split_list
 
 ENDPOINT = r"(?:\[([^\]]+)\]|([^:/\s]*)):([0-9]{1,5})"
 HTTP_PORTS = {"console": 8080, "schema_registry": 8081, "http_proxy": 8082, "admin": 9644}

@@ -285,10 +285,7 @@ class Consumer:
     async def seek_to(self, timestamps: dict[TopicPartition, int]) -> None:
         """Seek by timestamp, or to the log end if all records are older. Raises RequestError."""
         self._check_assigned(timestamps)
-        offsets = await self.kafka.offsets(timestamps)
-        if past_end := {tp: LATEST for tp, offset in offsets.items() if offset < 0}:
-            offsets |= await self.kafka.offsets(past_end)
-        self.seek(offsets)
+        self.seek(await self.kafka.offsets_or_end(timestamps))
 
     def _check_assigned(self, partitions: Iterable[TopicPartition]) -> None:
         for tp in partitions:

@@ -12,7 +12,7 @@ import time
 from typing import TYPE_CHECKING
 
 from headrace.cluster.errors import INVALID, RequestError
-from headrace.cluster.kafka import EARLIEST, LATEST, Kafka
+from headrace.cluster.kafka import EARLIEST, Kafka
 from headrace.proxy.event_fetcher import FETCH_S, event
 from headrace.proxy.event_ids import from_id, to_id
 from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, with_new_partitions
@@ -53,9 +53,7 @@ async def start_positions(
     resumed = from_id(last_id) if last_id else {}
     # A partition that was added since the last event is read from its start.
     timestamps = {tp: EARLIEST if resumed else timestamp for tp in partitions if tp not in resumed}
-    offsets = await kafka.offsets(timestamps) if timestamps else {}
-    if past_end := {tp: LATEST for tp, offset in offsets.items() if offset < 0}:
-        offsets |= await kafka.offsets(past_end)
+    offsets = await kafka.offsets_or_end(timestamps) if timestamps else {}
     return {tp: resumed.get(tp, offsets.get(tp, 0)) for tp in partitions}
 
 

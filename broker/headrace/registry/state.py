@@ -234,17 +234,16 @@ class State:
 
     def put(self, key: Key, value: dict[str, Any]) -> records.Change:
         """Return a record that sets a key."""
-        variants = self._key_variants.get(key)
-        text = min(variants) if variants else records.write_key(key)
-        return text, records.to_json(value)
+        return self._key_text(key), records.to_json(value)
 
     def put_version(self, version: Version, **changes: Any) -> records.Change:
         """Return the record for a version, with `changes` applied."""
         version = replace(version, **changes)
         key = Key(records.SCHEMA, version.subject, version.number)
-        variants = self._key_variants.get(key)
-        text = min(variants) if variants else records.write_key(key)
-        return text, records.schema_value(version)
+        return self._key_text(key), records.schema_value(version)
+
+    def _key_text(self, key: Key) -> str:
+        return min(self._key_variants.get(key) or [records.write_key(key)])
 
     def remove(self, key: Key) -> list[records.Change]:
         """Return a tombstone for every serialization of the key."""

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from headrace.bridge.shared_log import POLL_INTERVAL_S, SharedLog
 from headrace.cluster.api import Cluster
-from headrace.cluster.kafka import User
+from headrace.cluster.kafka import EARLIEST, LATEST, User
 from headrace.errors import EngineError, InvalidArgumentError, NotFoundError, RefusedError
 from headrace.retry import LogOnce
 from headrace.transforms import worker
@@ -38,7 +38,6 @@ VALIDATION_TIMEOUT_S = 60.0
 AUTHORIZATION_INTERVAL_S = 10.0
 STOP_TIMEOUT_S = 15.0
 STOP_POLL_INTERVAL_S = 0.2
-LATEST, EARLIEST = -1, -2
 
 
 class Transforms:

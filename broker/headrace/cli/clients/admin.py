@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from headrace.cli.clients.config import CA_HINT, client_settings, requires_tls
 from headrace.cli.errors import FAILED, REJECTED, CliError
 from headrace.cli.options import dev_cluster, local_node_settings
+from headrace.words import split_list
 
 if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
@@ -38,7 +39,7 @@ class Target:
 def admin_addresses(addresses: str | None) -> Target:
     """Resolve the admin API from `addresses`, the dev cluster or the local node, in that order."""
     if addresses:
-        return Target([part.strip() for part in addresses.split(",") if part.strip()])
+        return Target(split_list(addresses))
     if (dev := dev_cluster()) is not None:
         return Target([str(node["admin"]) for node in dev.describe()["nodes"]])
     return node_target(local_node_settings("--admin", "HEADRACE_ADMIN").headrace)

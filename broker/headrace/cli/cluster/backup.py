@@ -28,7 +28,7 @@ from headrace.cli.security.role import ROLES, role_path
 from headrace.files import write_atomically
 from headrace.quota_syntax import BYTE_RATES, parse_limits
 from headrace.textfile import MIB, InputError
-from headrace.words import plural
+from headrace.words import counted
 from headrace.yamlfile import Document, read_yaml
 
 Json = dict[str, JsonValue]
@@ -143,12 +143,12 @@ def restore(
     for start in range(0, len(backup.rules), ACLS_PER_REQUEST):
         api.post("/v1/security/acls", {"rules": backup.rules[start : start + ACLS_PER_REQUEST]})
     if backup.rules:
-        changes.append(f"{len(backup.rules)} {plural('ACL', len(backup.rules))}")
+        changes.append(counted(len(backup.rules), "ACL"))
     for quota in backup.quotas:
         api.put("/v1/security/quotas", quota)
     if backup.groups:
         _commit_offsets(Session(brokers, timeout), backup.groups)
-        changes.append(f"offsets of {len(backup.groups)} {plural('group', len(backup.groups))}")
+        changes.append(f"offsets of {counted(len(backup.groups), 'group')}")
     # Last, so that a rejected schema does not prevent the rest from being restored.
     if backup.schemas:
         target = registry.registry_client(registries, timeout)

@@ -19,7 +19,7 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import emit, escape, note, table
 from headrace.units import format_duration, format_size
-from headrace.words import plural
+from headrace.words import counted, split_list
 
 POLL_INTERVAL_S = 2.0
 # Stop waiting for a decommission after this long without progress.
@@ -203,9 +203,7 @@ def reassign(
     Automatic balancing then skips the partition until you run `headrace cluster rebalance`.
     """
     api = admin_client(admin, timeout)
-    replicas = [
-        find_node(api, node.strip())["node_id"] for node in nodes.split(",") if node.strip()
-    ]
+    replicas = [find_node(api, node)["node_id"] for node in split_list(nodes)]
     path = f"/v1/partitions/kafka/{quote(topic, safe='')}/{partition}/replicas"
     api.post(path, [{"node_id": node_id} for node_id in replicas])
     text = f"reassigning {topic}/{partition} to nodes {', '.join(map(str, replicas))}"
@@ -230,7 +228,7 @@ def reassignments(
     if cancel:
         response = api.delete("/v1/moves")
         count = response["cancelled"]
-        emit(fmt, response, f"canceled {count} {plural('reassignment', count)}")
+        emit(fmt, response, f"canceled {counted(count, 'reassignment')}")
         return
     previous = None
     while True:
@@ -293,7 +291,7 @@ def maintenance(
     while (leader_count := api.get(f"/v1/brokers/{node_id}/restart_probe")["leaders"]) > 0:
         if time.monotonic() > deadline:
             raise CliError(
-                f"node {node_id} still leads {leader_count} {plural('partition', leader_count)}",
+                f"node {node_id} still leads {counted(leader_count, 'partition')}",
                 REJECTED,
             )
         time.sleep(POLL_INTERVAL_S / 10)

@@ -303,12 +303,12 @@ class DevCluster:
                 return f"node {node.id} reports: {', '.join(reasons)}"
         return ""
 
-    def stop(self, timeout_s: float) -> tuple[list[int], list[int]]:
-        """Stop the cluster.
+    def stop(self, timeout_s: float, nodes: list[Node]) -> tuple[list[int], list[int]]:
+        """Stop those of `nodes` that are running.
 
         Return the IDs of all stopped nodes and of those that needed SIGKILL.
         """
-        running = [node for node in self.nodes if node.is_running()]
+        running = [node for node in nodes if node.is_running()]
         processes = [node.process for node in running if node.process is not None]
         killed = {process.pid for process in terminate_all(processes, timeout_s)}
         stopped = [node.id for node in running]

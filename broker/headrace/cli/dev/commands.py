@@ -236,7 +236,7 @@ def up(
             # Leave the nodes running, because a slow cluster may still become ready.
             raise
         except BaseException:
-            _stop_started(cluster, {node.id for node in started})
+            cluster.stop(10, started)
             raise
     emit(fmt, cluster.describe(), _format_endpoints(cluster))
 
@@ -249,17 +249,6 @@ def _format_endpoints(cluster: "DevCluster") -> str:
         urls = [node[service] for node in description["nodes"] if node[service]]
         lines += [f"{service}: {','.join(urls)}"] if urls else []
     return "\n".join([_nodes_table(cluster), *lines]) + client
-
-
-def _stop_started(cluster: "DevCluster", ids: set[int]) -> None:
-    from headrace.cli.dev.processes import terminate_all
-
-    processes = [node.process for node in cluster.nodes if node.id in ids and node.process]
-    terminate_all(processes, 10)
-    for node in cluster.nodes:
-        if node.id in ids:
-            node.process = None
-    cluster.save()
 
 
 def _parse_overrides(assignments: list[str]) -> "list[Override]":
@@ -366,7 +355,7 @@ def down(
     cluster = _load_cluster(directory)
     with cluster.locked():
         cluster = _load_cluster(directory)
-        stopped, killed = cluster.stop(timeout)
+        stopped, killed = cluster.stop(timeout, cluster.nodes)
         if wipe:
             cluster.wipe()
     for node in killed:

@@ -9,6 +9,7 @@ from headrace.cli.clients.config import CLIENT_FILE, write_client_files
 from headrace.cli.errors import REJECTED, CliError
 from headrace.cli.security.user import USERS, read_or_generate_password, user_path
 from headrace.errors import HeadraceError
+from headrace.retry import LogOnce
 
 log = logging.getLogger(__name__)
 
@@ -43,21 +44,19 @@ def write_credentials(service: str, password_file: Path) -> Path:
 
 def follow_secret(service: str, password_file: Path, data_directory: Path) -> None:
     """Create the superuser through the local socket, then apply each change of the password."""
-    api, applied, last_error = None, None, None
+    api, applied = None, None
+    event = f"cannot set up superuser {USER} yet; retrying"
+    attempt = LogOnce(log.warning, event, HeadraceError, OSError)
     while True:
         time.sleep(POLL_INTERVAL_S)
-        try:
+        with attempt:
             if (password := read_password(password_file)) != applied:
                 api = api or AdminApi(Target([], data_directory), TIMEOUT_S)
                 api.get("/v1/status/ready")
                 _set_superuser(api, password)
                 write_credentials(service, password_file)
-                applied, last_error = password, None
+                applied = password
                 log.info("superuser %s has the password from %s", USER, password_file)
-        except (HeadraceError, OSError) as error:
-            if str(error) != last_error:
-                last_error = str(error)
-                log.warning("cannot set up superuser %s yet; retrying: %s", USER, error)
 
 
 def _set_superuser(api: AdminApi, password: str) -> None:

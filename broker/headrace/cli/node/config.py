@@ -9,6 +9,7 @@ import typer
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import ConfigOption, Format, FormatOption, command_group
 from headrace.cli.output import emit
+from headrace.words import split_list
 
 if TYPE_CHECKING:
     from headrace.settings.edit import Change, ConfigFile
@@ -102,8 +103,7 @@ def bootstrap(
 
     address = self_address if self_address is not None else _only_private_address()
     try:
-        seed_addresses = [part.strip() for part in (ips or "").split(",") if part.strip()]
-        seeds = [parse_endpoint(part, DEFAULT_RPC_PORT) for part in seed_addresses]
+        seeds = [parse_endpoint(part, DEFAULT_RPC_PORT) for part in split_list(ips or "")]
         address = parse_node_host(address, seeds)
         advertised = (
             parse_endpoint(advertised_kafka, DEFAULT_KAFKA_PORT) if advertised_kafka else None

@@ -23,6 +23,7 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import emit, escape, table
 from headrace.textfile import MIB, read_text
+from headrace.words import split_list
 
 app = command_group("Manage the schema registry.")
 subjects = command_group("List and delete subjects.")
@@ -91,7 +92,7 @@ PermanentOption = Annotated[
 def registry_addresses(addresses: str | None) -> Target:
     """Resolve the registry from `addresses`, the dev cluster or the local node, in that order."""
     if addresses:
-        return Target([part.strip().rstrip("/") for part in addresses.split(",") if part.strip()])
+        return Target([part.rstrip("/") for part in split_list(addresses)])
     if (dev := dev_cluster()) is not None:
         urls = [node["registry"] for node in dev.describe()["nodes"] if node["registry"]]
         if not urls:
@@ -375,14 +376,15 @@ def import_from(
     so mirrored records stay readable. Subject compatibility levels are imported too. Existing
     versions are skipped, so you can rerun the command to pick up new ones.
     """
-    from headrace.cli.registry.importer import copy
+    from headrace.cli.registry import importer
 
     if "://" not in source:
         raise CliError("--from: expected http://HOST:PORT", USAGE)
     source_registry = AdminApi(
         Target([source.rstrip("/")], is_external=True), timeout, "the source registry"
     )
-    counts = copy(source_registry, registry_client(registry, timeout), prefix)
+    target = registry_client(registry, timeout)
+    counts = importer.write(*importer.read(source_registry, prefix), target, prefix)
     text = (
         f"imported {counts['schemas']} schemas in {counts['subjects']} subjects; {counts['there']} "
         "already present"

@@ -14,11 +14,6 @@ Schema = dict[str, Any]
 MAX_REPORTED_FAILURES = 20
 
 
-def copy(source: AdminApi, target: AdminApi, prefix: str = "") -> dict[str, int]:
-    """Copy all versions of the subjects that start with `prefix`, and return the counts."""
-    return write(*read(source, prefix), target, prefix)
-
-
 def read(source: AdminApi, prefix: str = "") -> tuple[list[Schema], dict[str, Schema]]:
     """Return all versions and subject-level configuration of the subjects matching `prefix`."""
     schemas = list(_all_versions(source, prefix))

@@ -26,7 +26,7 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import Progress, note
 from headrace.textfile import AUTO, BINARY, LINE_MAX_BYTES, STDIN, InputError, read_lines
-from headrace.words import plural
+from headrace.words import counted
 
 # librdkafka's default batch.size.
 BATCH_BYTES = 1_000_000
@@ -173,7 +173,7 @@ def produce(
         producer.flush(timeout + FLUSH_EXTRA_S)
     _finish(session, producer, topic, deliveries)
     if invalid_line is not None:
-        count = f"{deliveries.delivered} {plural('record', deliveries.delivered)}"
+        count = counted(deliveries.delivered, "record")
         raise CliError(f"{invalid_line}; stopped after producing {count}", USAGE)
 
 
@@ -204,16 +204,13 @@ def _check_encoding(encoding: str) -> None:
 def _finish(session: Session, producer: Any, topic: str, deliveries: "_DeliveryTracker") -> None:
     """Report the totals. Raise CliError if some records were not delivered."""
     if deliveries.fmt is Format.TEXT:
-        delivered = deliveries.delivered
-        note(f"{delivered} {plural('record', delivered)} produced to {topic}")
+        note(f"{counted(deliveries.delivered, 'record')} produced to {topic}")
     if deliveries.first_error is not None:
         failed = deliveries.failed
-        message = f"line {deliveries.first_line}: {failed} {plural('record', failed)} not delivered"
+        message = f"line {deliveries.first_line}: {counted(failed, 'record')} not delivered"
         session.fail(deliveries.first_error, message)
     if pending := len(producer):
-        message = (
-            f"{pending} {plural('record', pending)} not delivered after {session.timeout_s:g} s"
-        )
+        message = f"{counted(pending, 'record')} not delivered after {session.timeout_s:g} s"
         raise CliError(message, FAILED)
 
 

@@ -36,7 +36,7 @@ from headrace.dates import parse_time_ms
 from headrace.transforms.logs import WARNING
 from headrace.transforms.status import STATES
 from headrace.units import parse_count
-from headrace.words import plural
+from headrace.words import counted
 
 app = command_group("Develop, deploy and manage data transforms.")
 TRANSFORMS = "/v1/transform"
@@ -143,9 +143,7 @@ def run_locally(
     emit(fmt, outcomes, format_outcomes(outcomes, default_topic) if outcomes else "no records")
     failed = sum(1 for outcome in outcomes if outcome["error"])
     if failed:
-        raise CliError(
-            f"{failed} of {len(outcomes)} {plural('record', len(outcomes))} failed", FAILED
-        )
+        raise CliError(f"{failed} of {counted(len(outcomes), 'record')} failed", FAILED)
 
 
 NameOption = Annotated[str | None, typer.Option(help="Transform name. Overrides transform.yaml.")]
@@ -303,7 +301,7 @@ def _wait_until_running(
         time.sleep(POLL_INTERVAL_S)
     count = len(transform["status"])
     topics = f"{transform['input_topic']} → {', '.join(transform['output_topics'])}"
-    partitions = f"{count} {plural('partition', count)}"
+    partitions = counted(count, "partition")
     emit(fmt, transform, f"{name}: revision {revision} is running on {partitions} of {topics}")
 
 

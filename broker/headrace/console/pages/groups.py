@@ -19,7 +19,7 @@ from headrace.console.plots import LAG, LAG_TIME, chart_panel
 from headrace.console.templating import zone
 from headrace.dates import parse_time_ms
 from headrace.units import parse_count
-from headrace.words import plural
+from headrace.words import counted, plural
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -181,7 +181,7 @@ async def _reset(context: RequestContext, form: Form) -> Response:
         await context.kafka.commit(name, targets)
         values = {key: [entry.committed, targets[entry.tp]] for key, entry in confirmed.items()}
         await context.audit_change("offsets", name, values)
-        count = f"{len(targets)} {plural('partition', len(targets))}"
+        count = counted(len(targets), "partition")
         return context.redirect(_group_url(name), f"Reset the offsets of {count}.")
     targets = await _targets(context, lags, form)
     changes = [

@@ -11,7 +11,7 @@ from starlette.exceptions import HTTPException
 from headrace.console.context import Form, RequestContext, Routes, parse_int
 from headrace.errors import HeadraceError
 from headrace.units import format_size
-from headrace.words import plural
+from headrace.words import counted
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -153,10 +153,10 @@ async def _start(context: RequestContext, form: Form) -> Response:
         for change in changes
     }
     if errors := await context.cluster.reassignments.start_all(changes):
-        count = f"{len(errors)} {plural('partition', len(errors))}"
+        count = counted(len(errors), "partition")
         raise HTTPException(409, f"Could not reassign {count}: {'; '.join(errors[:3])}")
     await context.audit_change("replicas", "", values)
-    count = f"{len(changes)} {plural('partition', len(changes))}"
+    count = counted(len(changes), "partition")
     return context.redirect("/partitions", f"Reassigning {count}.")
 
 

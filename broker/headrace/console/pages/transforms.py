@@ -13,7 +13,7 @@ from headrace.console.context import Form, RequestContext, Routes
 from headrace.console.pages.records import newest_records
 from headrace.transforms.logs import LOGS_TOPIC, parse_line
 from headrace.transforms.status import statuses
-from headrace.words import plural
+from headrace.words import counted
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -104,7 +104,7 @@ async def _change(context: RequestContext, form: Form) -> Response:
         skipped = await transforms.resume(name, skip=action == "skip")
         message = f"Transform {name} resumed."
         if skipped:
-            records = f"{len(skipped)} {plural('record', len(skipped))}"
+            records = counted(len(skipped), "record")
             positions = ", ".join(
                 f"partition {index}, offset {offset}" for index, offset in skipped.items()
             )
