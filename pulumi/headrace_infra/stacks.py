@@ -47,13 +47,14 @@ def project_directory(stack: str) -> Path:
     if (paths.PROJECT_DIRECTORY / f"Pulumi.{stack}.yaml").exists():
         return paths.PROJECT_DIRECTORY
     derived = paths.stack_directory(stack)
+    derived.mkdir(parents=True, exist_ok=True)
+    # Written every time, because the checkout may have moved or been replaced by another.
+    project = yaml.safe_load((paths.PROJECT_DIRECTORY / "Pulumi.yaml").read_text("utf-8"))
+    # Use the caller's Python instead of one virtual environment per stack.
+    project["runtime"] = "python"
+    project["main"] = str(paths.PROJECT_DIRECTORY)
+    (derived / "Pulumi.yaml").write_text(yaml.safe_dump(project), "utf-8")
     if not (derived / f"Pulumi.{stack}.yaml").exists():
-        derived.mkdir(parents=True, exist_ok=True)
-        project = yaml.safe_load((paths.PROJECT_DIRECTORY / "Pulumi.yaml").read_text("utf-8"))
-        # Use the caller's Python instead of one virtual environment per stack.
-        project["runtime"] = "python"
-        project["main"] = str(paths.PROJECT_DIRECTORY)
-        (derived / "Pulumi.yaml").write_text(yaml.safe_dump(project), "utf-8")
         (derived / f"Pulumi.{stack}.yaml").write_text(_derive(stack), "utf-8")
     return derived
 

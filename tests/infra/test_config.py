@@ -101,7 +101,7 @@ def test_all_errors_are_reported_at_once():
 
 
 def test_a_stack_without_a_file_gets_its_own_names_and_network(monkeypatch, tmp_path):
-    monkeypatch.setenv("HEADRACE_CACHE", str(tmp_path))
+    monkeypatch.setenv("HEADRACE_STATE", str(tmp_path))
     documents = [
         yaml.safe_load((stacks.project_directory(s) / f"Pulumi.{s}.yaml").read_text())
         for s in ("one", "two")
@@ -111,6 +111,16 @@ def test_a_stack_without_a_file_gets_its_own_names_and_network(monkeypatch, tmp_
     assert names == ["one", "two"]
     assert len(subnets) == 2
     assert str(from_file("local").local.subnet) not in subnets
+
+
+def test_a_derived_stack_follows_the_checkout_and_keeps_its_settings(monkeypatch, tmp_path):
+    monkeypatch.setenv("HEADRACE_STATE", str(tmp_path))
+    derived = stacks.project_directory("one")
+    (derived / "Pulumi.yaml").write_text("main: /deleted/checkout/pulumi\n")
+    (derived / "Pulumi.one.yaml").write_text("edited: true\n")
+    assert stacks.project_directory("one") == derived
+    assert yaml.safe_load((derived / "Pulumi.yaml").read_text())["main"] == str(PROJECT)
+    assert (derived / "Pulumi.one.yaml").read_text() == "edited: true\n"
 
 
 def test_a_stack_with_a_file_uses_it():
