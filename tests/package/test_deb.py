@@ -26,6 +26,15 @@ Description: stands in for a release
 END
 dpkg-deb --build /srv/old /srv/old.deb
 """
+CRASH_ON_START = """
+mkdir -p /run/systemd/system/headrace.service.d
+cat > /run/systemd/system/headrace.service.d/crash.conf <<END
+[Service]
+ExecStart=
+ExecStart=/bin/false
+END
+systemctl daemon-reload
+"""
 
 
 @pytest.fixture(scope="module")
@@ -81,6 +90,21 @@ def test_the_unit_starts_serves_and_stops(host):
     assert "NRestarts=0" in properties
     host.run("systemctl", "stop", "headrace.service")
     assert host.exit_status("systemctl", "is-failed", "headrace.service") != 0
+
+
+def test_the_start_limit_stops_a_crash_loop_but_not_an_operator(host):
+    for _ in range(7):
+        host.run("systemctl", "restart", "headrace.service")
+    host.run("systemctl", "stop", "headrace.service")
+    host.run("sh", "-ec", CRASH_ON_START)
+    try:
+        host.exit_status("systemctl", "start", "headrace.service")
+        wait = "until systemctl is-failed headrace.service; do sleep 1; done"
+        host.run("timeout", "60", "sh", "-c", wait)
+        assert host.run("systemctl", "show", "headrace", "-p", "NRestarts") == "NRestarts=5\n"
+    finally:
+        host.run("systemctl", "revert", "headrace.service")
+        host.run("systemctl", "reset-failed", "headrace.service")
 
 
 def test_data_transforms_are_sandboxed_under_the_unit(host):
