@@ -85,3 +85,4 @@ nav:
           - decisions/0011-staggered-checkpoints.md
           - decisions/0012-retention-by-the-leader.md
           - decisions/0013-lag-from-the-log.md
+          - decisions/0014-simulating-whole-nodes.md

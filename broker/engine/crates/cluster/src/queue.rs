@@ -5,8 +5,12 @@
 //! at once and parks immediately if there are none.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
+use std::task::{Poll, Waker};
 use std::time::Instant;
+
+use headrace_env::Threads;
 
 /// Returns the item that could not be queued.
 #[derive(Debug)]
@@ -19,6 +23,8 @@ pub(crate) enum TrySendError<T> {
 struct State<T> {
     waiting: VecDeque<T>,
     receiver_parked: bool,
+    /// Set instead of `receiver_parked` if the receiver is a simulated thread.
+    receiver_task: Option<Waker>,
     parked_senders: usize,
     senders: usize,
     closed: bool,
@@ -42,6 +48,7 @@ pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
     let state = State {
         waiting: VecDeque::new(),
         receiver_parked: false,
+        receiver_task: None,
         parked_senders: 0,
         senders: 1,
         closed: false,
@@ -82,8 +89,7 @@ impl<T> Drop for Sender<T> {
         let mut state = self.0.state();
         state.senders -= 1;
         if state.senders == 0 {
-            drop(state);
-            self.0.not_empty.notify_one();
+            self.wake_receiver(state);
         }
     }
 }
@@ -119,10 +125,17 @@ impl<T> Sender<T> {
 
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
         state.waiting.push_back(item);
-        let wake = std::mem::take(&mut state.receiver_parked);
+        self.wake_receiver(state);
+    }
+
+    fn wake_receiver(&self, mut state: MutexGuard<'_, State<T>>) {
+        let (is_parked, task) =
+            (std::mem::take(&mut state.receiver_parked), state.receiver_task.take());
         drop(state);
-        if wake {
+        if is_parked {
             self.0.not_empty.notify_one();
+        } else if let Some(task) = task {
+            task.wake();
         }
     }
 }
@@ -152,14 +165,25 @@ impl<T> Receiver<T> {
         self.buffered.pop_front()
     }
 
-    /// Blocks for the next item. Returns `None` at `deadline` or once all senders are dropped.
-    pub fn recv_deadline(&mut self, deadline: Instant) -> Option<T> {
-        self.wait(Some(deadline))
-    }
-
-    /// Blocks for the next item. Returns `None` once all senders are dropped.
-    pub fn recv(&mut self) -> Option<T> {
-        self.wait(None)
+    /// Waits for the next item in a loop that [`Threads::spawn_loop`] runs. Returns `None` at
+    /// `deadline` or once all senders are dropped.
+    pub async fn recv(&mut self, threads: &Threads, deadline: Option<Instant>) -> Option<T> {
+        if !threads.is_simulated() {
+            return self.wait(deadline);
+        }
+        let next = poll_fn(|cx| {
+            let item = self.try_recv();
+            let mut state = self.shared.state();
+            if item.is_some() || state.senders == 0 {
+                return Poll::Ready(item);
+            }
+            state.receiver_task = Some(cx.waker().clone());
+            Poll::Pending
+        });
+        match deadline {
+            Some(deadline) => tokio::time::timeout_at(deadline.into(), next).await.ok()?,
+            None => next.await,
+        }
     }
 
     fn wait(&mut self, deadline: Option<Instant>) -> Option<T> {
@@ -215,7 +239,7 @@ mod tests {
             .collect();
         drop(sender);
         let mut next = [0; 4];
-        while let Some((sender_id, n)) = receiver.recv() {
+        while let Some((sender_id, n)) = receiver.wait(None) {
             assert_eq!(n, next[sender_id], "sender {sender_id}");
             next[sender_id] += 1;
         }
@@ -242,13 +266,13 @@ mod tests {
     fn recv_returns_on_deadline_item_or_disconnect() {
         let (sender, mut receiver) = queue::<u8>(1);
         let soon = Instant::now() + Duration::from_millis(10);
-        assert_eq!(receiver.recv_deadline(soon), None);
+        assert_eq!(receiver.wait(Some(soon)), None);
         assert!(Instant::now() >= soon);
         let far = Instant::now() + Duration::from_secs(60);
         let thread = std::thread::spawn(move || sender.send(7));
-        assert_eq!(receiver.recv_deadline(far), Some(7));
+        assert_eq!(receiver.wait(Some(far)), Some(7));
         thread.join().expect("no panic").expect("sent");
-        assert_eq!(receiver.recv_deadline(far), None, "all senders are gone");
+        assert_eq!(receiver.wait(Some(far)), None, "all senders are gone");
     }
 
     #[test]

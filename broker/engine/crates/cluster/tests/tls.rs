@@ -107,7 +107,8 @@ impl Caller {
     async fn connect(address: &HostPort, files: &TlsFiles, hello: &Value) -> Option<Caller> {
         let tls = Tls::open(files.clone()).expect("valid files");
         let socket = TcpStream::connect(address.to_string()).await.expect("listens");
-        let mut caller = Caller(tls.connect(&address.host, socket).await.expect("trusted"));
+        let mut caller =
+            Caller(tls.connect(&address.host, Box::new(socket)).await.expect("trusted"));
         caller.0.write_all(b"HRR\x01").await.ok()?;
         caller.exchange(Caller::HELLO, hello).await.map(|_| caller)
     }

@@ -1,4 +1,4 @@
-//! Clock, disk and randomness behind traits that the simulator can replace.
+//! Clock, disk, network, threads and randomness behind traits that the simulator can replace.
 //!
 //! Nodes use [`real`]; tests and the simulator use [`sim`]. Code that depends on time, randomness
 //! or stored data takes an [`Env`] instead of calling the operating system, so tests can advance
@@ -6,13 +6,17 @@
 
 mod direct;
 mod disk;
+mod network;
 mod real;
 pub mod sim;
+mod threads;
 
 use std::sync::Arc;
 
 pub use disk::{Disk, DiskFile, FileTimes, OpenMode, Space, DIRECT_BLOCK_BYTES};
+pub use network::{Connecting, Connection, Listener, Network, OnClose, RealNetwork, Socket};
 pub use real::{RealClock, RealDisk, RealRandom};
+pub use threads::Threads;
 
 /// Wall-clock and monotonic time.
 pub trait Clock: Send + Sync {
@@ -69,12 +73,14 @@ pub trait Random: Send + Sync {
     fn next_u64(&self) -> u64;
 }
 
-/// A node's clock, random source and disk. Cheap to clone.
+/// A node's access to its host. Cheap to clone.
 #[derive(Clone)]
 pub struct Env {
     pub clock: Arc<dyn Clock>,
     pub random: Arc<dyn Random>,
     pub disk: Arc<dyn Disk>,
+    pub network: Arc<dyn Network>,
+    pub threads: Threads,
 }
 
 impl std::fmt::Debug for Env {
@@ -83,11 +89,13 @@ impl std::fmt::Debug for Env {
     }
 }
 
-/// The operating system's clock, random numbers and files.
+/// The operating system's clock, random numbers, files, sockets and threads.
 pub fn real() -> Env {
     Env {
         clock: Arc::new(RealClock::new()),
         random: Arc::new(RealRandom),
         disk: Arc::new(RealDisk),
+        network: Arc::new(RealNetwork),
+        threads: Threads::Real,
     }
 }

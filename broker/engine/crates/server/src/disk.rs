@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use headrace_env::Threads;
 use tokio::sync::{oneshot, Semaphore};
 use tokio::task::{JoinError, JoinHandle};
 
@@ -18,27 +19,27 @@ const MAX_COORDINATOR_LOADS: usize = 4;
 
 /// Schedules the disk reads of a node's Kafka API.
 pub(crate) struct DiskReads {
+    threads: Threads,
     clients: Arc<FairSemaphore>,
     loads: Arc<Semaphore>,
 }
 
-impl Default for DiskReads {
-    fn default() -> Self {
+impl DiskReads {
+    pub fn new(threads: Threads) -> Self {
         DiskReads {
+            threads,
             clients: Arc::new(FairSemaphore::new(MAX_CLIENT_READS)),
             loads: Arc::new(Semaphore::new(MAX_COORDINATOR_LOADS)),
         }
     }
-}
 
-impl DiskReads {
     /// Runs `read` once the client gets a permit.
     pub async fn run<T: Send + 'static>(
         &self,
         client: IpAddr,
         read: impl FnOnce() -> T + Send + 'static,
     ) -> T {
-        match blocking(FairSemaphore::acquire(&self.clients, client).await, read).await {
+        match self.blocking(FairSemaphore::acquire(&self.clients, client).await, read).await {
             Ok(read) => read,
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             // The runtime is shutting down and will drop this task.
@@ -55,19 +56,20 @@ impl DiskReads {
         step: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, JoinError> {
         let permit = Arc::clone(&self.loads).acquire_owned().await;
-        blocking(permit.expect("the semaphore is never closed"), step).await
+        self.blocking(permit.expect("the semaphore is never closed"), step).await
     }
-}
 
-/// Holds the permit until the read finishes, even if the caller is canceled.
-fn blocking<T: Send + 'static>(
-    permit: impl Send + 'static,
-    read: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
-    tokio::task::spawn_blocking(move || {
-        let _permit = permit;
-        read()
-    })
+    /// Holds the permit until the read finishes, even if the caller is canceled.
+    fn blocking<T: Send + 'static>(
+        &self,
+        permit: impl Send + 'static,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> JoinHandle<T> {
+        self.threads.spawn_blocking(move || {
+            let _permit = permit;
+            read()
+        })
+    }
 }
 
 /// A semaphore that serves waiting hosts round-robin.

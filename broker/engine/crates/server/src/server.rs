@@ -100,7 +100,7 @@ impl Server {
             stall: Duration::from_millis(config.socket_stall_timeout_ms),
             grace: Duration::from_millis(config.shutdown_grace_ms),
         };
-        let disk = Arc::new(DiskReads::default());
+        let disk = Arc::new(DiskReads::new(env.threads.clone()));
         let peers = Peers::new(node.clone());
         let deps = ServiceDeps { node, env, disk, runtime };
         let coordinators = GroupCoordinators::start(deps.clone());
@@ -143,7 +143,8 @@ impl Server {
         let service = Arc::new(KafkaService::new(Arc::clone(&broker)));
         let peer_handler: Arc<dyn PeerHandler> = service.clone();
         broker.peers.serve(&peer_handler, runtime.clone());
-        let listeners = Listeners::start(&broker.config, limits, service, &runtime);
+        let listeners =
+            Listeners::start(&broker.config, limits, service, &*broker.env.network, &runtime);
         let listeners = listeners.inspect_err(|_| stop_coordinators(&broker))?;
         let schemas = Arc::new(Schemas::new(&broker));
         let internal_client = InternalClient::new(&broker);

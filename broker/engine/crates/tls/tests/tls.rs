@@ -59,11 +59,11 @@ async fn handshake(
     let address = listener.local_addr().unwrap();
     let accepting = async {
         let (stream, _) = listener.accept().await.unwrap();
-        server.accept(stream).await
+        server.accept(Box::new(stream)).await
     };
     let connecting = async {
         let stream = TcpStream::connect(address).await.unwrap();
-        client.connect(host, stream).await
+        client.connect(host, Box::new(stream)).await
     };
     tokio::join!(accepting, connecting)
 }

@@ -61,7 +61,7 @@ pub struct ReplicaUsage {
 
 pub(super) async fn local_usage(inner: &Arc<Inner>) -> NodeUsage {
     let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
-    let space = tokio::task::spawn_blocking(move || disk.space_bytes(&dir)).await;
+    let space = inner.env.threads.spawn_blocking(move || disk.space_bytes(&dir)).await;
     let replica = |handle: crate::shard::PartitionHandle| {
         let offsets = handle.offsets();
         let (group, bytes) = (handle.group(), handle.size_bytes());

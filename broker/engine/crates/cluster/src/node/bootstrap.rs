@@ -257,8 +257,8 @@ async fn request_join(
 
 /// Persists the identity and starts the shards.
 async fn activate(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> {
-    let inner = inner.clone();
-    let activated = tokio::task::spawn_blocking(move || {
+    let (threads, inner) = (&inner.env.threads, inner.clone());
+    let activated = threads.spawn_blocking(move || {
         let activated = inner.set_identity(identity).map_err(StartError::from);
         activated.and_then(|()| inner.start_shards()).map_err(|error| {
             let text = error.to_string();

@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, OnceLock, RwLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use bytes::Bytes;
-use headrace_env::{DiskFile, Env, Moment};
+use headrace_env::{DiskFile, Env, Listener, Moment};
 use headrace_log::StoreConfig;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
@@ -84,7 +84,6 @@ pub(crate) struct Inner {
     threads: Mutex<Vec<ShardThread>>,
     /// Groups found on disk whose metadata is not known yet.
     pub stored: Mutex<BTreeSet<ReplicaGroupId>>,
-    listener: Mutex<Option<std::net::TcpListener>>,
     lock: Mutex<Option<Arc<dyn DiskFile>>>,
     tasks: Mutex<Vec<tokio::task::AbortHandle>>,
     failure: ArcSwapOption<StartError>,
@@ -113,7 +112,11 @@ impl std::fmt::Debug for Inner {
 
 impl Inner {
     /// Locks the data directory and binds the RPC port.
-    pub fn open(config: NodeConfig, env: Env, rt: Handle) -> Result<Arc<Inner>, StartError> {
+    pub fn open(
+        config: NodeConfig,
+        env: Env,
+        rt: Handle,
+    ) -> Result<(Arc<Inner>, Box<dyn Listener>), StartError> {
         let lock = lock_data_dir(&config, &env)?;
         let identity = identity::load_or_create(&env, &config.data_dir)?;
         if let Some(configured) = config.node_id {
@@ -125,10 +128,12 @@ impl Inner {
             let reason = "it has a node ID but no initial members".to_string();
             return Err(IdentityError::Damaged { path, reason }.into());
         }
-        let transport = Transport::new(config.rpc_tls, config.tls.as_ref())
+        let transport = Transport::new(config.rpc_tls, config.tls.as_ref(), env.network.clone())
             .map_err(|error| StartError::Config { setting: "tls", reason: error.to_string() })?;
         let transport = Arc::new(transport);
-        let (listener, rpc_address) = bind(&config.rpc_listen)?;
+        let address = &config.rpc_listen;
+        let listener = (env.network.listen(&address.host, address.port))
+            .map_err(|source| StartError::Bind { address: address.to_string(), source })?;
         let metrics = Arc::new(Metrics::default());
         let timeout_ms = 2 * i64::try_from(config.election_timeout_ms).unwrap_or(i64::MAX / 2);
         let inner = Arc::new(Inner {
@@ -146,7 +151,6 @@ impl Inner {
             senders: ArcSwap::default(),
             threads: Mutex::default(),
             stored: Mutex::default(),
-            listener: Mutex::new(Some(listener)),
             lock: Mutex::new(Some(lock)),
             tasks: Mutex::default(),
             failure: ArcSwapOption::empty(),
@@ -163,13 +167,13 @@ impl Inner {
             config,
             env,
             rt,
-            rpc_address,
+            rpc_address: listener.address(),
             metrics,
         });
         if member {
             inner.start_shards()?;
         }
-        Ok(inner)
+        Ok((inner, listener))
     }
 
     pub fn identity(&self) -> Identity {
@@ -569,10 +573,6 @@ impl Inner {
         self.tasks.lock().unwrap_or_else(|e| e.into_inner()).push(task);
     }
 
-    pub fn take_listener(&self) -> Option<std::net::TcpListener> {
-        self.listener.lock().unwrap_or_else(|e| e.into_inner()).take()
-    }
-
     pub fn stop_tasks(&self) {
         self.stopping.store(true, Ordering::Release);
         for task in std::mem::take(&mut *self.tasks.lock().unwrap_or_else(|e| e.into_inner())) {
@@ -603,19 +603,15 @@ fn lock_data_dir(config: &NodeConfig, env: &Env) -> Result<Arc<dyn DiskFile>, St
         source,
     };
     env.disk.create_dir_all(&config.data_dir).map_err(io)?;
+    if !env.disk.exists(&config.data_dir.join(identity::FILE_NAME)) {
+        // A new directory survives a power loss only once its parent is synced. A parent that the
+        // node cannot open was not created by it.
+        config.data_dir.ancestors().skip(1).for_each(|parent| drop(env.disk.sync_dir(parent)));
+    }
     env.disk.lock_exclusive(&path).map_err(|error| match error.kind() {
         io::ErrorKind::WouldBlock => StartError::Locked { path },
         _ => io(error),
     })
-}
-
-fn bind(address: &HostPort) -> Result<(std::net::TcpListener, SocketAddr), StartError> {
-    let failed = |source| StartError::Bind { address: address.to_string(), source };
-    let listener =
-        std::net::TcpListener::bind((address.host.as_str(), address.port)).map_err(failed)?;
-    listener.set_nonblocking(true).map_err(failed)?;
-    let local = listener.local_addr().map_err(failed)?;
-    Ok((listener, local))
 }
 
 /// Routes shard output to the node. Weak, so that shard threads do not keep the node alive.

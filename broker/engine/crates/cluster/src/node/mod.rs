@@ -87,9 +87,11 @@ impl Node {
     /// [`StartError`].
     pub fn start(config: NodeConfig, env: Env) -> Result<Node, StartError> {
         config.check()?;
-        let runtime = RpcRuntime::start()?;
-        let inner = Inner::open(config, env, runtime.handle())?;
-        tasks::start(&inner);
+        let runtime = RpcRuntime::start(&env.threads)?;
+        let handle = runtime.handle();
+        let _context = handle.enter();
+        let (inner, listener) = Inner::open(config, env, handle.clone())?;
+        tasks::start(&inner, listener);
         Ok(Node { inner, _rpc_runtime: Arc::new(runtime) })
     }
 
@@ -393,11 +395,6 @@ impl Node {
                 tracing::error!(
                     "timed out closing a shard; its journal will be replayed at startup"
                 );
-                continue;
-            }
-            let joined = tokio::task::spawn_blocking(move || thread.thread.join()).await;
-            if !matches!(joined, Ok(Ok(()))) {
-                tracing::error!("a shard thread panicked");
             }
         }
         self.inner.unlock();

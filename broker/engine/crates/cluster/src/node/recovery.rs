@@ -59,7 +59,7 @@ pub(super) async fn inspect_local_log(
     let shard = inner.shard(group).ok_or("the shards are stopped")?;
     shard.try_send(Input::InspectLog { group, reply }).map_err(|e| e.to_string())?;
     let Some(survey) = survey.await.map_err(|_| "the shard is stopped")? else { return Ok(None) };
-    let scanned = tokio::task::spawn_blocking(move || survey.run()).await;
+    let scanned = inner.env.threads.spawn_blocking(move || survey.run()).await;
     let remaining = scanned.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
     Ok((remaining.end_index > 0).then(|| RecoverableLog::from(remaining)))
 }

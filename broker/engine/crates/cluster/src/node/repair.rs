@@ -11,7 +11,7 @@ use super::inner::Inner;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::Request;
-use crate::shard::{Input, PartitionHandle};
+use crate::shard::Input;
 
 /// Maximum size of the entries in one response.
 const MAX_BYTES: u64 = 32 << 20;
@@ -93,9 +93,9 @@ async fn fetch_from(
 }
 
 /// Returns the committed entries in `range` that fit in one response.
-pub(super) async fn serve(handle: Option<PartitionHandle>, range: Range<u64>) -> Bytes {
-    let Some(handle) = handle else { return Bytes::new() };
-    let read = tokio::task::spawn_blocking(move || handle.committed_entries(range, MAX_BYTES));
+pub(super) async fn serve(inner: &Inner, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
+    let Some(handle) = inner.partition(group) else { return Bytes::new() };
+    let read = inner.env.threads.spawn_blocking(move || handle.committed_entries(range, MAX_BYTES));
     encode(&read.await.unwrap_or_default())
 }
 

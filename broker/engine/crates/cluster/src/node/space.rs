@@ -23,7 +23,7 @@ pub(super) async fn watch(inner: Arc<Inner>) {
     let mut delivered = true;
     loop {
         let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
-        let measured = tokio::task::spawn_blocking(move || disk.space_bytes(&dir)).await;
+        let measured = inner.env.threads.spawn_blocking(move || disk.space_bytes(&dir)).await;
         if let Ok(Ok(space)) = measured {
             let reserve = reserve_bytes(&inner.config, space);
             let new_level = next_level(level, space.usable, reserve);

@@ -8,8 +8,8 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_env::Listener;
 use headrace_raft::RaftMessage;
-use tokio::net::TcpListener;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -48,12 +48,12 @@ const REGISTER_RETRY: Duration = Duration::from_millis(500);
 const SHARD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
 const SHARD_RETRIES: usize = 5_000;
 
-pub(crate) fn start(inner: &Arc<Inner>) {
+pub(crate) fn start(inner: &Arc<Inner>, listener: Box<dyn Listener>) {
     let spawn = |name: &'static str, task: futures::Task| {
         tracing::debug!(name, "starting task");
         inner.track_task(inner.rt.spawn(task).abort_handle());
     };
-    spawn("listen", Box::pin(listen(inner.clone())));
+    spawn("listen", Box::pin(listen(inner.clone(), listener)));
     spawn("space", Box::pin(space::watch(inner.clone())));
     spawn("main", Box::pin(main(inner.clone())));
 }
@@ -63,17 +63,11 @@ mod futures {
         std::pin::Pin<Box<dyn std::future::Future<Output = ()> + Send + 'static>>;
 }
 
-async fn listen(inner: Arc<Inner>) {
-    let Some(listener) = inner.take_listener() else { return };
-    match TcpListener::from_std(listener) {
-        Ok(listener) => {
-            let transport = inner.transport.clone();
-            tokio::select! {
-                () = serve(listener, transport.clone(), inner) => {}
-                () = transport.watch_certificates() => {}
-            }
-        }
-        Err(error) => tracing::error!(%error, "cannot listen for other nodes"),
+async fn listen(inner: Arc<Inner>, listener: Box<dyn Listener>) {
+    let transport = inner.transport.clone();
+    tokio::select! {
+        () = serve(listener, transport.clone(), inner) => {}
+        () = transport.watch_certificates() => {}
     }
 }
 
@@ -402,7 +396,7 @@ impl ServerHost for Inner {
     }
 
     async fn entries(self: Arc<Self>, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
-        super::repair::serve(self.partition(group), range).await
+        super::repair::serve(&self, group, range).await
     }
 
     async fn request(self: Arc<Self>, caller: Hello, request: Request) -> Response {

@@ -76,7 +76,7 @@ impl Connection {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Client {
     transport: Arc<Transport>,
     idle: Mutex<BTreeMap<HostPort, Vec<Connection>>>,
@@ -229,7 +229,7 @@ mod tests {
                 });
             }
         });
-        let client = Client::new(Arc::default());
+        let client = Client::new(Transport::plaintext());
         let timeout = Duration::from_secs(10);
         for (hello, expected_id) in
             [(&anonymous, "None"), (&member, "Some(1)"), (&member, "Some(1)")]

@@ -312,7 +312,7 @@ mod tests {
         let port = listener.local_addr().expect("bound").port();
         let address = HostPort { host: "127.0.0.1".into(), port };
         let metrics = Arc::new(Metrics::default());
-        let links = Links::new(Arc::default(), metrics.clone());
+        let links = Links::new(Transport::plaintext(), metrics.clone());
         let host: Arc<dyn LinkHost> = Arc::new(FakeHost(address.clone()));
         links.open(1, &host, &tokio::runtime::Handle::current());
         // The zeroed pages are never touched, so they use no memory.

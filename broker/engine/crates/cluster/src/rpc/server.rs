@@ -7,10 +7,10 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_env::{Listener, Socket};
 use headrace_raft::{decode_message, FrameDecoder, RaftMessage};
 use headrace_tls::Stream;
 use tokio::io::BufReader;
-use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -79,7 +79,7 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
 
 /// Serves until it is aborted.
 pub(crate) async fn serve<H: ServerHost>(
-    listener: TcpListener,
+    listener: Box<dyn Listener>,
     transport: Arc<Transport>,
     host: Arc<H>,
 ) {
@@ -121,11 +121,10 @@ fn log_disconnect(address: SocketAddr, error: &io::Error, warned_at: &Mutex<Opti
 }
 
 async fn connection<H: ServerHost>(
-    stream: TcpStream,
+    stream: Socket,
     transport: &Transport,
     host: Arc<H>,
 ) -> io::Result<()> {
-    stream.set_nodelay(true)?;
     let mut stream = transport.accept(stream, host.peer_addresses()).await?;
     let caller = with_timeout(HELLO_TIMEOUT, hello::receive(&mut stream)).await?;
     let admitted = host.admit(&caller);

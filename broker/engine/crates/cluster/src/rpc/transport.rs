@@ -1,12 +1,12 @@
 //! The transport between nodes: plaintext or mutual TLS.
 
 use std::io;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use headrace_env::{Network, OnClose, Socket};
 use headrace_tls::{ClientCertificates, LoadError, Stream, Tls, TlsFiles};
 use serde::{Deserialize, Serialize};
-use tokio::net::TcpStream;
 
 use super::frame::with_timeout;
 use super::hello::{self, Hello};
@@ -35,9 +35,10 @@ pub enum RpcTls {
 }
 
 /// Opens and accepts peer connections.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Transport {
     mode: RpcTls,
+    network: Arc<dyn Network>,
     trust: Option<NodeTrust>,
     /// Member addresses as the seeds report them, while this node's own metadata is behind.
     reported_members: Mutex<Vec<HostPort>>,
@@ -47,13 +48,27 @@ pub(crate) struct Transport {
 
 impl Transport {
     /// Reads the certificate, if one is needed.
-    pub fn new(mode: RpcTls, files: Option<&TlsFiles>) -> Result<Transport, LoadError> {
-        let Some(files) = files.filter(|_| mode > RpcTls::Off) else {
-            return Ok(Transport::default());
-        };
+    pub fn new(
+        mode: RpcTls,
+        files: Option<&TlsFiles>,
+        network: Arc<dyn Network>,
+    ) -> Result<Transport, LoadError> {
         let client_certificates = ClientCertificates::Required;
-        let tls = Tls::open(TlsFiles { client_certificates, ..files.clone() })?;
-        Ok(Transport { mode, trust: Some(NodeTrust::new(tls)), ..Transport::default() })
+        let files = files.filter(|_| mode > RpcTls::Off);
+        let tls = files.map(|files| Tls::open(TlsFiles { client_certificates, ..files.clone() }));
+        Ok(Transport {
+            mode,
+            trust: tls.transpose()?.map(|tls| NodeTrust::new(tls, network.clone())),
+            network,
+            reported_members: Mutex::default(),
+            handshake_error: Mutex::default(),
+        })
+    }
+
+    #[cfg(test)]
+    pub fn plaintext() -> Arc<Transport> {
+        let transport = Transport::new(RpcTls::Off, None, headrace_env::real().network);
+        Arc::new(transport.expect("no files to load"))
     }
 
     /// Replaces the member addresses that the seeds have reported.
@@ -75,7 +90,7 @@ impl Transport {
     }
 
     /// Authenticates a caller. `peers` are the addresses of the seeds and known members.
-    pub async fn accept(&self, stream: TcpStream, mut peers: Vec<HostPort>) -> io::Result<Stream> {
+    pub async fn accept(&self, stream: Socket, mut peers: Vec<HostPort>) -> io::Result<Stream> {
         let Some(trust) = &self.trust else { return Ok(stream.into()) };
         peers.extend_from_slice(
             &self.reported_members.lock().unwrap_or_else(PoisonError::into_inner),
@@ -98,12 +113,12 @@ impl Transport {
     /// Connects to a peer and performs the handshake.
     pub async fn connect(&self, address: &HostPort, hello: &Hello) -> io::Result<(Stream, Hello)> {
         with_timeout(CONNECT_TIMEOUT, async {
-            let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
-            stream.set_nodelay(true)?;
-            if hello.purpose == hello::Purpose::Requests {
+            let on_close = match hello.purpose {
                 // The kernel must not keep retransmitting a request that its caller has abandoned.
-                stream.set_zero_linger()?;
-            }
+                hello::Purpose::Requests => OnClose::Discard,
+                hello::Purpose::Link => OnClose::Deliver,
+            };
+            let stream = self.network.connect(&address.host, address.port, on_close).await?;
             let outcome = self.handshake(address, hello, stream).await;
             let rejection = outcome.as_ref().err().map(|error| format!("{address}: {error}"));
             *self.handshake_error.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
@@ -116,7 +131,7 @@ impl Transport {
         &self,
         address: &HostPort,
         hello: &Hello,
-        stream: TcpStream,
+        stream: Socket,
     ) -> io::Result<(Stream, Hello)> {
         let mut stream = match &self.trust {
             Some(trust) if self.mode >= RpcTls::Preferred => trust.connect(address, stream).await?,

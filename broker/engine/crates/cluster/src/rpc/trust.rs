@@ -7,10 +7,11 @@
 
 use std::collections::BTreeMap;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_env::{Network, OnClose, Socket};
 use headrace_tls::{cluster_of, node_marks, CertificateDer, Stream, Tls};
-use tokio::net::TcpStream;
 use tokio::sync::watch;
 use tokio::time::{timeout, Instant};
 
@@ -33,17 +34,18 @@ struct Pin {
 #[derive(Clone, Debug)]
 pub(super) struct NodeTrust {
     pub tls: Tls,
+    network: Arc<dyn Network>,
     /// The certificate last served at each address that this node has connected to.
     pins: watch::Sender<BTreeMap<HostPort, Pin>>,
 }
 
 impl NodeTrust {
-    pub fn new(tls: Tls) -> NodeTrust {
-        NodeTrust { tls, pins: watch::Sender::default() }
+    pub fn new(tls: Tls, network: Arc<dyn Network>) -> NodeTrust {
+        NodeTrust { tls, network, pins: watch::Sender::default() }
     }
 
     /// Performs the handshake with the node at `address` and pins its certificate.
-    pub async fn connect(&self, address: &HostPort, stream: TcpStream) -> io::Result<Stream> {
+    pub async fn connect(&self, address: &HostPort, stream: Socket) -> io::Result<Stream> {
         let stream = self.tls.connect(&address.host, stream).await?;
         let certificate = self.peer_certificate(&stream)?;
         if !self.is_marked(certificate) && self.served_marked(address) {
@@ -59,7 +61,7 @@ impl NodeTrust {
     ///
     /// # Errors
     /// `PermissionDenied` if the certificate is valid but does not belong to a node.
-    pub async fn accept(&self, stream: TcpStream, peers: &[HostPort]) -> io::Result<Stream> {
+    pub async fn accept(&self, stream: Socket, peers: &[HostPort]) -> io::Result<Stream> {
         let stream = self.tls.accept(stream).await?;
         let certificate = self.peer_certificate(&stream)?;
         if self.is_marked(certificate)
@@ -126,7 +128,8 @@ impl NodeTrust {
         }
         let (trust, address) = (self.clone(), address.clone());
         tokio::spawn(with_timeout(PROBE_TIMEOUT, async move {
-            let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
+            let stream =
+                trust.network.connect(&address.host, address.port, OnClose::Deliver).await?;
             trust.connect(&address, stream).await.map(drop)
         }));
     }

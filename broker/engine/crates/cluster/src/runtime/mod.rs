@@ -2,21 +2,21 @@
 
 mod rpc;
 
-use std::panic::{catch_unwind, AssertUnwindSafe};
+use std::future::Future;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::Arc;
-use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use headrace_env::{Env, Moment};
+use headrace_env::{Env, Moment, Threads};
 use headrace_log::{CheckpointJob, CleanJob, RecoveryReport, RepairJob, Round, StoreConfig};
 use tokio::sync::oneshot;
 
 use crate::error::StartError;
 use crate::image::NodeId;
 use crate::metrics::Metrics;
-use crate::queue::{queue, Receiver, Sender};
+use crate::queue::{queue, Sender};
 use crate::shard::{
     shard_queue, Input, Shard, ShardConfig, ShardEvent, ShardReceiver, ShardSender, StatesFile,
 };
@@ -46,26 +46,24 @@ pub(crate) struct ShardThread {
     pub sender: ShardSender,
     /// Start of the latest iteration, in monotonic ms.
     pub last_iteration_ms: Arc<AtomicI64>,
-    pub thread: JoinHandle<()>,
 }
 
-/// Slow persistence work that must not block the journal.
-enum PersistJob {
+/// Blocking work that a shard hands to a helper thread.
+enum Job {
+    Round(Round),
     Checkpoint(Box<CheckpointJob>),
     States(StatesFile),
-}
-
-/// Work on closed segments, run one job at a time.
-enum SegmentJob {
     Clean(Box<CleanJob>),
     Repair(Box<RepairJob>),
 }
 
-/// The queues of a shard's helpers.
+/// The queues of a shard's helper threads, which exit when these are dropped.
 struct Helpers {
-    rounds: Sender<Round>,
-    persist_jobs: Sender<PersistJob>,
-    segment_jobs: Sender<SegmentJob>,
+    journal: Sender<Job>,
+    /// Slow persistence work that must not block the journal.
+    keeper: Sender<Job>,
+    /// Long-running work on closed segments, which must delay nothing else.
+    cleaner: Sender<Job>,
 }
 
 /// Starts a shard's threads and waits until its store is open.
@@ -78,138 +76,123 @@ pub(crate) fn start_shard(
     output: Arc<dyn ShardOutput>,
 ) -> Result<(ShardThread, RecoveryReport, Vec<u64>), StartError> {
     let (sender, receiver) = shard_queue();
-    let (opened_tx, opened_rx) = std::sync::mpsc::sync_channel(1);
-    let (env, inputs, dir) = (env.clone(), sender.clone(), config.dir.clone());
+    let (dir, tick) = (config.dir.clone(), Duration::from_millis(config.tick_ms));
+    let helper = Helper {
+        env: env.clone(),
+        dir: dir.clone(),
+        metrics: metrics.clone(),
+        shard: sender.clone(),
+    };
+    let helpers = Helpers {
+        journal: helper.clone().start(format!("journal-{index}"))?,
+        keeper: helper.clone().start(format!("keeper-{index}"))?,
+        cleaner: helper.start(format!("cleaner-{index}"))?,
+    };
     let last_iteration_ms = Arc::new(AtomicI64::new(i64::MAX));
-    let iteration_started_ms = last_iteration_ms.clone();
-    let body = move || {
-        let tick = Duration::from_millis(config.tick_ms);
-        let helpers = match start_helpers(&env, index, &config, inputs, metrics.clone()) {
-            Ok(helpers) => helpers,
-            Err(error) => {
-                let _ = opened_tx.send(Err(error));
-                return;
-            }
-        };
-        match Shard::open(&env, config, index, store, metrics) {
+    let (opened_tx, opened_rx) = std::sync::mpsc::sync_channel(1);
+    let (threads, env, iteration_started_ms) =
+        (&env.threads, env.clone(), last_iteration_ms.clone());
+    // A shard is not `Send`, so its own thread opens it.
+    spawn(threads, format!("shard-{index}"), move || {
+        let (shard, opened) = match Shard::open(&env, config, index, store, metrics) {
             Ok((shard, report)) => {
                 let groups = shard.stored_groups();
-                if opened_tx.send(Ok((report, groups))).is_ok() {
-                    let events = output.clone();
-                    let driver = Driver {
-                        shard,
-                        index,
-                        env,
-                        receiver,
-                        helpers,
-                        output,
-                        tick,
-                        iteration_started_ms,
-                    };
-                    if catch_unwind(AssertUnwindSafe(|| driver.run())).is_err() {
-                        let reason = format!("internal error: shard {index} panicked");
-                        tracing::error!(
-                            why = reason,
-                            "shard replicas are offline until the node restarts"
-                        );
-                        events.event(ShardEvent::StoreFailed { reason });
-                    }
+                (Some(shard), Ok((report, groups)))
+            }
+            Err(error) => (None, Err(error.to_string())),
+        };
+        let _ = opened_tx.send(opened);
+        async move {
+            let Some(shard) = shard else { return };
+            Driver { shard, index, env, receiver, helpers, output, tick, iteration_started_ms }
+                .run()
+                .await;
+        }
+    })?;
+    let opened =
+        opened_rx.recv().unwrap_or_else(|_| Err("internal error: recovery panicked".into()));
+    let (report, groups) = opened.map_err(|reason| StartError::Storage { path: dir, reason })?;
+    Ok((ShardThread { sender, last_iteration_ms }, report, groups))
+}
+
+fn spawn<F: Future<Output = ()> + 'static>(
+    threads: &Threads,
+    name: String,
+    start: impl FnOnce() -> F + Send + 'static,
+) -> Result<(), StartError> {
+    let operation = format!("cannot start the thread {name}");
+    threads.spawn_loop(name, start).map_err(|source| StartError::Io { operation, source })
+}
+
+/// Runs jobs in order and reports their results to the shard.
+#[derive(Clone)]
+struct Helper {
+    env: Env,
+    dir: PathBuf,
+    metrics: Arc<Metrics>,
+    shard: ShardSender,
+}
+
+impl Helper {
+    fn start(self, name: String) -> Result<Sender<Job>, StartError> {
+        let (sender, mut jobs) = queue(MAX_JOBS);
+        spawn(&self.env.threads.clone(), name, move || async move {
+            while let Some(job) = jobs.recv(&self.env.threads, None).await {
+                self.env.threads.simulate_latency().await;
+                if self.shard.send_blocking(self.run(job)).is_err() {
+                    return;
                 }
             }
-            Err(error) => {
-                let reason = error.to_string();
-                let _ = opened_tx.send(Err(StartError::Storage { path: dir, reason }));
+        })?;
+        Ok(sender)
+    }
+
+    fn run(&self, job: Job) -> Input {
+        match job {
+            Job::Round(round) => {
+                let started = self.env.clock.monotonic_ns();
+                let result = round.write_and_sync().map_err(|e| e.to_string());
+                let nanos = self.env.clock.monotonic_ns().saturating_sub(started);
+                self.metrics.round_seconds.observe(nanos as f64 / 1e9);
+                Input::RoundDone { seq: round.seq(), result }
+            }
+            Job::Checkpoint(mut job) => {
+                job.run();
+                Input::CheckpointDone(*job)
+            }
+            Job::States(states) => match states.write(self.env.disk.as_ref(), &self.dir) {
+                Ok(()) => Input::StatesSaved(states.indices),
+                Err(error) => {
+                    tracing::warn!(%error, "cannot save replica states");
+                    Input::StatesSaved(Vec::new())
+                }
+            },
+            Job::Clean(mut job) => {
+                job.run();
+                Input::CleanDone(job)
+            }
+            Job::Repair(mut job) => {
+                job.run();
+                Input::RepairDone(job)
             }
         }
-    };
-    let thread = spawn(format!("shard-{index}"), body)?;
-    match opened_rx.recv() {
-        Ok(Ok((report, groups))) => {
-            Ok((ShardThread { sender, last_iteration_ms, thread }, report, groups))
-        }
-        Ok(Err(error)) => Err(error),
-        Err(_) => Err(StartError::Io {
-            operation: format!("the thread of shard {index} exited"),
-            source: std::io::ErrorKind::Other.into(),
-        }),
     }
 }
 
-fn spawn(name: String, body: impl FnOnce() + Send + 'static) -> Result<JoinHandle<()>, StartError> {
-    let operation = format!("cannot start the thread {name}");
-    std::thread::Builder::new()
-        .name(name)
-        .spawn(body)
-        .map_err(|source| StartError::Io { operation, source })
+/// Reports a shard as failed if it is dropped by a panic.
+struct PanicReport {
+    index: usize,
+    output: Arc<dyn ShardOutput>,
 }
 
-/// Starts the helper threads, which exit when the shard thread drops their queues.
-fn start_helpers(
-    env: &Env,
-    index: usize,
-    config: &ShardConfig,
-    shard: ShardSender,
-    metrics: Arc<Metrics>,
-) -> Result<Helpers, StartError> {
-    let (rounds, mut jobs): (Sender<Round>, Receiver<Round>) = queue(MAX_JOBS);
-    let (clock, inputs) = (env.clock.clone(), shard.clone());
-    let journal = move || {
-        while let Some(round) = jobs.recv() {
-            let started = clock.monotonic_ns();
-            let result = round.write_and_sync().map_err(|e| e.to_string());
-            let nanos = clock.monotonic_ns().saturating_sub(started);
-            metrics.round_seconds.observe(nanos as f64 / 1e9);
-            let done = Input::RoundDone { seq: round.seq(), result };
-            if inputs.send_blocking(done).is_err() {
-                return;
-            }
+impl Drop for PanicReport {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            let reason = format!("internal error: shard {} panicked", self.index);
+            tracing::error!(why = reason, "shard replicas are offline until the node restarts");
+            self.output.event(ShardEvent::StoreFailed { reason });
         }
-    };
-    spawn(format!("journal-{index}"), journal)?;
-    let (persist_jobs, mut jobs): (Sender<PersistJob>, Receiver<PersistJob>) = queue(MAX_JOBS);
-    let (disk, dir, cleaner_inputs) = (env.disk.clone(), config.dir.clone(), shard.clone());
-    let keeper = move || {
-        while let Some(persist_job) = jobs.recv() {
-            let done = match persist_job {
-                PersistJob::Checkpoint(mut job) => {
-                    job.run();
-                    Input::CheckpointDone(*job)
-                }
-                PersistJob::States(states) => match states.write(disk.as_ref(), &dir) {
-                    Ok(()) => Input::StatesSaved(states.indices),
-                    Err(error) => {
-                        tracing::warn!(%error, "cannot save replica states");
-                        Input::StatesSaved(Vec::new())
-                    }
-                },
-            };
-            if shard.send_blocking(done).is_err() {
-                return;
-            }
-        }
-    };
-    spawn(format!("keeper-{index}"), keeper)?;
-    let (segment_jobs, mut jobs): (Sender<SegmentJob>, Receiver<SegmentJob>) = queue(2);
-    // Long-running segment jobs get their own thread, so that they delay nothing else.
-    let cleaner = move || {
-        while let Some(segment_job) = jobs.recv() {
-            let done = match segment_job {
-                SegmentJob::Clean(mut job) => {
-                    job.run();
-                    Input::CleanDone(job)
-                }
-                SegmentJob::Repair(mut job) => {
-                    job.run();
-                    Input::RepairDone(job)
-                }
-            };
-            if cleaner_inputs.send_blocking(done).is_err() {
-                return;
-            }
-        }
-    };
-    spawn(format!("cleaner-{index}"), cleaner)?;
-    Ok(Helpers { rounds, persist_jobs, segment_jobs })
+    }
 }
 
 /// A shard's event loop.
@@ -226,7 +209,8 @@ struct Driver {
 }
 
 impl Driver {
-    fn run(mut self) {
+    async fn run(mut self) {
+        let _report = PanicReport { index: self.index, output: self.output.clone() };
         let mut next_tick = Instant::now() + self.tick;
         let mut next_maintain = Instant::now() + MAINTENANCE_INTERVAL;
         let mut has_more_work = false;
@@ -234,7 +218,7 @@ impl Driver {
         loop {
             let first = match has_more_work {
                 true => self.receiver.try_recv(),
-                false => self.receiver.recv_deadline(next_tick),
+                false => self.receiver.recv(&self.env.threads, next_tick).await,
             };
             let moment = self.env.clock.moment();
             self.iteration_started_ms.store(moment.monotonic_ms, Ordering::Relaxed);
@@ -249,12 +233,14 @@ impl Driver {
                 next_maintain = now + MAINTENANCE_INTERVAL;
                 let clock_is_confirmed = self.output.clock_is_confirmed(moment.wall_ms);
                 if let Some(states) = self.shard.maintain(moment, clock_is_confirmed) {
-                    let _ = self.helpers.persist_jobs.send(PersistJob::States(states));
+                    let _ = self.helpers.keeper.send(Job::States(states));
                 }
             }
             has_more_work = self.run_iteration();
             if let Some(reply) = stop.take() {
-                self.stop(reply);
+                self.stop().await;
+                // The store's files are closed by now, so the node can be started again.
+                let _ = reply.send(());
                 return;
             }
         }
@@ -291,16 +277,16 @@ impl Driver {
         if let Some(round) = output.round {
             // Cannot block: the helpers outlive this thread and their queues fit all in-flight
             // jobs.
-            let _ = self.helpers.rounds.send(round);
+            let _ = self.helpers.journal.send(Job::Round(round));
         }
         if let Some(job) = output.checkpoint {
-            let _ = self.helpers.persist_jobs.send(PersistJob::Checkpoint(Box::new(job)));
+            let _ = self.helpers.keeper.send(Job::Checkpoint(Box::new(job)));
         }
         if let Some(job) = output.clean {
-            let _ = self.helpers.segment_jobs.send(SegmentJob::Clean(Box::new(job)));
+            let _ = self.helpers.cleaner.send(Job::Clean(Box::new(job)));
         }
         if let Some(job) = output.repair {
-            let _ = self.helpers.segment_jobs.send(SegmentJob::Repair(Box::new(job)));
+            let _ = self.helpers.cleaner.send(Job::Repair(Box::new(job)));
         }
         for (to, parts) in output.frames {
             self.output.frame(to, parts);
@@ -315,10 +301,10 @@ impl Driver {
     }
 
     /// Waits for the last round and checkpoint, then closes the store.
-    fn stop(mut self, reply: oneshot::Sender<()>) {
+    async fn stop(mut self) {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while self.shard.has_work_in_flight() && Instant::now() < deadline {
-            let input = self.receiver.recv_deadline(deadline);
+            let input = self.receiver.recv(&self.env.threads, deadline).await;
             if let Some(input @ (Input::RoundDone { .. } | Input::CheckpointDone(_))) = input {
                 self.shard.handle(input, self.env.clock.moment());
             }
@@ -328,6 +314,5 @@ impl Driver {
         } else if let Err(error) = self.shard.close() {
             tracing::error!(%error, "cannot close the store; the journal will be replayed");
         }
-        let _ = reply.send(());
     }
 }

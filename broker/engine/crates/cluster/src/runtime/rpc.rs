@@ -3,6 +3,7 @@
 //! It is separate from the client runtime, where a large response or a slow disk could delay
 //! heartbeats and make a healthy leader look dead.
 
+use headrace_env::Threads;
 use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::error::StartError;
@@ -12,12 +13,15 @@ const MAX_THREADS: usize = 4;
 /// Blocking work is rare: bootstrap, disk space checks and log repair.
 const MAX_BLOCKING_THREADS: usize = 4;
 
-/// Shuts down its threads and tasks when dropped.
+/// Shuts down its threads and tasks when dropped. A simulated node uses the current runtime.
 #[derive(Debug)]
 pub(crate) struct RpcRuntime(Option<Runtime>);
 
 impl RpcRuntime {
-    pub fn start() -> Result<RpcRuntime, StartError> {
+    pub fn start(threads: &Threads) -> Result<RpcRuntime, StartError> {
+        if threads.is_simulated() {
+            return Ok(RpcRuntime(None));
+        }
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         let runtime = Builder::new_multi_thread()
             .worker_threads(cores.min(MAX_THREADS))
@@ -32,7 +36,7 @@ impl RpcRuntime {
     }
 
     pub fn handle(&self) -> Handle {
-        self.0.as_ref().expect("taken by drop only").handle().clone()
+        self.0.as_ref().map_or_else(Handle::current, |runtime| runtime.handle().clone())
     }
 }
 

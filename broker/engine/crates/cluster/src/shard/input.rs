@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
+use headrace_env::Threads;
 use headrace_log::{CheckpointJob, CleanJob, InspectJob, LogEntry, RepairJob};
 use headrace_raft::{ConfState, Membership, RaftMessage};
 use tokio::sync::oneshot;
@@ -247,8 +249,8 @@ impl ShardSender {
 
 impl ShardReceiver {
     /// Returns the next input, or `None` at `deadline`.
-    pub fn recv_deadline(&mut self, deadline: std::time::Instant) -> Option<Input> {
-        let input = self.queue.recv_deadline(deadline)?;
+    pub async fn recv(&mut self, threads: &Threads, deadline: Instant) -> Option<Input> {
+        let input = self.queue.recv(threads, Some(deadline)).await?;
         Some(self.account(input))
     }
 

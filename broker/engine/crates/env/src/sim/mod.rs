@@ -75,7 +75,7 @@ impl Random for SimRandom {
     }
 }
 
-/// A simulated environment and the handles that control it.
+/// A simulated clock, random source and disk, and the handles that control them.
 #[derive(Clone)]
 pub struct SimEnv {
     /// The environment to pass to the code under test.
@@ -97,8 +97,12 @@ impl SimEnv {
         let clock = Arc::new(SimClock::new(1_767_225_600_000));
         let random = Arc::new(SimRandom::new(seed));
         let disk = SimDisk::with_clock(clock.clone());
-        let env =
-            Env { clock: clock.clone(), random: random.clone(), disk: Arc::new(disk.clone()) };
+        let env = Env {
+            clock: clock.clone(),
+            random: random.clone(),
+            disk: Arc::new(disk.clone()),
+            ..crate::real()
+        };
         SimEnv { env, clock, random, disk }
     }
 }

@@ -2,15 +2,15 @@
 
 use std::collections::HashMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use headrace_cluster::image::HostPort;
+use headrace_env::{Listener, Network, Socket};
 use headrace_tls::{subject, LoadError, Stream, Tls};
-use socket2::{Domain, Protocol, Socket, Type};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::io::AsyncReadExt;
 use tokio::runtime::Handle;
 use tokio::sync::{watch, Semaphore};
 
@@ -20,7 +20,6 @@ use super::pending_auth::{AuthSlot, Eviction, PendingAuth};
 use super::service::{Peer, Service};
 use crate::config::{ListenerConfig, ServerConfig};
 
-const BACKLOG: i32 = 4096;
 /// The record type that starts a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 const PLAIN_TEXT: &str =
@@ -50,8 +49,7 @@ pub enum BindError {
 
 struct BoundListener {
     name: Arc<str>,
-    socket: TcpListener,
-    address: SocketAddr,
+    socket: Box<dyn Listener>,
     tls: Option<Tls>,
     /// Whether a TLS or SASL handshake precedes requests.
     needs_handshake: bool,
@@ -91,6 +89,7 @@ impl Listeners {
         config: &ServerConfig,
         limits: ConnectionLimits,
         service: Arc<S>,
+        network: &dyn Network,
         runtime: &Handle,
     ) -> Result<Self, BindError> {
         let _runtime_guard = runtime.enter();
@@ -102,18 +101,12 @@ impl Listeners {
                 let name = listener.name.clone();
                 BindError::Certificate { name, source }
             })?;
-            let (socket, address) = listen(listener)?;
-            addresses.push((listener.name.clone(), address));
+            let socket = listen(network, listener)?;
+            addresses.push((listener.name.clone(), socket.address()));
             certificates.extend(tls.clone().map(|tls| (listener.name.clone(), tls)));
             let name = Arc::from(listener.name.as_str());
             let needs_handshake = tls.is_some() || !listener.sasl.is_empty();
-            bound_listeners.push(Arc::new(BoundListener {
-                name,
-                socket,
-                address,
-                tls,
-                needs_handshake,
-            }));
+            bound_listeners.push(Arc::new(BoundListener { name, socket, tls, needs_handshake }));
         }
         let (stop, stopped) = watch::channel(false);
         let slots = Arc::new(Semaphore::new(config.max_connections));
@@ -160,38 +153,21 @@ impl Listeners {
     }
 }
 
-fn listen(listener: &ListenerConfig) -> Result<(TcpListener, SocketAddr), BindError> {
-    let endpoint = HostPort { host: listener.host.clone(), port: listener.port }.to_string();
-    let failed = |source: io::Error| {
-        let (name, address) = (listener.name.clone(), endpoint.clone());
+fn listen(network: &dyn Network, config: &ListenerConfig) -> Result<Box<dyn Listener>, BindError> {
+    network.listen(&config.host, config.port).map_err(|source| {
+        let name = config.name.clone();
+        let address = HostPort { host: config.host.clone(), port: config.port }.to_string();
         match source.kind() {
             io::ErrorKind::AddrInUse => BindError::InUse { name, address },
             _ => BindError::Address { name, address, source },
         }
-    };
-    let address = (listener.host.as_str(), listener.port)
-        .to_socket_addrs()
-        .and_then(|mut resolved| resolved.next().ok_or(io::ErrorKind::NotFound.into()))
-        .map_err(failed)?;
-    let open = || -> io::Result<(TcpListener, SocketAddr)> {
-        let socket = Socket::new(Domain::for_address(address), Type::STREAM, Some(Protocol::TCP))?;
-        // Lets a restarted node rebind while old connections are in TIME_WAIT.
-        socket.set_reuse_address(true)?;
-        socket.set_nonblocking(true)?;
-        socket.bind(&address.into())?;
-        // With address reuse, two processes can bind the same port; only `listen` detects the
-        // conflict.
-        socket.listen(BACKLOG)?;
-        let socket = TcpListener::from_std(socket.into())?;
-        let bound = socket.local_addr()?;
-        Ok((socket, bound))
-    };
-    open().map_err(failed)
+    })
 }
 
 /// Waits for the service, then accepts until the server stops.
 async fn accept<S: Service>(shared: Arc<Shared<S>>, bound: Arc<BoundListener>) {
-    let BoundListener { name, socket, address, tls, .. } = &*bound;
+    let BoundListener { name, socket, tls, .. } = &*bound;
+    let address = socket.address();
     let mut stop = shared.stop.clone();
     tokio::select! {
         () = shared.service.ready() => {}
@@ -235,7 +211,7 @@ fn canonical(address: SocketAddr) -> SocketAddr {
 fn admit<S: Service>(
     shared: &Arc<Shared<S>>,
     bound: &Arc<BoundListener>,
-    stream: TcpStream,
+    stream: Socket,
     address: SocketAddr,
 ) {
     let slot = Arc::clone(&shared.slots).try_acquire_owned();
@@ -258,8 +234,6 @@ fn admit<S: Service>(
             tokio::time::sleep(delay.min(MAX_CONNECT_THROTTLE)).await;
             return;
         }
-        // Responses are small and latency-sensitive. Failing to set the option is harmless.
-        let _ = stream.set_nodelay(true);
         let (auth_slot, eviction) = match bound.needs_handshake {
             true => {
                 let (auth_slot, eviction) = shared.pending_auth.register(id);
@@ -286,7 +260,7 @@ fn admit<S: Service>(
 async fn handshake_and_serve<S: Service>(
     shared: &Shared<S>,
     bound: &BoundListener,
-    stream: TcpStream,
+    stream: Socket,
     (address, id): (SocketAddr, u64),
     auth_slot: Option<AuthSlot>,
 ) {
@@ -312,7 +286,7 @@ async fn handshake_and_serve<S: Service>(
 
 /// Performs the TLS handshake. Plaintext clients get no TLS alert, because some would parse it as a
 /// frame length and allocate that much memory.
-async fn accept_tls(tls: &Tls, stream: TcpStream) -> Result<Stream, String> {
+async fn accept_tls(tls: &Tls, mut stream: Socket) -> Result<Stream, String> {
     let handshake = async {
         let mut first = [0; 4];
         let len = stream.peek(&mut first).await.map_err(|error| error.to_string())?;
@@ -325,7 +299,7 @@ async fn accept_tls(tls: &Tls, stream: TcpStream) -> Result<Stream, String> {
             _ => PLAIN_TEXT,
         };
         // Unread data would turn the close into a TCP reset.
-        let _ = stream.try_read(&mut [0; 4 << 10]);
+        let _ = stream.read(&mut vec![0; 4 << 10]).await;
         Err(reason.to_owned())
     };
     let timed_out = |_| Err("timed out".to_owned());
@@ -351,17 +325,8 @@ async fn serve<S: Service>(
     };
     let connection =
         Connection::new(Arc::clone(&shared.service), peer, auth_slot, shared.limits.clone());
-    let end = match stream {
-        Stream::Plain(mut stream) => {
-            let (reader, writer) = stream.split();
-            connection.serve(reader, writer, stop).await
-        }
-        Stream::Tls(stream) => {
-            let (reader, writer) = tokio::io::split(stream);
-            connection.serve(reader, writer, stop).await
-        }
-    };
-    match end {
+    let (reader, writer) = tokio::io::split(stream);
+    match connection.serve(reader, writer, stop).await {
         CloseReason::Clean => {}
         CloseReason::Idle => tracing::debug!(peer = %address, "idle connection closed"),
         CloseReason::Broken(error) => tracing::debug!(peer = %address, %error, "connection broken"),

@@ -136,7 +136,8 @@ fn start_unready(config: &ServerConfig) -> TestServer {
     };
     let runtime = tokio::runtime::Handle::current();
     let service = Arc::new(EchoService(Arc::clone(&echo)));
-    let listeners = Listeners::start(config, limits, service, &runtime).expect("free port");
+    let listeners = Listeners::start(config, limits, service, &headrace_env::RealNetwork, &runtime)
+        .expect("free port");
     let address = listeners.addresses()[0].1;
     TestServer { echo, listeners, address }
 }
@@ -336,7 +337,8 @@ async fn bind_error_reports_port_in_use() {
     };
     let service = Arc::new(EchoService(Arc::clone(&server.echo)));
     let runtime = tokio::runtime::Handle::current();
-    let error = Listeners::start(&second, limits, service, &runtime).expect_err("taken");
+    let error = Listeners::start(&second, limits, service, &headrace_env::RealNetwork, &runtime)
+        .expect_err("taken");
     assert!(matches!(error, BindError::InUse { .. }), "{error}");
     assert!(error.to_string().contains(&server.address.port().to_string()), "{error}");
 }

@@ -1,0 +1,82 @@
+//! Kafka clients that follow the protocol as the Java client does, and record what they observe.
+//!
+//! Each client runs until it has completed a round of work that began after the faults ended.
+
+pub mod admin;
+mod classic_group;
+mod connection;
+pub mod consumer;
+mod consumer_group;
+mod offsets;
+mod producer;
+mod transactional;
+
+use std::future::Future;
+use std::pin::Pin;
+
+use headrace_wire::Str;
+
+pub use connection::Client;
+
+use crate::system::{between, sample};
+
+/// Written by all producers and consumed by the groups.
+const EVENTS: &str = "events";
+/// Compacted.
+const TABLE: &str = "table";
+/// Validates schema IDs, so that some appends wait for the registry.
+const VALIDATED: &str = "validated";
+const TOPICS: [(&str, i32); 3] = [(EVENTS, 3), (TABLE, 1), (VALIDATED, 1)];
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct TopicPartition {
+    topic: &'static str,
+    index: i32,
+}
+
+impl TopicPartition {
+    fn all() -> Vec<TopicPartition> {
+        let partitions =
+            |(topic, count)| (0..count).map(move |index| TopicPartition { topic, index });
+        TOPICS.into_iter().flat_map(partitions).collect()
+    }
+
+    fn events(index: i32) -> TopicPartition {
+        TopicPartition { topic: EVENTS, index }
+    }
+
+    fn name(self) -> Str {
+        self.topic.into()
+    }
+}
+
+impl std::fmt::Display for TopicPartition {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{}-{}", self.topic, self.index)
+    }
+}
+
+type Run = fn(Client) -> Pin<Box<dyn Future<Output = ()> + Send>>;
+
+/// Returns the clients of a run. Rivals share a transactional ID and fence each other.
+pub fn workload() -> Vec<(&'static str, Run)> {
+    use transactional::Protocol::{V1, V2};
+    let always: [(_, Run); 11] = [
+        ("plain", |client| Box::pin(producer::run_plain(client))),
+        ("idempotent", |client| Box::pin(producer::run_idempotent(client))),
+        ("transactional-v1", |client| Box::pin(transactional::run(client, "one", V1))),
+        ("transactional-v1-b", |client| Box::pin(transactional::run(client, "three", V1))),
+        ("transactional-v2", |client| Box::pin(transactional::run(client, "two", V2))),
+        ("read-committed", |client| Box::pin(consumer::run(client, true))),
+        ("read-uncommitted", |client| Box::pin(consumer::run(client, false))),
+        ("classic-a", |client| Box::pin(classic_group::run(client))),
+        ("classic-b", |client| Box::pin(classic_group::run(client))),
+        ("consumer-a", |client| Box::pin(consumer_group::run(client))),
+        ("consumer-b", |client| Box::pin(consumer_group::run(client))),
+    ];
+    let sometimes: Vec<(_, Run)> = vec![
+        ("rival-v1", |client| Box::pin(transactional::run_rival(client, "one", V1))),
+        ("rival-v2", |client| Box::pin(transactional::run_rival(client, "two", V2))),
+    ];
+    always.into_iter().chain(sample(sometimes, between(0, 2))).collect()
+}

@@ -1,0 +1,220 @@
+//! The faults of a run. Each seed enables a random subset, so that no kind always masks another.
+
+use std::sync::atomic::Ordering;
+
+use headrace_env::Clock;
+
+use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES};
+use crate::network::{Host, SimNetwork};
+use crate::system::{between, now_ms, one_in, pick, random, sample};
+
+const HOUR_MS: i64 = 3_600_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// Drops packets from one node to another.
+    CutOneWay,
+    /// Separates two nodes that both still reach the others.
+    CutPair,
+    /// Separates a node from all nodes, but not from clients.
+    Isolate,
+    CutClient,
+    StallConnections,
+    Pause,
+    ClockJump,
+    Restart,
+    Kill,
+    /// Cuts the power between two disk operations.
+    PowerLoss,
+    PowerLossEverywhere,
+    LoseJournal,
+    FullDisk,
+    SlowDisk,
+    DiskError,
+}
+
+const ALL: [Fault; 15] = {
+    use Fault::*;
+    [
+        CutOneWay,
+        CutPair,
+        Isolate,
+        CutClient,
+        StallConnections,
+        Pause,
+        ClockJump,
+        Restart,
+        Kill,
+        PowerLoss,
+        PowerLossEverywhere,
+        LoseJournal,
+        FullDisk,
+        SlowDisk,
+        DiskError,
+    ]
+};
+
+/// Ends a fault.
+enum Repair {
+    Route(Host, Host),
+    Clock { node: usize, by_ms: i64 },
+    DiskSpace(usize),
+    DiskSpeed(usize),
+    DiskHealth(usize),
+}
+
+pub struct Faults {
+    pub enabled: Vec<Fault>,
+    pub injected: u32,
+    clients: Vec<Host>,
+    /// Gets more than its share of faults, so that their effects combine. It is also the only node
+    /// that loses journals, because a majority has to keep its data.
+    pub unlucky_node: Host,
+    max_interval_ms: u64,
+    next_ms: u64,
+    /// The time at which all injected faults are over.
+    last_end_ms: u64,
+    repairs: Vec<(u64, Repair)>,
+}
+
+impl Faults {
+    pub fn new(nodes: usize, clients: Vec<Host>) -> Faults {
+        Faults {
+            enabled: sample(ALL.to_vec(), pick(&[1, 2, 3, 3, 4, 6, 15])),
+            injected: 0,
+            clients,
+            unlucky_node: random().below(nodes as u64) as Host,
+            max_interval_ms: pick(&[3_000, 8_000, 20_000]),
+            next_ms: now_ms() + between(0, 3_000),
+            last_end_ms: 0,
+            repairs: Vec::new(),
+        }
+    }
+
+    pub fn are_over(&self) -> bool {
+        self.repairs.is_empty() && now_ms() >= self.last_end_ms
+    }
+
+    /// Ends the faults that are due.
+    pub fn repair(&mut self, machines: &[Machine], network: &SimNetwork) {
+        self.repairs.retain(|(due_ms, repair)| {
+            if now_ms() < *due_ms {
+                return true;
+            }
+            match *repair {
+                Repair::Route(from, to) => network.restore((from, to)),
+                Repair::Clock { node, by_ms } => shift_clock(&machines[node], by_ms),
+                Repair::DiskSpace(node) => machines[node].sim.disk.set_capacity_bytes(None),
+                Repair::DiskSpeed(node) => {
+                    machines[node].disk_latency_ms.store(2, Ordering::Relaxed)
+                }
+                Repair::DiskHealth(node) if machines[node].sim.disk.power_is_off() => return true,
+                Repair::DiskHealth(node) => machines[node].sim.disk.heal(),
+            }
+            false
+        });
+    }
+
+    /// Injects a fault if one is due.
+    pub fn inject(
+        &mut self,
+        machines: &mut [Machine],
+        network: &SimNetwork,
+        tolerates_journal_loss: bool,
+    ) {
+        if now_ms() < self.next_ms {
+            return;
+        }
+        self.next_ms = now_ms() + between(0, self.max_interval_ms);
+        self.injected += 1;
+        let fault = pick(&self.enabled);
+        // Long faults outlast session, request and transaction timeouts.
+        let duration_ms = if one_in(3) { between(5_000, 25_000) } else { between(100, 4_000) };
+        let end_ms = now_ms() + duration_ms;
+        self.last_end_ms = self.last_end_ms.max(end_ms);
+        let mut hosts = sample((0..machines.len() as Host).collect(), machines.len() as u64);
+        if fault == Fault::LoseJournal || one_in(3) {
+            hosts.sort_by_key(|host| *host != self.unlucky_node);
+        }
+        let fault = if fault == Fault::LoseJournal && !tolerates_journal_loss {
+            Fault::Isolate
+        } else {
+            fault
+        };
+        let node = usize::from(hosts[0]);
+        tracing::warn!(?fault, node, other = hosts[1], duration_ms, "injecting a fault");
+        for (from, to) in self.routes_to_cut(fault, &hosts) {
+            network.cut((from, to));
+            self.repairs.push((end_ms, Repair::Route(from, to)));
+        }
+        match fault {
+            Fault::StallConnections if one_in(3) => network.stall(pick(&self.clients), duration_ms),
+            Fault::StallConnections => network.stall(hosts[0], duration_ms),
+            Fault::PowerLossEverywhere => {
+                machines.iter_mut().for_each(|machine| machine.stop(Stop::PowerLoss))
+            }
+            _ => self
+                .repairs
+                .extend(disturb(fault, machines, node, end_ms).map(|repair| (end_ms, repair))),
+        }
+    }
+
+    fn routes_to_cut(&self, fault: Fault, hosts: &[Host]) -> Vec<(Host, Host)> {
+        let both_ways = |other: &Host| [(hosts[0], *other), (*other, hosts[0])];
+        match fault {
+            Fault::CutOneWay => vec![(hosts[0], hosts[1])],
+            Fault::CutPair => both_ways(&hosts[1]).to_vec(),
+            Fault::Isolate => hosts[1..].iter().flat_map(both_ways).collect(),
+            Fault::CutClient => sample(self.clients.iter().flat_map(both_ways).collect(), 8),
+            _ => Vec::new(),
+        }
+    }
+}
+
+/// Applies a fault that concerns a single machine.
+fn disturb(fault: Fault, machines: &mut [Machine], node: usize, end_ms: u64) -> Option<Repair> {
+    let machine = &mut machines[node];
+    let disk = machine.sim.disk.clone();
+    match fault {
+        Fault::Pause => machine.paused_until_ms = end_ms,
+        Fault::ClockJump => {
+            let by_ms = pick(&[5_000, HOUR_MS, 30 * 24 * HOUR_MS]) * pick(&[1, -1]);
+            shift_clock(machine, by_ms);
+            return Some(Repair::Clock { node, by_ms: -by_ms });
+        }
+        Fault::Restart | Fault::Kill | Fault::LoseJournal => {
+            machine.stopped_until_ms = end_ms;
+            machine.loses_journal |= fault == Fault::LoseJournal;
+            machine.stop(if fault == Fault::Restart { Stop::Graceful } else { Stop::Kill });
+        }
+        Fault::PowerLoss => {
+            machine.stopped_until_ms = end_ms;
+            disk.cut_power_after(between(0, 30));
+            return Some(Repair::DiskHealth(node));
+        }
+        Fault::FullDisk => {
+            // Below the reserve, the node rejects writes itself. Without any space, they fail.
+            disk.set_capacity_bytes(Some(
+                disk.used_bytes() + pick(&[0, DISK_RESERVE_BYTES * 3 / 4]),
+            ));
+            return Some(Repair::DiskSpace(node));
+        }
+        Fault::SlowDisk => {
+            machine.disk_latency_ms.store(pick(&[30, 300, 3_000]), Ordering::Relaxed);
+            return Some(Repair::DiskSpeed(node));
+        }
+        Fault::DiskError => {
+            match one_in(2) {
+                true => disk.fail_sync_after(between(0, 30)),
+                false => disk.fail_write_after(between(0, 30)),
+            }
+            return Some(Repair::DiskHealth(node));
+        }
+        _ => {}
+    }
+    None
+}
+
+fn shift_clock(machine: &Machine, by_ms: i64) {
+    machine.sim.clock.set_wall_ms(machine.sim.clock.now_ms() + by_ms);
+}

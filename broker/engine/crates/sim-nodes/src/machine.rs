@@ -1,0 +1,211 @@
+//! A host that runs one node and, like systemd, restarts it when it exits.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+use std::time::Duration;
+
+use headrace_cluster::{HostPort, Listener, Node, NodeConfig};
+use headrace_env::sim::SimEnv;
+use headrace_env::{Disk, Env, Random, Threads};
+use headrace_server::{ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
+use tokio::sync::Notify;
+use tokio::task::JoinHandle;
+
+use crate::network::{ip, Host, SimNetwork};
+use crate::process::Process;
+use crate::system::{between, now_ms, one_in, pick, random, sleep_between};
+
+pub const KAFKA_PORT: u16 = 9092;
+const RPC_PORT: u16 = 33145;
+const DATA_DIR: &str = "/data";
+const RESTART_DELAY_MS: u64 = 1_000;
+pub const DISK_RESERVE_BYTES: u64 = 256 << 10;
+
+/// Short timeouts and small topics, so that rare events happen within a run.
+const CLUSTER_PROPERTIES: &[(&str, &str)] = &[
+    ("group.consumer.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.heartbeat.interval.ms", "500"),
+    ("group.consumer.min.session.timeout.ms", "6000"),
+    ("group.consumer.session.timeout.ms", "6000"),
+    ("group.initial.rebalance.delay.ms", "200"),
+    ("log.cleaner.delete.retention.ms", "2000"),
+    ("log.cleaner.min.cleanable.ratio", "0.01"),
+    ("log.roll.ms", "4000"),
+    ("offsets.topic.num.partitions", "2"),
+    ("transaction.state.log.num.partitions", "2"),
+];
+
+/// How a node's process ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Graceful,
+    Kill,
+    PowerLoss,
+}
+
+struct Running {
+    node: Node,
+    main: JoinHandle<()>,
+    terminate: Arc<Notify>,
+    process: Process,
+}
+
+pub struct Machine {
+    host: Host,
+    config: NodeConfig,
+    network: SimNetwork,
+    pub sim: SimEnv,
+    /// The longest time that a disk operation takes.
+    pub disk_latency_ms: Arc<AtomicU64>,
+    running: Option<Running>,
+    /// Why the last start failed, if it did.
+    start_error: Option<String>,
+    pub stopped_until_ms: u64,
+    pub paused_until_ms: u64,
+    /// Deletes the journals before the next start.
+    pub loses_journal: bool,
+}
+
+impl Machine {
+    pub fn new(host: Host, network: &SimNetwork) -> Machine {
+        let address = |host: Host| HostPort { host: ip(host).to_string(), port: RPC_PORT };
+        let kafka = Listener { name: "kafka".into(), host: ip(host).to_string(), port: KAFKA_PORT };
+        let properties = CLUSTER_PROPERTIES.iter().map(|&(key, value)| (key.into(), value.into()));
+        let config = NodeConfig {
+            node_id: Some(host.into()),
+            data_dir: DATA_DIR.into(),
+            rpc_listen: address(host),
+            rpc_advertised: address(host),
+            kafka_advertised: vec![kafka],
+            seeds: (0..3).map(address).collect(),
+            empty_seed_starts_cluster: false,
+            cluster_properties: properties.collect(),
+            shards: pick(&[1, 1, 2]),
+            journal_bytes: 1 << 20,
+            tail_cache_bytes: pick(&[4 << 10, 1 << 20]),
+            disk_reserve_bytes: Some(DISK_RESERVE_BYTES),
+            ..NodeConfig::default()
+        };
+        Machine {
+            host,
+            config,
+            network: network.clone(),
+            sim: SimEnv::new(random().next_u64()),
+            disk_latency_ms: Arc::new(AtomicU64::new(2)),
+            running: None,
+            start_error: None,
+            stopped_until_ms: 0,
+            paused_until_ms: 0,
+            loses_journal: false,
+        }
+    }
+
+    pub fn node(&self) -> Option<&Node> {
+        self.running.as_ref().map(|running| &running.node)
+    }
+
+    /// Returns why the node is not fully in service, if it is not.
+    pub fn problem(&self) -> Option<String> {
+        let Some(node) = self.node() else {
+            return Some(self.start_error.clone().unwrap_or_else(|| "it is stopped".to_owned()));
+        };
+        let fenced = || node.local_replicas().into_iter().find_map(|replica| replica.fenced);
+        let not_ready = || (!node.is_ready()).then(|| "it is not ready".to_owned());
+        node.local_degraded_reason().or_else(fenced).or_else(not_ready)
+    }
+
+    pub fn step(&mut self, elapsed_ms: u32) {
+        let _span = tracing::error_span!("node", id = self.host).entered();
+        self.sim.clock.advance_ms(elapsed_ms);
+        if now_ms() < self.paused_until_ms {
+            return;
+        }
+        match &self.running {
+            Some(_) if self.sim.disk.power_is_off() => self.stop(Stop::PowerLoss),
+            Some(running) if running.main.is_finished() => self.stop(Stop::Kill),
+            Some(running) => running.process.step(),
+            None if now_ms() >= self.stopped_until_ms => {
+                self.start_error = self.start().err();
+                if let Some(error) = &self.start_error {
+                    tracing::warn!(error, "the node did not start");
+                    let has_power = !self.sim.disk.power_is_off();
+                    self.stop(if has_power { Stop::Kill } else { Stop::PowerLoss });
+                }
+            }
+            None => {}
+        }
+    }
+
+    pub fn stop(&mut self, stop: Stop) {
+        if stop == Stop::Graceful {
+            return self.running.iter().for_each(|running| running.terminate.notify_one());
+        }
+        // Destructors must not reach the disk, and must reach the network only after a kill.
+        self.sim.disk.cut_power_after(0);
+        if stop == Stop::PowerLoss {
+            self.network.set_power(self.host, false);
+        }
+        self.running = None;
+        match stop {
+            Stop::PowerLoss => self.sim.disk.crash(random()),
+            _ => self.sim.disk.kill(),
+        }
+        self.paused_until_ms = 0;
+        self.stopped_until_ms = self.stopped_until_ms.max(now_ms() + RESTART_DELAY_MS);
+    }
+
+    fn start(&mut self) -> Result<(), String> {
+        if std::mem::take(&mut self.loses_journal) {
+            let journal =
+                format!("{DATA_DIR}/shard-{}/journal", random().below(self.config.shards as u64));
+            let deleted = self.sim.disk.remove_dir_all(Path::new(&journal));
+            tracing::info!(journal, ?deleted, "deleting a journal");
+        }
+        self.network.set_power(self.host, true);
+        let latency_ms = self.disk_latency_ms.clone();
+        let latency = move || Duration::from_millis(between(0, latency_ms.load(Ordering::Relaxed)));
+        let env = Env {
+            network: self.network.interface(self.host),
+            threads: Threads::Simulated(Arc::new(latency)),
+            ..self.sim.env.clone()
+        };
+        let process = Process::start();
+        let handle = process.handle().clone();
+        let _context = handle.enter();
+        let node = Node::start(self.config.clone(), env.clone()).map_err(|e| e.to_string())?;
+        let listeners =
+            vec![ListenerConfig::plaintext("kafka", ip(self.host).to_string(), KAFKA_PORT)];
+        let config = ServerConfig { listeners, ..ServerConfig::default() };
+        let server = Server::start(config, node.clone(), env, handle.clone())
+            .expect("a valid configuration");
+        let terminate = Arc::new(Notify::new());
+        handle.spawn(answer_schema_lookups(server.schemas()));
+        let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
+        self.running = Some(Running { node, main, terminate, process });
+        Ok(())
+    }
+}
+
+/// Does what the Python control plane does: stops the node on a signal or after a fatal error.
+async fn supervise(node: Node, server: Server, terminate: Arc<Notify>) {
+    let interval = Duration::from_secs(1);
+    while tokio::time::timeout(interval, terminate.notified()).await.is_err()
+        && node.fatal_error().is_none()
+    {}
+    node.drain_leadership().await;
+    server.shutdown().await;
+    node.shutdown().await;
+}
+
+/// Stands in for the schema registry, which is written in Python. Every schema is registered.
+async fn answer_schema_lookups(schemas: Arc<Schemas>) {
+    loop {
+        let lookup = schemas.next_lookup().await;
+        sleep_between(0, 100).await;
+        if one_in(10) {
+            schemas.clear_lookup_cache();
+        }
+        schemas.complete_lookup(lookup, SchemaVerdict::All(true));
+    }
+}

@@ -1,0 +1,389 @@
+//! TCP between simulated hosts.
+//!
+//! Each direction of a connection delivers in order. While a route is cut, its segments are
+//! retransmitted with exponential backoff, so an old connection can deliver its data long after a
+//! newer one, even if the sender has closed it.
+
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::future::poll_fn;
+use std::io::{self, ErrorKind, IoSlice};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::task::{ready, Context, Poll, Waker};
+
+use bytes::{Buf, BytesMut};
+use headrace_env::{Connecting, Connection, Listener, Network, OnClose, Socket};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+
+use crate::system::{between, now_ms, one_in};
+
+/// The last byte of an IP address. A node's host has the same number as the node.
+pub type Host = u8;
+
+/// Unread bytes per direction at which the writer has to wait.
+const WINDOW_BYTES: usize = 256 << 10;
+const MIN_RETRANSMIT_MS: u64 = 200;
+const MAX_RETRANSMIT_MS: u64 = 12_800;
+
+pub fn ip(host: Host) -> Ipv4Addr {
+    Ipv4Addr::new(10, 0, 0, host)
+}
+
+enum Segment {
+    Connect { port: u16 },
+    Accept,
+    Data(Vec<u8>),
+    Finish,
+    Reset,
+}
+
+/// One end of a connection. The two ends have the IDs `id` and `id ^ 1`.
+#[derive(Default)]
+struct End {
+    host: Host,
+    /// Segments on their way to the other end, with their arrival times.
+    outgoing: VecDeque<(u64, Segment)>,
+    /// Bytes written that the other end has not read.
+    unread_bytes: usize,
+    stalled_until_ms: u64,
+    backoff_ms: u64,
+    received: BytesMut,
+    is_established: bool,
+    is_finished: bool,
+    is_reset: bool,
+    is_closed: bool,
+    reader: Option<Waker>,
+    writer: Option<Waker>,
+}
+
+#[derive(Default)]
+struct Backlog {
+    ends: VecDeque<u64>,
+    acceptor: Option<Waker>,
+}
+
+#[derive(Default)]
+struct State {
+    ends: BTreeMap<u64, End>,
+    /// The ends that have outgoing segments.
+    sending: BTreeSet<u64>,
+    next_id: u64,
+    listeners: BTreeMap<(Host, u16), Backlog>,
+    /// One entry per fault, so that overlapping faults end independently.
+    cut_routes: Vec<(Host, Host)>,
+    powered_off: BTreeSet<Host>,
+}
+
+/// The network of all hosts. Cheap to clone.
+#[derive(Clone, Default)]
+pub struct SimNetwork(Arc<Mutex<State>>);
+
+fn wake(waker: &mut Option<Waker>) {
+    waker.take().into_iter().for_each(Waker::wake);
+}
+
+impl State {
+    fn end(&mut self, id: u64) -> &mut End {
+        self.ends.get_mut(&id).expect("ends are removed only after both are closed")
+    }
+
+    fn send(&mut self, id: u64, segment: Segment) {
+        let latency_ms = if one_in(500) { between(10, 300) } else { between(0, 2) };
+        self.end(id).outgoing.push_back((now_ms() + latency_ms, segment));
+        self.sending.insert(id);
+    }
+
+    fn close(&mut self, id: u64, on_close: OnClose) {
+        let end = self.end(id);
+        end.is_closed = true;
+        let is_graceful =
+            on_close == OnClose::Deliver && end.is_established && end.received.is_empty();
+        if !is_graceful {
+            end.outgoing.clear();
+        }
+        self.send(id, if is_graceful { Segment::Finish } else { Segment::Reset });
+    }
+
+    /// Delivers the due segments of one end.
+    fn transmit(&mut self, id: u64) {
+        let route = (self.end(id).host, self.end(id ^ 1).host);
+        let is_cut = self.cut_routes.contains(&route) || self.powered_off.contains(&route.1);
+        if self.powered_off.contains(&route.0) {
+            self.end(id).outgoing.clear();
+        }
+        loop {
+            let end = self.end(id);
+            match end.outgoing.front() {
+                None => break,
+                Some((due_ms, _)) if now_ms() < end.stalled_until_ms.max(*due_ms) => return,
+                // A reset is never retransmitted.
+                Some((_, Segment::Reset)) if is_cut => drop(end.outgoing.pop_front()),
+                Some(_) if is_cut => {
+                    end.backoff_ms =
+                        (2 * end.backoff_ms).clamp(MIN_RETRANSMIT_MS, MAX_RETRANSMIT_MS);
+                    end.stalled_until_ms = now_ms() + end.backoff_ms;
+                }
+                Some(_) => {
+                    end.backoff_ms = 0;
+                    let (_, segment) = end.outgoing.pop_front().expect("not empty");
+                    self.receive(id ^ 1, segment);
+                }
+            }
+        }
+        self.sending.remove(&id);
+        if self.end(id).is_closed && self.end(id ^ 1).is_closed && !self.sending.contains(&(id ^ 1))
+        {
+            self.ends.remove(&id);
+            self.ends.remove(&(id ^ 1));
+        }
+    }
+
+    fn receive(&mut self, id: u64, segment: Segment) {
+        let end = self.ends.get_mut(&id).expect("the peer of an existing end");
+        wake(&mut end.reader);
+        match segment {
+            Segment::Connect { port } => match self.listeners.get_mut(&(end.host, port)) {
+                Some(backlog) => {
+                    (end.is_closed, end.is_established) = (false, true);
+                    backlog.ends.push_back(id);
+                    wake(&mut backlog.acceptor);
+                    self.send(id, Segment::Accept);
+                }
+                None => self.send(id, Segment::Reset),
+            },
+            Segment::Accept | Segment::Data(_) if end.is_closed => self.send(id, Segment::Reset),
+            Segment::Accept => end.is_established = true,
+            Segment::Data(data) => end.received.extend_from_slice(&data),
+            Segment::Finish => end.is_finished = true,
+            Segment::Reset => {
+                end.is_reset = true;
+                end.outgoing.clear();
+                wake(&mut end.writer);
+            }
+        }
+    }
+}
+
+impl SimNetwork {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("a panic ends the process")
+    }
+
+    /// Returns the network as seen from one host.
+    pub fn interface(&self, host: Host) -> Arc<dyn Network> {
+        Arc::new(Interface { network: self.clone(), host })
+    }
+
+    /// Delivers the segments that are due.
+    pub fn step(&self) {
+        let mut state = self.state();
+        for id in Vec::from_iter(state.sending.iter().copied()) {
+            state.transmit(id);
+        }
+    }
+
+    /// Drops all packets from the first host of the route to the second.
+    pub fn cut(&self, route: (Host, Host)) {
+        self.state().cut_routes.push(route);
+    }
+
+    pub fn restore(&self, route: (Host, Host)) {
+        let routes = &mut self.state().cut_routes;
+        routes.remove(routes.iter().position(|other| *other == route).expect("the route is cut"));
+    }
+
+    /// Stalls some of the existing connections of a host, each in one direction.
+    pub fn stall(&self, host: Host, duration_ms: u64) {
+        for end in self.state().ends.values_mut().filter(|end| end.host == host && one_in(2)) {
+            end.stalled_until_ms = now_ms() + duration_ms;
+        }
+    }
+
+    /// A host without power neither sends nor answers, and does not close its connections.
+    pub fn set_power(&self, host: Host, is_on: bool) {
+        let hosts = &mut self.state().powered_off;
+        match is_on {
+            true => hosts.remove(&host),
+            false => hosts.insert(host),
+        };
+    }
+}
+
+impl std::fmt::Debug for SimNetwork {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("SimNetwork")
+    }
+}
+
+#[derive(Debug)]
+struct Interface {
+    network: SimNetwork,
+    host: Host,
+}
+
+impl Network for Interface {
+    fn listen(&self, _: &str, port: u16) -> io::Result<Box<dyn Listener>> {
+        let previous = self.network.state().listeners.insert((self.host, port), Backlog::default());
+        assert!(previous.is_none(), "port {port} of host {} is in use", self.host);
+        Ok(Box::new(SimListener { network: self.network.clone(), address: (self.host, port) }))
+    }
+
+    fn connect<'a>(&'a self, host: &'a str, port: u16, on_close: OnClose) -> Connecting<'a> {
+        Box::pin(async move {
+            let peer = host.parse::<Ipv4Addr>().map_err(io::Error::other)?.octets()[3];
+            let id = {
+                let mut state = self.network.state();
+                let id = state.next_id;
+                state.next_id += 2;
+                state.ends.insert(id, End { host: self.host, ..End::default() });
+                state.ends.insert(id ^ 1, End { host: peer, is_closed: true, ..End::default() });
+                state.send(id, Segment::Connect { port });
+                id
+            };
+            let socket = SimSocket { network: self.network.clone(), id, on_close };
+            poll_fn(|cx| match self.network.state().end(id) {
+                End { is_established: true, .. } => Poll::Ready(Ok(())),
+                End { is_reset: true, .. } => Poll::Ready(Err(ErrorKind::ConnectionRefused)),
+                end => {
+                    end.reader = Some(cx.waker().clone());
+                    Poll::Pending
+                }
+            })
+            .await?;
+            Ok(Box::new(socket) as Socket)
+        })
+    }
+}
+
+struct SimListener {
+    network: SimNetwork,
+    address: (Host, u16),
+}
+
+impl Listener for SimListener {
+    fn address(&self) -> SocketAddr {
+        (ip(self.address.0), self.address.1).into()
+    }
+
+    fn poll_accept(&self, cx: &mut Context<'_>) -> Poll<io::Result<(Socket, SocketAddr)>> {
+        let mut state = self.network.state();
+        let backlog = state.listeners.get_mut(&self.address).expect("listening");
+        let Some(id) = backlog.ends.pop_front() else {
+            backlog.acceptor = Some(cx.waker().clone());
+            return Poll::Pending;
+        };
+        let peer = (ip(state.end(id ^ 1).host), id as u16).into();
+        let socket = SimSocket { network: self.network.clone(), id, on_close: OnClose::Deliver };
+        Poll::Ready(Ok((Box::new(socket), peer)))
+    }
+}
+
+impl Drop for SimListener {
+    fn drop(&mut self) {
+        let mut state = self.network.state();
+        for id in state.listeners.remove(&self.address).expect("listening").ends {
+            state.close(id, OnClose::Discard);
+        }
+    }
+}
+
+#[derive(Debug)]
+struct SimSocket {
+    network: SimNetwork,
+    id: u64,
+    on_close: OnClose,
+}
+
+impl Drop for SimSocket {
+    fn drop(&mut self) {
+        self.network.state().close(self.id, self.on_close);
+    }
+}
+
+impl Connection for SimSocket {
+    fn poll_peek(&self, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<usize>> {
+        let mut state = self.network.state();
+        let end = state.end(self.id);
+        if end.received.is_empty() && !end.is_finished {
+            if end.is_reset {
+                return Poll::Ready(Err(ErrorKind::ConnectionReset.into()));
+            }
+            end.reader = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let len = end.received.len().min(buffer.remaining());
+        buffer.put_slice(&end.received[..len]);
+        Poll::Ready(Ok(len))
+    }
+
+    fn is_idle(&self) -> bool {
+        let mut state = self.network.state();
+        let end = state.end(self.id);
+        end.received.is_empty() && !end.is_finished && !end.is_reset
+    }
+}
+
+impl AsyncRead for SimSocket {
+    fn poll_read(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let len = ready!(self.poll_peek(cx, buffer))?;
+        let mut state = self.network.state();
+        state.end(self.id).received.advance(len);
+        let peer = state.end(self.id ^ 1);
+        peer.unread_bytes -= len;
+        wake(&mut peer.writer);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl AsyncWrite for SimSocket {
+    fn poll_write(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        data: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        self.poll_write_vectored(cx, &[IoSlice::new(data)])
+    }
+
+    fn poll_write_vectored(
+        self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        parts: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let mut state = self.network.state();
+        let end = state.end(self.id);
+        if end.is_reset {
+            return Poll::Ready(Err(ErrorKind::BrokenPipe.into()));
+        }
+        if end.unread_bytes >= WINDOW_BYTES {
+            end.writer = Some(cx.waker().clone());
+            return Poll::Pending;
+        }
+        let mut data = Vec::new();
+        parts.iter().for_each(|part| data.extend_from_slice(part));
+        if !data.is_empty() && one_in(50) {
+            data.truncate(between(1, data.len() as u64) as usize);
+        }
+        let len = data.len();
+        end.unread_bytes += len;
+        state.send(self.id, Segment::Data(data));
+        Poll::Ready(Ok(len))
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        true
+    }
+
+    fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.network.state().send(self.id, Segment::Finish);
+        Poll::Ready(Ok(()))
+    }
+}

@@ -1,0 +1,94 @@
+//! Records the history of all clients.
+
+use std::sync::{Arc, Mutex, MutexGuard};
+
+use headrace_history::{Action, Operation, Outcome, Time};
+
+use crate::system::now_ms;
+
+#[derive(Default)]
+struct State {
+    operations: Vec<Operation>,
+    last_time: Time,
+    last_id: u64,
+    faults_ended: bool,
+}
+
+/// Cheap to clone.
+#[derive(Clone, Default)]
+pub struct Recorder(Arc<Mutex<State>>);
+
+/// An operation whose outcome stays unknown unless it is finished.
+#[derive(Clone, Copy)]
+pub struct Pending(usize);
+
+impl Recorder {
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.lock().expect("a panic ends the process")
+    }
+
+    /// Returns the simulated time in microseconds, advanced so that no two readings are equal.
+    pub fn now(&self) -> Time {
+        let mut state = self.state();
+        state.last_time = (state.last_time + 1).max(now_ms() * 1000);
+        state.last_time
+    }
+
+    pub fn next_id(&self) -> u64 {
+        let mut state = self.state();
+        state.last_id += 1;
+        state.last_id
+    }
+
+    pub fn begin(&self, client: &str, action: Action) -> Pending {
+        let start = self.now();
+        let operations = &mut self.state().operations;
+        operations.push(Operation {
+            client: client.into(),
+            start,
+            end: start,
+            outcome: Outcome::Unknown,
+            action,
+        });
+        Pending(operations.len() - 1)
+    }
+
+    pub fn finish(&self, pending: Pending, outcome: Outcome) {
+        let end = self.now();
+        let operation = &mut self.state().operations[pending.0];
+        (operation.end, operation.outcome) = (end, outcome);
+    }
+
+    /// Finishes a produce operation successfully.
+    pub fn acknowledge(&self, pending: Pending, offset: Option<i64>) {
+        self.finish(pending, Outcome::Ok);
+        if let Action::Produce(record) = &mut self.state().operations[pending.0].action {
+            record.offset = offset;
+        }
+    }
+
+    /// Records a successful operation that began at `start`.
+    pub fn observe(&self, client: &str, start: Time, action: Action) {
+        let end = self.now();
+        self.state().operations.push(Operation {
+            client: client.into(),
+            start,
+            end,
+            outcome: Outcome::Ok,
+            action,
+        });
+    }
+
+    pub fn end_faults(&self) {
+        self.observe("world", self.now(), Action::FaultsEnded);
+        self.state().faults_ended = true;
+    }
+
+    pub fn faults_ended(&self) -> bool {
+        self.state().faults_ended
+    }
+
+    pub fn take(&self) -> Vec<Operation> {
+        std::mem::take(&mut self.state().operations)
+    }
+}

@@ -1,0 +1,151 @@
+//! One run: starts a cluster and its clients, injects faults, lets it recover and reads everything.
+
+use std::future::Future;
+
+use headrace_cluster::image::Partition;
+use headrace_cluster::Node;
+use tokio::task::JoinHandle;
+
+use crate::clients::{self, Client};
+use crate::faults::Faults;
+use crate::machine::Machine;
+use crate::network::{Host, SimNetwork};
+use crate::process::Process;
+use crate::recorder::Recorder;
+use crate::system::{advance_ms, now_ms, one_in, pick};
+
+const FAULT_PHASE_MS: u64 = 45_000;
+/// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
+const RECOVERY_LIMIT_MS: u64 = 120_000;
+const FIRST_CLIENT_HOST: Host = 100;
+
+pub struct World {
+    network: SimNetwork,
+    machines: Vec<Machine>,
+    clients: Process,
+    client_hosts: Vec<Host>,
+    recorder: Recorder,
+    step_ms: u32,
+}
+
+impl World {
+    pub fn new(recorder: Recorder) -> World {
+        let network = SimNetwork::default();
+        World {
+            machines: (0..pick(&[3, 3, 3, 4, 5]))
+                .map(|host| Machine::new(host, &network))
+                .collect(),
+            network,
+            clients: Process::start(),
+            client_hosts: Vec::new(),
+            recorder,
+            step_ms: pick(&[2, 3, 5]),
+        }
+    }
+
+    /// Returns a description of the run, or the reason why it could not finish.
+    pub fn run(&mut self) -> Result<String, String> {
+        self.wait("the cluster did not start", World::unhealthy_node)?;
+        let setup = self.spawn("setup", clients::admin::create_topics);
+        self.wait_for_clients(&[setup])?;
+
+        let workload = clients::workload().into_iter();
+        let running: Vec<_> = workload.map(|(name, run)| self.spawn(name, run)).collect();
+        let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
+        let end_ms = now_ms() + FAULT_PHASE_MS;
+        let has_single_replicas = one_in(3);
+        let (single_replica, reassign_until_ms) = match has_single_replicas {
+            true => (Some(faults.unlucky_node.into()), end_ms - FAULT_PHASE_MS / 2),
+            false => (None, pick(&[0, end_ms])),
+        };
+        let (_, operator) = self.spawn("operator", |client| {
+            clients::admin::run_reassignments(client, single_replica, reassign_until_ms)
+        });
+        while now_ms() < end_ms || !faults.are_over() {
+            if now_ms() < end_ms {
+                // On the way to or from a single replica, a partition has two voters. If one loses
+                // its journal then, the partition stays offline until an operator recovers it.
+                let tolerates_journal_loss =
+                    !has_single_replicas || (operator.is_finished() && !self.is_reassigning());
+                faults.inject(&mut self.machines, &self.network, tolerates_journal_loss);
+            }
+            faults.repair(&self.machines, &self.network);
+            self.step();
+        }
+        self.recorder.end_faults();
+        self.wait("the cluster did not recover", World::unhealthy_node)?;
+        self.wait_for_clients(&running)?;
+        let audit = self.spawn("audit", clients::consumer::read_all_replicas);
+        self.wait_for_clients(&[audit])?;
+        self.wait("the cluster did not recover", World::unhealthy_node)?;
+        Ok(format!(
+            "{} nodes, {} faults of {:?}",
+            self.machines.len(),
+            faults.injected,
+            faults.enabled
+        ))
+    }
+
+    fn spawn<F>(
+        &mut self,
+        name: &'static str,
+        run: impl FnOnce(Client) -> F,
+    ) -> (&'static str, JoinHandle<()>)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let host = FIRST_CLIENT_HOST + self.client_hosts.len() as Host;
+        self.client_hosts.push(host);
+        let client = Client::new(
+            name,
+            self.network.interface(host),
+            self.machines.len(),
+            self.recorder.clone(),
+        );
+        (name, self.clients.handle().spawn(run(client)))
+    }
+
+    fn step(&mut self) {
+        advance_ms(self.step_ms.into());
+        self.network.step();
+        self.machines.iter_mut().for_each(|machine| machine.step(self.step_ms));
+        self.clients.step();
+    }
+
+    /// Runs until `obstacle` returns `None`.
+    fn wait(
+        &mut self,
+        failure: &str,
+        obstacle: impl Fn(&World) -> Option<String>,
+    ) -> Result<(), String> {
+        let deadline_ms = now_ms() + RECOVERY_LIMIT_MS;
+        while let Some(obstacle) = obstacle(self) {
+            if now_ms() >= deadline_ms {
+                return Err(format!("{failure}: {obstacle}"));
+            }
+            (0..20).for_each(|_| self.step());
+        }
+        Ok(())
+    }
+
+    fn wait_for_clients(&mut self, clients: &[(&str, JoinHandle<()>)]) -> Result<(), String> {
+        self.wait("clients made no progress", |_| {
+            let running = clients.iter().filter(|(_, task)| !task.is_finished());
+            Some(running.map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
+                .filter(|names| !names.is_empty())
+        })
+    }
+
+    /// Returns true if a stopped node might know of a reassignment.
+    fn is_reassigning(&self) -> bool {
+        let is_settled = |node: &Node| {
+            node.is_ready() && !node.image().partitions().any(Partition::is_reassigning)
+        };
+        !self.machines.iter().all(|machine| machine.node().is_some_and(is_settled))
+    }
+
+    fn unhealthy_node(&self) -> Option<String> {
+        let mut machines = self.machines.iter().enumerate();
+        machines.find_map(|(id, machine)| Some(format!("node {id}: {}", machine.problem()?)))
+    }
+}
