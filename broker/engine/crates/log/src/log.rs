@@ -115,8 +115,12 @@ impl Log {
             end_offset: 0,
             tail: Default::default(),
         };
-        let reader =
-            LogReader { log_id, state: Arc::new(RwLock::new(state)), suspect: Arc::default() };
+        let reader = LogReader {
+            log_id,
+            state: Arc::new(RwLock::new(state)),
+            suspect: Arc::default(),
+            truncating: Arc::default(),
+        };
         let hard = HardState::default();
         let mut log = Log {
             reader,
@@ -385,6 +389,8 @@ impl Log {
         if index > self.last_index() {
             return Ok(());
         }
+        let truncating = self.reader.truncating.clone();
+        let _guard = truncating.write();
         let mut segments = self.with(|state| state.segments.clone());
         while let Some(last) = segments.last() {
             if last.header.base_index < index || segments.len() == 1 {

@@ -84,6 +84,8 @@ pub struct LogReader {
     pub(crate) state: Arc<RwLock<LogState>>,
     /// Whether any segment was flagged as suspect.
     pub(crate) suspect: Arc<AtomicBool>,
+    /// Write-locked during a truncation.
+    pub(crate) truncating: Arc<RwLock<()>>,
 }
 
 impl std::fmt::Debug for LogReader {
@@ -106,6 +108,15 @@ impl LogReader {
     /// Whether a segment was flagged since the last call.
     pub(crate) fn take_suspect(&self) -> bool {
         self.suspect.load(Ordering::Relaxed) && self.suspect.swap(false, Ordering::AcqRel)
+    }
+
+    /// Reads take no lock, so a truncation can shorten or overwrite the file under them. A read
+    /// that fails is therefore repeated while no truncation can run.
+    fn despite_truncation<T, E>(&self, read: impl Fn() -> Result<T, E>) -> Result<T, E> {
+        read().or_else(|_| {
+            let _guard = self.truncating.read();
+            read()
+        })
     }
 
     fn flag_on_error<T>(
@@ -228,6 +239,15 @@ impl LogReader {
         high: u64,
         max_bytes: u64,
     ) -> Result<Vec<LogEntry>, StoreError> {
+        self.despite_truncation(|| self.try_entries(low, high, max_bytes))
+    }
+
+    fn try_entries(
+        &self,
+        low: u64,
+        high: u64,
+        max_bytes: u64,
+    ) -> Result<Vec<LogEntry>, StoreError> {
         let mut out: Vec<LogEntry> = Vec::new();
         let mut taken_bytes = 0u64;
         let mut take = |out: &mut Vec<LogEntry>, index, header: &BatchHeader, batch: Bytes| {
@@ -322,6 +342,16 @@ impl LogReader {
         upto_offset: i64,
         min_one: bool,
     ) -> Result<LogSlice, ReadError> {
+        self.despite_truncation(|| self.try_read(offset, max_bytes, upto_offset, min_one))
+    }
+
+    fn try_read(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        upto_offset: i64,
+        min_one: bool,
+    ) -> Result<LogSlice, ReadError> {
         let mut slice = SliceBuilder::new(offset, max_bytes, upto_offset, min_one);
         let segments = self.take_cached(offset, &mut slice)?;
         let chunk = max_bytes.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
@@ -350,6 +380,17 @@ impl LogReader {
 
     /// Finds the first record in `from_offset..upto_offset` at or after `timestamp_ms`.
     pub fn offset_for_timestamp(
+        &self,
+        timestamp_ms: i64,
+        from_offset: i64,
+        upto_offset: i64,
+    ) -> Result<Option<TimestampedOffset>, StoreError> {
+        self.despite_truncation(|| {
+            self.try_offset_for_timestamp(timestamp_ms, from_offset, upto_offset)
+        })
+    }
+
+    fn try_offset_for_timestamp(
         &self,
         timestamp_ms: i64,
         from_offset: i64,
@@ -387,6 +428,14 @@ impl LogReader {
 
     /// Finds the earliest record with the maximum timestamp in `from_offset..upto_offset`.
     pub fn max_timestamp(
+        &self,
+        from_offset: i64,
+        upto_offset: i64,
+    ) -> Result<Option<TimestampedOffset>, StoreError> {
+        self.despite_truncation(|| self.try_max_timestamp(from_offset, upto_offset))
+    }
+
+    fn try_max_timestamp(
         &self,
         from_offset: i64,
         upto_offset: i64,

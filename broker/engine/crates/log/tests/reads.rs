@@ -463,3 +463,31 @@ fn invalid_entries_are_rejected_without_side_effects() {
     assert_eq!(fixture.store.log(LOG).unwrap().last_index(), 3);
     assert!(!fixture.store.is_poisoned());
 }
+
+#[test]
+fn committed_reads_survive_concurrent_truncation() {
+    let Fixture { mut store, written, .. } = fixture(&[1; 5], 0, 1 << 20);
+    let reader = store.log(LOG).unwrap().reader();
+    let start = std::sync::Barrier::new(2);
+    std::thread::scope(|scope| {
+        let reading = scope.spawn(|| {
+            start.wait();
+            for _ in 0..5_000 {
+                assert_eq!(reader.read(0, 1 << 20, 5, true).unwrap().next_offset, 5);
+                assert_eq!(reader.entries(1, 6, 1 << 20).unwrap(), written);
+                assert_eq!(reader.offset_for_timestamp(400, 0, 5).unwrap().unwrap().offset, 3);
+                assert_eq!(reader.max_timestamp(0, 5).unwrap().unwrap().offset, 4);
+            }
+        });
+        start.wait();
+        // Each term replaces the uncommitted last entry.
+        for term in (2..).take_while(|_| !reading.is_finished()) {
+            let entry = LogEntry { index: 6, term, batch: data(5, term, 1 + term as u32 % 3, 600) };
+            store.stage(LOG, vec![entry], None).unwrap();
+            store.take_round().unwrap().into_iter().for_each(|round| {
+                round.write_and_sync().unwrap();
+                store.round_done(round.seq()).unwrap();
+            });
+        }
+    });
+}
