@@ -13,18 +13,21 @@ CRATES = ROOT / "broker/engine/crates"
 ALLOWED_DEPENDENCIES = {
     "env": set(),
     "wire": set(),
-    "tls": set(),
+    "history": set(),
+    "tls": {"env"},
     "log": {"env", "wire"},
     "raft": {"wire"},
-    "cluster": {"env", "log", "raft", "tls", "wire"},
+    "controller": {"log", "wire"},
+    "cluster": {"controller", "env", "log", "raft", "tls", "wire"},
     "groups": {"wire"},
     "txn": {"wire"},
     "transforms": {"wire"},
     "server": {"cluster", "env", "groups", "tls", "transforms", "txn", "wire"},
     "sim": {"cluster", "env", "log", "raft", "wire"},
+    "sim-nodes": {"cluster", "env", "history", "server", "wire"},
     "pybridge": {"cluster", "env", "groups", "server", "tls", "transforms", "wire"},
 }
-PURE = ("wire", "raft", "groups", "txn")
+PURE = ("wire", "raft", "controller", "groups", "txn")
 SIDE_EFFECTS = re.compile(
     r"\b(std::(fs|net|thread)|SystemTime|Instant::now|tokio::|thread_rng|rand::rng\(\))"
 )
@@ -84,6 +87,15 @@ def test_log_crate_does_io_only_through_env():
             assert not DISK_OR_NET.search(code), (
                 f"{path.relative_to(ROOT)}:{number}: {line.strip()}"
             )
+
+
+@pytest.mark.parametrize("crate", ["cluster", "server"])
+def test_simulated_crates_get_sockets_and_threads_from_env(crate):
+    for path, text in sources(crate):
+        bypass = re.search(
+            r"\b(Tcp(Stream|Listener)|thread::(spawn|Builder)|task::spawn_blocking)", text
+        )
+        assert not bypass, f"{path.relative_to(ROOT)}: {bypass[0]}"
 
 
 def test_only_allowed_packages_import_the_engine():

@@ -1,4 +1,4 @@
-//! Nodes, partitions and the controller: replicates every topic using one Raft group per partition.
+//! Nodes and partitions: replicates every topic using one Raft group per partition.
 //!
 //! Start at [`Node`]. Each replica belongs to one [`shard`], a thread that owns its Raft state and
 //! log without locks. [`controller`] holds the cluster metadata, `rpc` connects nodes, and
@@ -6,10 +6,8 @@
 
 pub mod clocks;
 mod config;
-pub mod controller;
 mod error;
 pub mod identity;
-pub mod image;
 mod metrics;
 mod node;
 mod partition;
@@ -21,6 +19,7 @@ pub mod shard;
 pub use config::NodeConfig;
 pub use controller::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
+pub use headrace_controller::{self as controller, image, MAX_REPLICATED_BATCH_BYTES};
 pub use image::{HostPort, Image, Listener, NodeId, ReplicaGroupId};
 pub use metrics::Metrics;
 pub use node::{
@@ -31,6 +30,5 @@ pub use partition::{
     Offsets, PartitionConfig, PeerProgress, ProducerChecks, ProducerInfo, Progress, RecoverableLog,
     TimestampedOffset,
 };
-pub use rpc::frame::MAX_REPLICATED_BATCH_BYTES;
 pub use rpc::transport::RpcTls;
 pub use shard::{PartitionHandle, ReadResult};

@@ -38,6 +38,37 @@ impl Request {
         }
     }
 
+    /// Returns the rejection if this request would create a group whose ID a share group has.
+    pub fn share_group_conflict(&self, version: i16) -> Option<Response> {
+        let code = ErrorCode::GroupIdNotFound;
+        let message = |group_type| {
+            format!("Group {} is not a {group_type} group.", self.group().unwrap_or_default())
+        };
+        Some(match self {
+            Request::Join(request) if request.member_id.is_empty() => {
+                self.error_response(version, ErrorCode::InconsistentGroupProtocol)
+            }
+            Request::OffsetCommit(request) if request.generation_id_or_member_epoch < 0 => {
+                self.error_response(version, code)
+            }
+            Request::TxnOffsetCommit(commit) if commit.request.generation_id < 0 => {
+                self.error_response(version, code)
+            }
+            Request::ConsumerHeartbeat(request) if request.member_epoch == 0 => {
+                Response::ConsumerHeartbeat(ConsumerGroupHeartbeatResponse {
+                    error_code: code.code(),
+                    error_message: Some(message("consumer").into()),
+                    ..Default::default()
+                })
+            }
+            Request::StreamsHeartbeat(request) if request.member_epoch == 0 => {
+                let rejection = Rejection::new(code, message("streams"));
+                Response::StreamsHeartbeat(streams::error_response(rejection), Vec::new())
+            }
+            _ => return None,
+        })
+    }
+
     /// Builds the response that rejects this request with `code`.
     pub fn error_response(&self, version: i16, code: ErrorCode) -> Response {
         match self {

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use super::controller;
@@ -22,7 +21,7 @@ use crate::controller::lists::PartitionUsage;
 use crate::controller::{internal_topics, ControllerCommand};
 use crate::image::{Image, NodeId, Partition, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
-use crate::rpc::messages::{Request, Response};
+use crate::rpc::messages::{NodeUsage, ReplicaUsage, Request, Response};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent reassignments.
@@ -34,30 +33,6 @@ const DISRUPTION_GRACE: Duration = Duration::from_secs(5);
 /// Maximum age of the usage data that the balancer uses.
 const USAGE_MAX_AGE: Duration = Duration::from_secs(30);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-
-/// A node's disk and replica usage.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct NodeUsage {
-    /// Disk capacity.
-    pub disk_bytes: u64,
-    #[serde(default)]
-    pub free_bytes: u64,
-    pub replicas: Vec<ReplicaUsage>,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReplicaUsage {
-    #[serde(rename = "g")]
-    pub group: ReplicaGroupId,
-    #[serde(rename = "b")]
-    pub bytes: u64,
-    /// Log end offset minus log start offset.
-    #[serde(rename = "r")]
-    pub records: i64,
-    /// Log end offset.
-    #[serde(rename = "e")]
-    pub end: i64,
-}
 
 pub(super) async fn local_usage(inner: &Arc<Inner>) -> NodeUsage {
     let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());

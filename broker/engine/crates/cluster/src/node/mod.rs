@@ -36,9 +36,10 @@ use crate::error::{ControllerError, ForwardError, NotReady, PartitionError, Star
 use crate::image::{Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::{LeaderInfo, LeadershipEvent, Offsets, Progress, RecoverableLog};
 use crate::rpc::client::RequestError;
+pub use crate::rpc::messages::{NodeUsage, ReplicaUsage};
 use crate::runtime::RpcRuntime;
 use crate::shard::{Input, PartitionHandle};
-pub use balance::{ClusterUsage, NodeUsage, ReplicaUsage};
+pub use balance::ClusterUsage;
 use inner::Inner;
 pub use inner::{BoxFuture, ForwardHandler};
 

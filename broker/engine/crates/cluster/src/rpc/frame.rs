@@ -18,8 +18,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub(crate) const PREFACE: &[u8; 4] = b"HRR\x01";
 /// Must not change, because all releases have to agree on it.
 pub(crate) const MAX_FRAME_BYTES: usize = 136 << 20;
-/// The largest replicated batch. Leaves space for the rest of its frame.
-pub const MAX_REPLICATED_BATCH_BYTES: usize = 120 << 20;
+const _: () = assert!(crate::MAX_REPLICATED_BATCH_BYTES < MAX_FRAME_BYTES);
 /// A write fails if it makes no progress for this long.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The frame size limit during the handshake.

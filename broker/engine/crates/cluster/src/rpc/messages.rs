@@ -7,7 +7,6 @@ use crate::controller::command::NodeRegistration;
 use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
 use crate::identity::InitialMember;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
-use crate::node::NodeUsage;
 use crate::partition::{Progress, RecoverableLog};
 
 /// The response to a discovery request.
@@ -102,4 +101,28 @@ pub(crate) enum Response {
         #[serde(rename = "why")]
         reason: String,
     },
+}
+
+/// A node's disk and replica usage.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct NodeUsage {
+    /// Disk capacity.
+    pub disk_bytes: u64,
+    #[serde(default)]
+    pub free_bytes: u64,
+    pub replicas: Vec<ReplicaUsage>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaUsage {
+    #[serde(rename = "g")]
+    pub group: ReplicaGroupId,
+    #[serde(rename = "b")]
+    pub bytes: u64,
+    /// Log end offset minus log start offset.
+    #[serde(rename = "r")]
+    pub records: i64,
+    /// Log end offset.
+    #[serde(rename = "e")]
+    pub end: i64,
 }

@@ -49,6 +49,11 @@ impl PartitionHandle {
         self.shared.group
     }
 
+    /// Returns false if the replica was reopened between the creation of the two handles.
+    pub fn is_same_replica(&self, other: &PartitionHandle) -> bool {
+        Arc::ptr_eq(&self.shared, &other.shared)
+    }
+
     /// Returns the display name, such as `kafka/flights/0`.
     pub fn name(&self) -> &Arc<str> {
         &self.shared.name

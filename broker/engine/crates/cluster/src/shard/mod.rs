@@ -53,7 +53,8 @@ use crate::partition::in_sync::{node_of, peer_of};
 use crate::partition::leader::InflightLimits;
 use crate::partition::shared::PartitionShared;
 use crate::partition::LeaderInfo;
-use crate::rpc::frame::{MAX_FRAME_BYTES, MAX_REPLICATED_BATCH_BYTES};
+use crate::rpc::frame::MAX_FRAME_BYTES;
+use crate::MAX_REPLICATED_BATCH_BYTES;
 use quiescence::Quiescence;
 use replica::Replica;
 use state::{read_states, GroupState};
@@ -197,6 +198,7 @@ impl Outbox {
 pub struct Shard {
     config: ShardConfig,
     disk: Arc<dyn Disk>,
+    random: Arc<dyn headrace_env::Random>,
     store: Rc<RefCell<Store>>,
     replicas: BTreeMap<ReplicaGroupId, Replica>,
     fenced: BTreeMap<ReplicaGroupId, (Arc<PartitionShared>, String)>,

@@ -59,6 +59,7 @@ impl Shard {
         }
         let shard = Shard {
             disk: env.disk.clone(),
+            random: env.random.clone(),
             store: Rc::new(RefCell::new(store)),
             replicas: BTreeMap::new(),
             fenced: BTreeMap::new(),
@@ -148,7 +149,8 @@ impl Shard {
         let config = GroupConfig {
             broadcast_commit: new.broadcast_commit,
             lost_log,
-            doubt: in_doubt.then_some(self.now.wall_ms.unsigned_abs()),
+            // Numbers in Raft messages have fewer than 64 bits.
+            doubt: in_doubt.then(|| self.random.next_u64() >> 16),
             ..self.raft_config(group, new.name.clone())
         };
         let mut raft =

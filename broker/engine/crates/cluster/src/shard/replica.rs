@@ -26,7 +26,7 @@ use crate::partition::producers::Producers;
 use crate::partition::shared::PartitionShared;
 use crate::partition::snapshot;
 use crate::partition::{Offsets, PartitionConfig};
-use crate::rpc::frame::MAX_REPLICATED_BATCH_BYTES;
+use crate::MAX_REPLICATED_BATCH_BYTES;
 
 /// Read size when a new leader scans its uncommitted tail.
 const TAIL_CHUNK_BYTES: u64 = 4 << 20;
@@ -423,12 +423,16 @@ impl Replica {
     pub fn offsets(&self, status: &Status) -> Offsets {
         let (log, app) = (&self.log, self.app.borrow());
         let log_start = app.log_start(log);
-        let high_watermark = log.end_offset_at(self.acknowledged_index(status)).max(log_start);
+        // An unreadable batch must not move the offsets back, or consumers would start over.
+        let high_watermark = (log.try_end_offset_at(self.acknowledged_index(status)))
+            .unwrap_or_else(|| self.shared.offsets().high_watermark)
+            .max(log_start);
         // Entries that are acknowledged but not yet applied may start a transaction.
         let decided = match &self.machine {
             Some(_) => high_watermark,
             None => {
-                let applied = log.end_offset_at(app.index.min(status.commit));
+                let applied = (log.try_end_offset_at(app.index.min(status.commit)))
+                    .unwrap_or_else(|| self.shared.offsets().last_stable);
                 let no_pending_txn = |leader: &Leader| leader.transactional_end() <= applied;
                 if self.leader.as_ref().is_some_and(no_pending_txn) {
                     high_watermark

@@ -224,6 +224,10 @@ impl ShareGroups {
         self.groups.iter().map(|(id, group)| (id.clone(), group.state())).collect()
     }
 
+    pub fn is_empty(&self) -> bool {
+        self.groups.is_empty()
+    }
+
     pub fn contains(&self, group: &str) -> bool {
         self.groups.contains_key(group)
     }

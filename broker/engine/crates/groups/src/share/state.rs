@@ -116,6 +116,15 @@ impl ShareStates {
         self.states.get(key)
     }
 
+    pub fn keys(&self) -> impl ExactSizeIterator<Item = &StateKey> {
+        self.states.keys()
+    }
+
+    /// Returns a snapshot that supersedes a share partition's earlier records, if it exists.
+    pub fn snapshot(&mut self, key: &StateKey, now_ms: i64) -> Vec<Record> {
+        Vec::from_iter(self.states.get_mut(key).map(|state| state.next_snapshot(key, now_ms)))
+    }
+
     /// Initializes or resets a share partition at `start_offset`.
     ///
     /// # Errors
@@ -219,9 +228,7 @@ impl ShareState {
     /// Returns the update or snapshot record for a merged change.
     fn record_change(&mut self, key: &StateKey, write: &StateWrite, now_ms: i64) -> Record {
         if self.updates >= UPDATES_PER_SNAPSHOT {
-            self.updates = 0;
-            self.snapshot_epoch = self.snapshot_epoch.saturating_add(1);
-            return self.snapshot(key, now_ms);
+            return self.next_snapshot(key, now_ms);
         }
         self.updates += 1;
         let batches = write.batches.iter().map(|batch| update::StateBatch {
@@ -243,6 +250,12 @@ impl ShareState {
             partition: key.partition,
         };
         record(UPDATE, &key, &value)
+    }
+
+    fn next_snapshot(&mut self, key: &StateKey, now_ms: i64) -> Record {
+        self.updates = 0;
+        self.snapshot_epoch = self.snapshot_epoch.saturating_add(1);
+        self.snapshot(key, now_ms)
     }
 
     fn snapshot(&self, key: &StateKey, now_ms: i64) -> Record {

@@ -3,13 +3,15 @@
 use std::convert::Infallible;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use headrace_cluster::controller::names::CONSUMER_OFFSETS;
 use headrace_cluster::image::Image;
 use headrace_cluster::NodeId;
 use headrace_groups::records::Record;
+use headrace_groups::share::ShareGroups;
 use headrace_groups::{
-    Config, ConsumerConfig, Coordinator, GroupRequestContext, MigrationPolicy, Request, Response,
-    TopicFilter, TransactionalOffsets, WriteError, MAX_NAME_BYTES,
+    Config, ConsumerConfig, Coordinator, GroupRequestContext, GroupState, MigrationPolicy, Request,
+    Response, TopicFilter, Topics, TransactionalOffsets, WriteError, MAX_NAME_BYTES,
 };
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::TxnOffsetCommitResponse;
@@ -18,12 +20,14 @@ use uuid::Uuid;
 
 use super::host::JobSender;
 use super::machine::{AppendError, Effect, Entry, KeyValue, StateMachine, Token, WriteId};
+use super::optimistic::{self, Change, Optimistic};
 use super::topics::ImageTopics;
 use super::HostSet;
 use crate::server::ServiceDeps;
 
 /// Kafka's `offsets.retention.check.interval.ms`.
 const OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 = 600_000;
+const SHARE_EXPIRY_INTERVAL_MS: i64 = 250;
 
 /// The client that sent a request.
 #[derive(Clone, Debug, Default)]
@@ -49,7 +53,7 @@ pub(super) struct GroupRequest {
 
 /// All group coordinators of this node. Cheap to clone.
 #[derive(Clone)]
-pub struct GroupCoordinators(pub(super) Arc<HostSet<Coordinator>>);
+pub struct GroupCoordinators(pub(super) Arc<HostSet<Groups>>);
 
 impl GroupCoordinators {
     /// Starts watching for partitions to coordinate. The node may not be ready yet.
@@ -122,9 +126,53 @@ impl GroupCoordinators {
         }
     }
 
+    /// Reads or updates the share groups of `group`'s coordinator, and waits until that is durable.
+    ///
+    /// # Errors
+    /// `GROUP_ID_NOT_FOUND` if the change `may_create` the group and another group type has its ID.
+    pub(crate) async fn change_share_group<R: Send + 'static>(
+        &self,
+        group: &Str,
+        may_create: bool,
+        change: impl FnOnce(&mut ShareGroups, &str, i64) -> (Vec<Record>, R) + Send + 'static,
+    ) -> Result<R, ErrorCode> {
+        let (creates, id) = (may_create.then(|| group.clone()), group.clone());
+        let change = move |groups: &mut ShareGroups, now_ms| change(groups, &id, now_ms);
+        optimistic::change(self.0.jobs_for(group)?, |change| Event::Share(change, creates), change)
+            .await
+    }
+
+    pub(crate) async fn read_share_group<R: Send + 'static>(
+        &self,
+        group: &Str,
+        read: impl FnOnce(&ShareGroups, &str) -> R + Send + 'static,
+    ) -> Result<R, ErrorCode> {
+        self.change_share_group(group, false, |groups, id, _| (Vec::new(), read(groups, id))).await
+    }
+
+    /// Returns the IDs and states of this node's share groups, and an error if some are missing.
+    pub(crate) async fn list_share_groups(
+        &self,
+    ) -> (Vec<(String, &'static str)>, Option<ErrorCode>) {
+        let (mut listed, mut error) = (Vec::new(), None);
+        for jobs in self.0.all_jobs() {
+            let list = |groups: &mut ShareGroups, _| (Vec::new(), groups.list());
+            match async {
+                optimistic::change(jobs?, |change| Event::Share(change, None), list).await
+            }
+            .await
+            {
+                Ok(groups) => listed.extend(groups),
+                Err(ErrorCode::NotCoordinator) => {}
+                Err(code) => error = Some(code),
+            }
+        }
+        (listed, error)
+    }
+
     pub(super) async fn send(
         &self,
-        jobs: &JobSender<Coordinator>,
+        jobs: &JobSender<Groups>,
         caller: &Caller,
         request: Request,
     ) -> Response {
@@ -141,36 +189,56 @@ impl GroupCoordinators {
     }
 }
 
-impl StateMachine for Coordinator {
+/// The groups of all types in one partition. A group ID belongs to one type at a time.
+pub(super) struct Groups {
+    coordinator: Coordinator,
+    shares: Optimistic<ShareGroups>,
+    topics: Arc<dyn Topics>,
+    next_share_expiry_ms: i64,
+}
+
+pub(super) enum Event {
+    TopicsDeleted(Vec<(String, Uuid)>),
+    /// A change to share groups, and the group that it creates if necessary.
+    Share(Change<ShareGroups>, Option<Str>),
+}
+
+impl StateMachine for Groups {
     const KIND: &'static str = "groups";
     type Config = Config;
     type Request = GroupRequest;
     type Response = Response;
     type Work = Infallible;
-    type Event = Vec<(String, Uuid)>;
+    type Event = Event;
 
     fn new(config: Config, now_ms: i64) -> Self {
-        Coordinator::new(config, now_ms)
+        let topics = Arc::clone(&config.topics);
+        let coordinator = Coordinator::new(config, now_ms);
+        Groups { coordinator, shares: Optimistic::default(), topics, next_share_expiry_ms: 0 }
     }
 
     fn configure(&mut self, config: Config) {
-        Coordinator::configure(self, config);
+        self.topics = Arc::clone(&config.topics);
+        self.coordinator.configure(config);
     }
 
-    fn load(&mut self, producer_id: Option<i64>, key: &[u8], value: Option<&[u8]>) -> bool {
+    fn load(&mut self, producer_id: Option<i64>, key: &Bytes, value: Option<&Bytes>) -> bool {
+        self.shares.state.load(key, value);
+        let value = value.map(|value| &value[..]);
         let loaded = match producer_id {
-            Some(producer_id) => self.load_transactional(producer_id, key, value),
-            None => Coordinator::load(self, key, value),
+            Some(producer_id) => self.coordinator.load_transactional(producer_id, key, value),
+            None => self.coordinator.load(key, value),
         };
         loaded.is_ok()
     }
 
     fn load_marker(&mut self, marker: &Marker) {
-        Coordinator::load_marker(self, marker);
+        self.coordinator.load_marker(marker);
     }
 
     fn loaded(&mut self, now_ms: i64) -> Vec<Effect<Self>> {
-        effects(Coordinator::loaded(self, now_ms))
+        self.shares.state.loaded(now_ms);
+        effects(self.coordinator.loaded(now_ms))
     }
 
     fn handle(
@@ -181,13 +249,30 @@ impl StateMachine for Coordinator {
     ) -> Vec<Effect<Self>> {
         let GroupRequest { version, client_id, client_host, uuid, topic_filter, request } =
             group_request;
+        if request.group().is_some_and(|group| self.shares.state.contains(group)) {
+            if let Some(response) = request.share_group_conflict(version) {
+                return vec![Effect::Reply { token, response }];
+            }
+        }
         let call =
             GroupRequestContext { token, version, client_id, client_host, uuid, topic_filter };
-        effects(Coordinator::handle(self, now_ms, call, request))
+        effects(self.coordinator.handle(now_ms, call, request))
     }
 
-    fn handle_event(&mut self, _now_ms: i64, topics: Vec<(String, Uuid)>) -> Vec<Effect<Self>> {
-        effects(Coordinator::topics_deleted(self, &topics))
+    fn handle_event(&mut self, now_ms: i64, event: Event) -> Vec<Effect<Self>> {
+        let is_taken = |group: &str| {
+            let state = self.coordinator.state(group);
+            state.is_some_and(|state| state != GroupState::Dead)
+                && !self.shares.state.contains(group)
+        };
+        match event {
+            Event::TopicsDeleted(topics) => effects(self.coordinator.topics_deleted(&topics)),
+            Event::Share(change, Some(group)) if is_taken(&group) => {
+                change.reject(ErrorCode::GroupIdNotFound);
+                Vec::new()
+            }
+            Event::Share(change, _) => self.shares.apply(now_ms, change),
+        }
     }
 
     fn appended(
@@ -196,24 +281,38 @@ impl StateMachine for Coordinator {
         write: WriteId,
         outcome: Result<(), AppendError>,
     ) -> Vec<Effect<Self>> {
+        if write >= optimistic::FIRST_WRITE {
+            return self.shares.appended(write, outcome);
+        }
         let outcome = outcome.map_err(|error| match error {
             AppendError::NotAvailable => WriteError::NotAvailable,
             AppendError::TooLarge => WriteError::TooLarge,
             AppendError::Producer(code) => WriteError::Producer(code),
         });
-        effects(Coordinator::appended(self, now_ms, write, outcome))
+        effects(self.coordinator.appended(now_ms, write, outcome))
     }
 
     fn next_tick_ms(&self) -> i64 {
-        Coordinator::next_tick_ms(self)
+        let shares_ms =
+            if self.shares.state.is_empty() { i64::MAX } else { self.next_share_expiry_ms };
+        self.coordinator.next_tick_ms().min(shares_ms)
     }
 
     fn tick(&mut self, now_ms: i64) -> Vec<Effect<Self>> {
-        effects(Coordinator::tick(self, now_ms))
+        let mut effects = effects(self.coordinator.tick(now_ms));
+        if now_ms >= self.next_share_expiry_ms {
+            self.next_share_expiry_ms = now_ms + SHARE_EXPIRY_INTERVAL_MS;
+            let find =
+                |name: &str| self.topics.find(name).map(|topic| (topic.id, topic.partitions));
+            let records = self.shares.state.expire(now_ms, &find);
+            effects.extend(self.shares.append(records));
+        }
+        effects
     }
 
     fn resign(&mut self, code: ErrorCode) -> Vec<Effect<Self>> {
-        effects(Coordinator::resign(self, code))
+        self.shares.resign();
+        effects(self.coordinator.resign(code))
     }
 
     fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Config {
@@ -242,15 +341,15 @@ impl StateMachine for Coordinator {
     }
 
     fn topics_deleted(topics: &[(String, Uuid)]) -> Option<Self::Event> {
-        Some(topics.to_vec())
+        Some(Event::TopicsDeleted(topics.to_vec()))
     }
 }
 
-fn key_values(records: Vec<Record>) -> Vec<KeyValue> {
+pub(super) fn key_values(records: Vec<Record>) -> Vec<KeyValue> {
     records.into_iter().map(|record| (record.key, record.value)).collect()
 }
 
-fn effects(effects: Vec<headrace_groups::Effect>) -> Vec<Effect<Coordinator>> {
+fn effects(effects: Vec<headrace_groups::Effect>) -> Vec<Effect<Groups>> {
     use headrace_groups::Effect as E;
     let convert = |effect| match effect {
         E::Reply { token, response } => Effect::Reply { token, response },

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::{BoxFuture, Node, PartitionError};
+use headrace_cluster::{BoxFuture, Node};
 use headrace_env::{Clock, SteadyClock};
 use headrace_wire::ErrorCode;
 use tokio::runtime::Handle;
@@ -15,6 +15,7 @@ use tokio::task::{JoinHandle, JoinSet};
 use super::load::{load, LoadError};
 use super::log::TopicLog;
 use super::machine::{AppendError, Effect, StateMachine, Token, WriteId};
+use super::standby::Standby;
 use super::writer::{AppendStatus, Writer};
 use crate::disk::DiskReads;
 
@@ -78,6 +79,7 @@ pub(super) struct HostParams<M: StateMachine, L, S> {
     pub(super) worker: Arc<Worker<M>>,
     pub(super) disk: Arc<DiskReads>,
     pub(super) max_batch_bytes: usize,
+    pub(super) standby: Option<Standby<M>>,
 }
 
 impl<M: StateMachine> Host<M> {
@@ -151,12 +153,16 @@ impl<M: StateMachine> HostTask<M> {
             worker,
             disk,
             max_batch_bytes,
+            standby,
         } = params;
         let clock = SteadyClock::new(clock);
         let log = Arc::new(log);
+        let standby = match standby {
+            Some(standby) => standby.take().await,
+            None => None,
+        };
         let config = settings.changed(clock.now_ms()).unwrap_or_default();
-        let empty = M::new(config, clock.now_ms());
-        let loading = load(&disk, &log, empty);
+        let loading = load(&disk, &log, standby, config, clock.now_ms());
         let outcome = tokio::select! {
             biased;
             _ = self.stopped.wait_for(|stop| *stop) => return,
@@ -180,6 +186,7 @@ impl<M: StateMachine> HostTask<M> {
             epoch,
             worker,
             work: JoinSet::new(),
+            needs_reload: false,
         };
         let effects = active.coordinator.loaded(clock.now_ms());
         active.apply_effects(effects);
@@ -196,13 +203,6 @@ impl<M: StateMachine> HostTask<M> {
     }
 
     async fn handle_load_error(mut self, partition: i32, error: &LoadError) {
-        if let LoadError::Log(PartitionError::NotLeader { .. } | PartitionError::ShuttingDown) =
-            error
-        {
-            let kind = M::KIND;
-            tracing::debug!(partition, %error, "lost leadership while loading {kind}");
-            return;
-        }
         tracing::error!(partition, %error, "failed to load {}; retrying", M::KIND);
         tokio::select! {
             _ = self.stopped.wait_for(|stop| *stop) => {}
@@ -232,6 +232,9 @@ impl<M: StateMachine> HostTask<M> {
                     AppendStatus::Known(outcome) => {
                         for write in writes {
                             active.appended(clock.now_ms(), write, outcome);
+                        }
+                        if active.needs_reload {
+                            return "a change could not be written".to_owned();
                         }
                     }
                     AppendStatus::Unknown(error) => return error.to_string(),
@@ -269,6 +272,7 @@ struct ActiveCoordinator<M: StateMachine> {
     worker: Arc<Worker<M>>,
     /// Aborted when the host exits.
     work: JoinSet<M::Event>,
+    needs_reload: bool,
 }
 
 impl<M: StateMachine> ActiveCoordinator<M> {
@@ -318,6 +322,7 @@ impl<M: StateMachine> ActiveCoordinator<M> {
                     }
                 }
                 Effect::Append { write, entry } => self.writer.push(write, entry),
+                Effect::Reload => self.needs_reload = true,
                 Effect::Work(work) => {
                     self.work.spawn((self.worker)(self.epoch, work));
                 }

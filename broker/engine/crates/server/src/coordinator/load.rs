@@ -33,34 +33,64 @@ pub(super) struct LoadStats {
     pub(super) duration: Duration,
 }
 
-/// Replays the log up to its current end offset. There are no concurrent appends: earlier hosts
-/// have drained their writes, and the epoch fences earlier leaders.
+/// A state machine that has seen the log up to `next_offset`.
+pub(super) struct Replay<M> {
+    coordinator: M,
+    pub(super) next_offset: i64,
+    stats: LoadStats,
+}
+
+impl<M: StateMachine> Replay<M> {
+    pub(super) fn new(coordinator: M, log_start: i64) -> Self {
+        Replay { coordinator, next_offset: log_start, stats: LoadStats::default() }
+    }
+
+    /// Applies the next committed records, if there are any.
+    pub(super) async fn step<L: TopicLog>(
+        mut self,
+        disk: &DiskReads,
+        log: &Arc<L>,
+    ) -> Result<Self, LoadError> {
+        let log = Arc::clone(log);
+        let step = disk.load(move || {
+            let (reached, step) =
+                apply(&mut self.coordinator, log.read(self.next_offset, STEP_BYTES)?);
+            self.next_offset = self.next_offset.max(reached);
+            self.stats.records += step.records;
+            self.stats.skipped += step.skipped;
+            Ok(self)
+        });
+        step.await.map_err(|_| LoadError::Aborted)?
+    }
+}
+
+/// Replays the log up to its current end offset, continuing from `standby` if possible. There are
+/// no concurrent appends: earlier hosts have drained their writes, and the epoch fences earlier
+/// leaders.
 pub(super) async fn load<L: TopicLog, M: StateMachine>(
     disk: &DiskReads,
     log: &Arc<L>,
-    mut coordinator: M,
+    standby: Option<Replay<M>>,
+    config: M::Config,
+    now_ms: i64,
 ) -> Result<(M, LoadStats), LoadError> {
     let started = Instant::now();
-    let mut stats = LoadStats::default();
-    let (mut next, end) = log.bounds();
-    while next < end {
-        let log = Arc::clone(log);
-        let step = disk.load(move || {
-            let outcome = log.read(next, STEP_BYTES).map(|chunk| apply(&mut coordinator, chunk));
-            (coordinator, outcome)
-        });
-        let (returned, outcome) = step.await.map_err(|_| LoadError::Aborted)?;
-        coordinator = returned;
-        let (reached, step) = outcome?;
-        stats.records += step.records;
-        stats.skipped += step.skipped;
-        if reached <= next {
+    let (start, end) = log.bounds();
+    let mut replay = match standby.filter(|standby| (start..=end).contains(&standby.next_offset)) {
+        Some(mut standby) => {
+            standby.coordinator.configure(config);
+            Replay::new(standby.coordinator, standby.next_offset)
+        }
+        None => Replay::new(M::new(config, now_ms), start),
+    };
+    while replay.next_offset < end {
+        let next = replay.next_offset;
+        replay = replay.step(disk, log).await?;
+        if replay.next_offset == next {
             tokio::time::sleep(COMMIT_POLL).await;
         }
-        next = next.max(reached);
     }
-    stats.duration = started.elapsed();
-    Ok((coordinator, stats))
+    Ok((replay.coordinator, LoadStats { duration: started.elapsed(), ..replay.stats }))
 }
 
 fn apply<M: StateMachine>(coordinator: &mut M, chunk: Chunk) -> (i64, LoadStats) {
@@ -86,9 +116,9 @@ fn apply<M: StateMachine>(coordinator: &mut M, chunk: Chunk) -> (i64, LoadStats)
         };
         for record in records {
             let applied = match record {
-                Ok(record) => record.key.is_some_and(|key| {
-                    coordinator.load(producer_id, &key, record.value.as_deref())
-                }),
+                Ok(record) => record
+                    .key
+                    .is_some_and(|key| coordinator.load(producer_id, &key, record.value.as_ref())),
                 Err(_) => false,
             };
             step.records += 1;

@@ -44,7 +44,7 @@ impl TopicLog for ReplicatedLog {
     }
 
     fn read(&self, offset: i64, max_bytes: usize) -> Result<Chunk, PartitionError> {
-        let read = self.partition.read(offset, max_bytes, Isolation::ReadUncommitted)?;
+        let read = self.partition.read_replica(offset, max_bytes, Isolation::ReadUncommitted)?;
         Ok(Chunk { batches: read.batches, next_offset: read.next_offset })
     }
 

@@ -29,7 +29,7 @@ pub(super) trait StateMachine: Sized + Send + 'static {
     fn configure(&mut self, config: Self::Config);
     /// Replays one record; `producer_id` is set if it is transactional. Returns false if the record
     /// is not recognized.
-    fn load(&mut self, producer_id: Option<i64>, key: &[u8], value: Option<&[u8]>) -> bool;
+    fn load(&mut self, producer_id: Option<i64>, key: &Bytes, value: Option<&Bytes>) -> bool;
     /// Replays a transaction marker.
     fn load_marker(&mut self, marker: &Marker);
     /// Called when the replay is complete.
@@ -56,9 +56,17 @@ pub(super) trait StateMachine: Sized + Send + 'static {
 
 /// An action for the host to perform. Effects must be applied in order.
 pub(super) enum Effect<M: StateMachine> {
-    Reply { token: Token, response: M::Response },
-    Append { write: WriteId, entry: Entry },
+    Reply {
+        token: Token,
+        response: M::Response,
+    },
+    Append {
+        write: WriteId,
+        entry: Entry,
+    },
     Work(M::Work),
+    /// The state differs from the log and must be discarded.
+    Reload,
 }
 
 pub(super) type KeyValue = (Bytes, Option<Bytes>);

@@ -1,8 +1,9 @@
-//! Runs coordinator state machines on the replicated log: `headrace-groups` on `__consumer_offsets`
-//! and `headrace-txn` on `__transaction_state`.
+//! Runs all coordinator state machines on the replicated log: groups of every type on
+//! `__consumer_offsets`, transactions on `__transaction_state` and share state on
+//! `__share_group_state`.
 //!
-//! Each partition that this node leads has one task, which replays the partition and then serves
-//! requests from a bounded queue. See the README for the invariants.
+//! Each replica has one task, which replays the partition and, on the leader, then serves requests
+//! from a bounded queue. See the README for the invariants.
 //!
 //! | module | purpose |
 //! |---|---|
@@ -10,6 +11,9 @@
 //! | `topic` | key-to-partition mapping and topic creation |
 //! | `watch` | starts and stops hosts on leadership changes |
 //! | `host`, `load`, `log`, `writer` | a partition's task: lifecycle, replay and appends |
+//! | `standby` | replay on followers |
+//! | `optimistic` | state that changes before it is durable |
+//! | `share_states` | the share coordinator |
 //! | `topics` | topic metadata for group coordinators |
 //! | `groups`, `requests`, `offsets`, `consumers`, `streams` | group requests |
 //! | `transactions`, `marker_request` | transaction requests and markers |
@@ -22,7 +26,10 @@ mod log;
 mod machine;
 mod marker_request;
 mod offsets;
+pub(crate) mod optimistic;
 mod requests;
+mod share_states;
+mod standby;
 mod streams;
 #[cfg(test)]
 mod tests;
@@ -43,6 +50,7 @@ use tokio::sync::{oneshot, watch as flag};
 
 pub use groups::{Caller, GroupCoordinators};
 pub(crate) use marker_request::MarkerRequest;
+pub(crate) use share_states::{coordinator_key, ShareCoordinators};
 pub use transactions::TransactionCoordinators;
 
 use crate::disk::DiskReads;

@@ -22,10 +22,15 @@ use tokio::sync::{oneshot, watch};
 use uuid::Uuid;
 
 use super::groups::GroupRequest;
+use super::groups::Groups;
 use super::host::{ConfigSource, HostParams, Job};
+use super::load::{load, Replay};
 use super::log::{AppendFuture, Chunk, TopicLog};
+use super::machine::StateMachine;
+use crate::disk::DiskReads;
+use headrace_env::Threads;
 
-type Host = super::host::Host<headrace_groups::Coordinator>;
+type Host = super::host::Host<Groups>;
 
 static NEXT_ID: AtomicU64 = AtomicU64::new(1);
 
@@ -116,7 +121,7 @@ impl TopicLog for FakeLog {
 
 struct FixedConfig(Option<Config>);
 
-impl ConfigSource<headrace_groups::Coordinator> for FixedConfig {
+impl ConfigSource<Groups> for FixedConfig {
     fn changed(&mut self, _now_ms: i64) -> Option<Config> {
         self.0.take()
     }
@@ -135,8 +140,9 @@ fn start(log: &FakeLog, epoch: i32, previous: Option<Host>) -> Host {
         settings: FixedConfig(Some(config)),
         clock: clock(),
         worker: Arc::new(|_, work| match work {}),
-        disk: Arc::default(),
+        disk: Arc::new(DiskReads::new(Threads::Real)),
         max_batch_bytes: 4_096,
+        standby: None,
     };
     Host::start(parts, previous, &Handle::current())
 }
@@ -354,8 +360,32 @@ async fn deleting_topic_deletes_its_offsets() {
     ready(&host).await;
     assert_eq!(code(send(&host, commit(9, "")).await), ErrorCode::None);
     let deleted = vec![("t".to_owned(), Uuid::from_u128(3))];
-    host.queue().send(Job::Event(deleted)).await.expect("open");
+    host.queue()
+        .send(Job::Event(super::groups::Event::TopicsDeleted(deleted)))
+        .await
+        .expect("open");
     wait_until("a tombstone", || log.end() == 2).await;
     assert_eq!(committed(&host).await, -1);
     host.stop();
+}
+
+#[tokio::test]
+async fn failover_replays_only_what_the_standby_has_not_seen() {
+    let log = FakeLog::new();
+    let host = start(&log, 1, None);
+    ready(&host).await;
+    for offset in 0..3 {
+        assert_eq!(code(send(&host, commit(offset, "")).await), ErrorCode::None);
+    }
+    let (log, disk) = (Arc::new(log), DiskReads::new(Threads::Real));
+    let standby = || Replay::new(Groups::new(Config::default(), 0), 0);
+    let replayed = async |standby| {
+        let loaded = load::<_, Groups>(&disk, &log, standby, Config::default(), 0).await;
+        loaded.expect("readable").1.records
+    };
+    assert_eq!(replayed(None).await, 3);
+    assert_eq!(replayed(standby().step(&disk, &log).await.ok()).await, 2);
+    let mut beyond_the_log = standby();
+    beyond_the_log.next_offset = 4;
+    assert_eq!(replayed(Some(beyond_the_log)).await, 3);
 }

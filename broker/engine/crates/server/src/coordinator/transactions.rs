@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use headrace_cluster::controller::names::TRANSACTION_STATE;
 use headrace_cluster::image::Image;
 use headrace_cluster::{Node, NodeId};
@@ -122,7 +123,8 @@ impl StateMachine for Coordinator {
         Coordinator::configure(self, config);
     }
 
-    fn load(&mut self, _producer_id: Option<i64>, key: &[u8], value: Option<&[u8]>) -> bool {
+    fn load(&mut self, _producer_id: Option<i64>, key: &Bytes, value: Option<&Bytes>) -> bool {
+        let value = value.map(|value| &value[..]);
         Coordinator::load(self, key, value).is_ok()
     }
 

@@ -4,12 +4,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
+use headrace_cluster::Offsets;
 use tokio::sync::broadcast::error::RecvError;
 use uuid::Uuid;
 
 use super::host::{Host, HostParams, ImageConfigSource, Job};
 use super::log::ReplicatedLog;
 use super::machine::StateMachine;
+use super::standby::Standby;
 use super::HostSet;
 
 /// Periodic reconciliation covers missed events and hosts that exited.
@@ -23,9 +25,10 @@ pub(super) async fn run<M: StateMachine>(shared: Arc<HostSet<M>>) {
     let mut leaders = shared.node.leadership_events();
     let mut images = shared.node.image_changes();
     let mut topics = TopicTracker::default();
+    let mut standbys = HashMap::new();
     let mut sources_open = true;
     loop {
-        reconcile(&shared);
+        reconcile(&shared, &mut standbys);
         topics.notify_deletions(&shared);
         tokio::select! {
             _ = stop.wait_for(|stop| *stop) => break,
@@ -41,41 +44,51 @@ pub(super) async fn run<M: StateMachine>(shared: Arc<HostSet<M>>) {
     }
 }
 
-/// Starts a host for each partition that this node leads and stops those that it does not.
-fn reconcile<M: StateMachine>(shared: &HostSet<M>) {
+/// Runs a host for each partition that this node leads, and a standby for each that it follows.
+fn reconcile<M: StateMachine>(shared: &HostSet<M>, standbys: &mut HashMap<i32, Standby<M>>) {
     let image = shared.node.image();
     let Some(topic) = image.topic(shared.topic) else { return };
     let mut hosts = shared.hosts.write().unwrap_or_else(PoisonError::into_inner);
-    for (index, partition) in topic.partitions.iter().enumerate() {
-        let Ok(index) = i32::try_from(index) else { return };
-        let handle = shared.node.partition(partition.group);
-        let leader_handle = handle.filter(|handle| handle.offsets().is_leader);
-        match (leader_handle, hosts.get(&index)) {
-            (None, None) => {}
-            (None, Some(host)) => {
-                host.stop();
-                if host.is_finished() {
-                    hosts.remove(&index);
-                }
-            }
-            (Some(handle), host) => {
-                let epoch = handle.offsets().epoch;
-                if host.is_some_and(|host| host.epoch == epoch && !host.is_finished()) {
+    for (index, partition) in (0..).zip(&topic.partitions) {
+        let replica = shared.node.partition(partition.group);
+        let standby = standbys
+            .remove(&index)
+            .filter(|standby| replica.as_ref().is_some_and(|replica| standby.follows(replica)));
+        match replica.map(|replica| (replica.offsets(), replica)) {
+            Some((Offsets { is_leader: true, epoch, .. }, replica)) => {
+                if hosts.get(&index).is_some_and(|host| host.epoch == epoch && !host.is_finished())
+                {
                     continue;
                 }
-                let max_batch_bytes = topic.config.max_message_bytes as usize;
                 let params = HostParams {
                     partition: index,
                     epoch,
-                    log: ReplicatedLog { partition: handle, epoch },
+                    log: ReplicatedLog { partition: replica, epoch },
                     settings: ImageConfigSource { node: shared.node.clone(), seen: None },
                     clock: Arc::clone(&shared.env.clock),
                     worker: Arc::clone(&shared.worker),
                     disk: Arc::clone(&shared.disk),
-                    max_batch_bytes: max_batch_bytes.max(MIN_BATCH_BYTES),
+                    max_batch_bytes: (topic.config.max_message_bytes as usize).max(MIN_BATCH_BYTES),
+                    standby,
                 };
                 let previous = hosts.remove(&index);
                 hosts.insert(index, Host::start(params, previous, &shared.runtime));
+            }
+            follower => {
+                if hosts.get(&index).inspect(|host| host.stop()).is_some_and(Host::is_finished) {
+                    hosts.remove(&index);
+                }
+                // A former leader's state may be ahead of the log, so it is never reused.
+                let start = || {
+                    let empty = M::new(M::Config::default(), shared.env.clock.now_ms());
+                    Some(Standby::start(
+                        follower?.1,
+                        empty,
+                        Arc::clone(&shared.disk),
+                        &shared.runtime,
+                    ))
+                };
+                standbys.extend(standby.or_else(start).map(|standby| (index, standby)));
             }
         }
     }

@@ -12,7 +12,6 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::group_types::exclude_share;
 use super::groups::{authorize_group_topics, split_authorized};
 use super::lookup;
 use crate::access::{Operation, Resource};
@@ -29,15 +28,6 @@ pub(crate) async fn heartbeat(
     if let Err(error) = allowed {
         let error_code = cx.code(error);
         return ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
-    }
-    let reservation =
-        exclude_share(&cx, &request.group_id, "consumer", request.member_epoch == 0).await;
-    if let Err(error) = &reservation {
-        return ConsumerGroupHeartbeatResponse {
-            error_code: cx.code(error.code),
-            error_message: error.text(),
-            ..Default::default()
-        };
     }
     let caller = Caller { topic_filter: cx.session.topic_filter(), ..cx.caller() };
     let (group, epoch) = (request.group_id.clone(), request.member_epoch);

@@ -17,7 +17,6 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_types::exclude_share;
 use super::share_groups;
 use crate::access::{Operation, Resource};
 use crate::context::{ApiError, RequestContext};
@@ -97,7 +96,7 @@ async fn find(cx: &RequestContext, key: &str, key_type: i8) -> Result<(i32, Str,
         SHARE if cx.version >= SHARE_SINCE => {
             cx.authorize(Operation::ClusterAction, Resource::Cluster)?;
             check_share_key(key)?;
-            cx.broker.shares.state_coordinator(key).await?
+            cx.broker.shares.states.find(key).await?
         }
         _ => {
             let reason = "unknown coordinator type";
@@ -150,18 +149,7 @@ pub(crate) async fn sync_group(cx: RequestContext, request: SyncGroupRequest) ->
 }
 
 pub(crate) async fn join_group(cx: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
-    let allowed = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
-    let reservation = match allowed {
-        Ok(()) => {
-            exclude_share(&cx, &request.group_id, "classic", request.member_id.is_empty()).await
-        }
-        Err(error) => Err(error.into()),
-    };
-    if let Err(failure) = &reservation {
-        let error = match failure.code {
-            ErrorCode::GroupIdNotFound => ErrorCode::InconsistentGroupProtocol,
-            error => error,
-        };
+    if let Err(error) = cx.authorize(Operation::Read, Resource::Group(&request.group_id)) {
         return JoinGroupResponse {
             error_code: cx.code(error),
             generation_id: -1,
@@ -181,9 +169,6 @@ pub(crate) async fn offset_commit(
     mut request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
     let image = cx.image();
-    // A commit from outside a generation creates its group.
-    let standalone = request.generation_id_or_member_epoch < 0;
-    let reservation = exclude_share(&cx, &request.group_id, "consumer", standalone).await;
     let error_for = |topic: &OffsetCommitRequestTopic| {
         let name = match topic.name.is_empty() {
             // The coordinator rejects unknown topic IDs.
@@ -193,7 +178,7 @@ pub(crate) async fn offset_commit(
         let group = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
         let topic =
             |()| name.map_or(Ok(()), |name| cx.authorize(Operation::Read, Resource::Topic(name)));
-        group.and_then(topic).err().or(reservation.as_ref().err().map(|error_for| error_for.code))
+        group.and_then(topic).err()
     };
     let mut rejected = Vec::new();
     let mut allowed = Vec::with_capacity(request.topics.len());

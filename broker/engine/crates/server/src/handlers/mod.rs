@@ -18,7 +18,6 @@ pub(crate) mod delete_records;
 pub(crate) mod epochs;
 pub(crate) mod fetch;
 mod file_capacity;
-mod group_types;
 pub(crate) mod groups;
 pub(crate) mod leadership;
 pub(crate) mod list_offsets;

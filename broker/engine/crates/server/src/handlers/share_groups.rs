@@ -23,11 +23,11 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::group_types::reserve_for_share;
 use super::groups::authorize_group_topics;
 use super::lookup;
 use crate::access::{Operation, Resource};
 use crate::context::{ApiError, RequestContext};
+use crate::coordinator::optimistic::split;
 use crate::share::ShareConfig;
 
 const JOIN_EPOCH: i32 = 0;
@@ -55,28 +55,33 @@ async fn heartbeat(
     cx: &RequestContext,
     request: ShareGroupHeartbeatRequest,
 ) -> Result<ShareGroupHeartbeatResponse, ApiError> {
-    let group = request.group_id.to_string();
+    let group = request.group_id.clone();
     cx.authorize(Operation::Read, Resource::Group(&group))?;
     cx.authorize_topics(Operation::Describe, request.subscribed_topic_names.iter().flatten())?;
-    let shares = &cx.broker.shares;
-    let host = shares.group_host(&group).await?;
-    let is_new = !host.read(|groups| groups.contains(&group));
-    let _reservation = match request.member_epoch == JOIN_EPOCH && is_new {
-        true => Some(reserve_for_share(cx, &request.group_id).await?),
-        false => None,
-    };
-    let config = ShareConfig::for_group(&cx.image(), &group).group;
-    let caller = cx.caller();
+    let (image, caller, may_create) = (cx.image(), cx.caller(), request.member_epoch == JOIN_EPOCH);
+    let config = ShareConfig::for_group(&image, &group).group;
     let heartbeat = Heartbeat {
         request,
         client_id: caller.client_id.to_string(),
         client_host: caller.client_host.to_string(),
     };
-    let (now_ms, topics) = (shares.now_ms(), shares.topics());
-    let change = |groups: &mut ShareGroups| {
-        groups.heartbeat(now_ms, &heartbeat, &config, &topics).map_err(ApiError::from)
-    };
-    host.change(now_ms, change).await
+    let change =
+        cx.broker.coordinators.change_share_group(&group, may_create, move |groups, _, now_ms| {
+            let find = |name: &str| {
+                image.topic(name).map(|topic| (topic.id, topic.partitions.len() as i32))
+            };
+            split(groups.heartbeat(now_ms, &heartbeat, &config, &find))
+        });
+    Ok(change.await.map_err(|code| explain_wrong_type(&group, code))??)
+}
+
+fn explain_wrong_type(id: &str, code: ErrorCode) -> ApiError {
+    match code {
+        ErrorCode::GroupIdNotFound => {
+            ApiError::new(code, format!("Group {id} is not a share group."))
+        }
+        code => code.into(),
+    }
 }
 
 pub(crate) async fn share_group_describe(
@@ -105,14 +110,14 @@ pub(crate) async fn share_group_describe(
     ShareGroupDescribeResponse { groups, ..Default::default() }
 }
 
-async fn describe(cx: &RequestContext, id: &str) -> Result<DescribedGroup, ApiError> {
+async fn describe(cx: &RequestContext, id: &Str) -> Result<DescribedGroup, ApiError> {
     cx.authorize(Operation::Describe, Resource::Group(id))?;
     require_id(id)?;
-    let host = cx.broker.shares.group_host(id).await?;
     let image = cx.image();
-    let name = |topic: Uuid| image.topic_by_id(topic).map(|topic| topic.name.to_string());
-    let described = host.read(|groups| groups.describe(id, &name));
-    let described = described.ok_or_else(|| not_found(id))?;
+    let described = cx.broker.coordinators.read_share_group(id, move |groups, id| {
+        groups.describe(id, &|topic| image.topic_by_id(topic).map(|topic| topic.name.to_string()))
+    });
+    let described = described.await?.ok_or_else(|| not_found(id))?;
     let assigned = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
     authorize_group_topics(cx, assigned.map(|topic| &*topic.topic_name))?;
     Ok(described)
@@ -141,9 +146,8 @@ pub(super) async fn list(
     if !matches(&request.types_filter, SHARE) {
         return (Vec::new(), None);
     }
-    let (hosts, error) = cx.broker.shares.group_hosts().await;
-    let groups = hosts.iter().flat_map(|host| host.read(ShareGroups::list));
-    let groups = groups.filter(|(_, state)| matches(&request.states_filter, state));
+    let (groups, error) = cx.broker.coordinators.list_share_groups().await;
+    let groups = groups.into_iter().filter(|(_, state)| matches(&request.states_filter, state));
     let listed = groups.map(|(id, state)| ListedGroup {
         group_id: Str::from(id),
         protocol_type: Str::from_static(SHARE),
@@ -155,24 +159,25 @@ pub(super) async fn list(
 
 /// Deletes a share group and its offsets. Returns `None` if this node has no such share group.
 pub(super) async fn delete(cx: &RequestContext, id: &Str) -> Option<DeletableGroupResult> {
-    let shares = &cx.broker.shares;
-    let host = shares.group_host(id).await.ok()?;
-    if !host.read(|groups| groups.contains(id)) {
-        return None;
-    }
+    let (shares, coordinators) = (&cx.broker.shares, &cx.broker.coordinators);
+    let started = coordinators.read_share_group(id, |groups, id| {
+        groups
+            .contains(id)
+            .then(|| groups.check_empty(id).and_then(|()| groups.initialized_partitions(id)))
+    });
+    let started = started.await.ok()??;
     let outcome = async {
-        let started = host.read(|groups| {
-            groups.check_empty(id)?;
-            groups.initialized_partitions(id)
-        })?;
-        for (topic, (_, partitions)) in started {
+        for (topic, (_, partitions)) in started? {
             for partition in partitions {
                 let key = StateKey { group: id.to_string(), topic, partition };
                 shares.delete_state(&key).await?;
             }
         }
-        let delete = |groups: &mut ShareGroups| groups.delete(id).map(|records| (records, ()));
-        host.change::<(), ErrorCode, _>(shares.now_ms(), delete).await
+        coordinators
+            .change_share_group(id, false, |groups, id, _| {
+                split(groups.delete(id).map(|records| (records, ())))
+            })
+            .await?
     };
     let error_code = outcome.await.err().map_or(0, ErrorCode::code);
     Some(DeletableGroupResult { group_id: id.clone(), error_code })
@@ -206,12 +211,16 @@ async fn offsets_of(
     cx: &RequestContext,
     group: offsets::DescribeShareGroupOffsetsRequestGroup,
 ) -> Result<Vec<offsets::DescribeShareGroupOffsetsResponseTopic>, ApiError> {
-    let id = &*group.group_id;
+    let id = &group.group_id;
     cx.authorize(Operation::Describe, Resource::Group(id))?;
     require_id(id)?;
-    let host = cx.broker.shares.group_host(id).await?;
     // As in Apache Kafka, an unknown group is reported as having no offsets.
-    let started = host.read(|groups| groups.initialized_partitions(id)).unwrap_or_default();
+    let started = cx
+        .broker
+        .coordinators
+        .read_share_group(id, ShareGroups::initialized_partitions)
+        .await?
+        .unwrap_or_default();
     let image = cx.image();
     let requested: Vec<(Str, Vec<i32>)> = match group.topics {
         Some(topics) => topics.into_iter().map(|t| (t.topic_name, t.partitions)).collect(),
@@ -231,7 +240,7 @@ async fn offsets_of(
             let outcome = match topic.as_ref().map(|topic| topic.id) {
                 Err(ErrorCode::UnknownTopicOrPartition) => Ok(no_offset(partition)),
                 Ok(topic) => {
-                    let key = StateKey { group: id.to_owned(), topic, partition };
+                    let key = StateKey { group: id.to_string(), topic, partition };
                     partition_offsets(cx, &image, &key).await
                 }
                 Err(code) => Err(*code),
@@ -295,14 +304,16 @@ pub(crate) async fn alter_offsets(
     request: AlterShareGroupOffsetsRequest,
 ) -> AlterShareGroupOffsetsResponse {
     let id = request.group_id.clone();
-    let reservation = match check_alterable(&cx, Operation::Read, &id).await {
+    let checked = match check_alterable(&cx, Operation::Read, &id).await {
         // As in Apache Kafka, this creates the group unless another group type uses the ID.
         Err(ApiError { code: ErrorCode::GroupIdNotFound, .. }) => {
-            reserve_for_share(&cx, &id).await.map(Some)
+            let check =
+                cx.broker.coordinators.change_share_group(&id, true, |_, _, _| (Vec::new(), ()));
+            check.await.map_err(|code| explain_wrong_type(&id, code))
         }
-        checked => checked.map(|()| None),
+        checked => checked,
     };
-    if let Err(error) = &reservation {
+    if let Err(error) = checked {
         return AlterShareGroupOffsetsResponse {
             error_code: cx.code(error.code),
             error_message: error.text(),
@@ -345,30 +356,34 @@ pub(crate) async fn alter_offsets(
 }
 
 /// Checks that the client is authorized and that the group exists and is empty.
-async fn check_alterable(cx: &RequestContext, op: Operation, id: &str) -> Result<(), ApiError> {
+async fn check_alterable(cx: &RequestContext, op: Operation, id: &Str) -> Result<(), ApiError> {
     cx.authorize(op, Resource::Group(id))?;
     require_id(id)?;
-    let host = cx.broker.shares.group_host(id).await?;
-    host.read(|groups| groups.check_empty(id)).map_err(|code| match code {
-        ErrorCode::GroupIdNotFound => not_found(id),
-        code => ApiError::from(code),
+    cx.broker.coordinators.read_share_group(id, ShareGroups::check_empty).await?.map_err(|code| {
+        match code {
+            ErrorCode::GroupIdNotFound => not_found(id),
+            code => ApiError::from(code),
+        }
     })
 }
 
 /// Reinitializes a share partition at `start_offset`.
 async fn reset(
     cx: &RequestContext,
-    id: &str,
+    id: &Str,
     (topic, name, partition): (Uuid, String, i32),
     start_offset: i64,
 ) -> Result<(), ErrorCode> {
     let shares = &cx.broker.shares;
-    let key = StateKey { group: id.to_owned(), topic, partition };
+    let key = StateKey { group: id.to_string(), topic, partition };
     let summary = shares.summary(&key).await?;
-    let host = shares.group_host(id).await?;
     let targets = [(topic, name, partition)];
-    let register = |groups: &mut ShareGroups| Ok((groups.initialize_partitions(id, &targets), ()));
-    host.change::<(), ErrorCode, _>(shares.now_ms(), register).await?;
+    cx.broker
+        .coordinators
+        .change_share_group(id, true, move |groups, id, _| {
+            (groups.initialize_partitions(id, &targets), ())
+        })
+        .await?;
     shares.initialize_state(&key, summary.state_epoch.saturating_add(1), start_offset).await
 }
 
@@ -405,19 +420,21 @@ pub(crate) async fn delete_offsets(
 }
 
 /// Deletes a group's offsets for one topic.
-async fn delete_topic_offsets(cx: &RequestContext, id: &str, topic: Uuid) -> Result<(), ErrorCode> {
-    let shares = &cx.broker.shares;
-    let host = shares.group_host(id).await?;
-    let started = host.read(|groups| groups.initialized_partitions(id))?;
+async fn delete_topic_offsets(cx: &RequestContext, id: &Str, topic: Uuid) -> Result<(), ErrorCode> {
+    let (shares, coordinators) = (&cx.broker.shares, &cx.broker.coordinators);
+    let started = coordinators.read_share_group(id, ShareGroups::initialized_partitions).await??;
     let Some((_, partitions)) = started.get(&topic) else {
         return Err(ErrorCode::UnknownTopicOrPartition);
     };
     let partitions: BTreeSet<i32> = partitions.clone();
     for partition in partitions {
-        shares.delete_state(&StateKey { group: id.to_owned(), topic, partition }).await?;
+        shares.delete_state(&StateKey { group: id.to_string(), topic, partition }).await?;
     }
-    let forget = |groups: &mut ShareGroups| Ok((groups.remove_topics(id, &[topic]), ()));
-    host.change::<(), ErrorCode, _>(shares.now_ms(), forget).await
+    coordinators
+        .change_share_group(id, false, move |groups, id, _| {
+            (groups.remove_topics(id, &[topic]), ())
+        })
+        .await
 }
 
 /// Defines a handler for an inter-node share state request.

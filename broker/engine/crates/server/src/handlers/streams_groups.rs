@@ -13,7 +13,6 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_types::exclude_share;
 use super::groups::{authorize_group_topics, split_authorized};
 use super::topics::{authorize_creation, create_missing};
 use crate::access::{Operation, Resource};
@@ -26,11 +25,7 @@ pub(crate) async fn heartbeat(
     cx: RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    let reservation = match check(&cx, &request) {
-        Ok(()) => exclude_share(&cx, &request.group_id, "streams", request.member_epoch == 0).await,
-        Err(error) => Err(error),
-    };
-    if let Err(error) = &reservation {
+    if let Err(error) = check(&cx, &request) {
         return StreamsGroupHeartbeatResponse {
             error_code: cx.code(error.code),
             error_message: error.text(),

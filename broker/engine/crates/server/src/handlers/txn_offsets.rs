@@ -9,7 +9,6 @@ use headrace_wire::messages::txn_offset_commit::{
 use headrace_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use headrace_wire::{ErrorCode, Str};
 
-use super::group_types::exclude_share;
 use super::lookup;
 use super::txn_verify::{self, Verification};
 use crate::access::{Operation, Resource};
@@ -68,13 +67,7 @@ async fn commit(
     if request.topics.is_empty() {
         return TxnOffsetCommitResponse::default();
     }
-    let reservation =
-        exclude_share(cx, &request.group_id, "consumer", request.generation_id < 0).await;
-    let verified = match &reservation {
-        Ok(_) => verify(cx, &request).await,
-        Err(error) => Err(error.code),
-    };
-    let verified = match verified {
+    let verified = match verify(cx, &request).await {
         Ok(verified) => verified,
         Err(code) => {
             let topics =

@@ -1,9 +1,7 @@
-//! Expires acquisition locks and group members, and cleans up after disconnects.
+//! Expires acquisition locks and cleans up after disconnects.
 
 use std::sync::Arc;
 use std::time::Duration;
-
-use headrace_wire::ErrorCode;
 
 use super::{lock, ShareService};
 use crate::net::Peer;
@@ -21,15 +19,6 @@ pub(super) async fn run(shares: Arc<ShareService>) {
         }
         for partition in shares.leader_partitions() {
             shares.expire(&partition).await;
-        }
-        let now_ms = shares.now_ms();
-        for host in shares.groups.loaded() {
-            let topics = shares.topics();
-            let expired = host.change::<_, ErrorCode, _>(now_ms, |groups| {
-                Ok((groups.expire(now_ms, &topics), ()))
-            });
-            // A failure is already logged, and the next tick retries the same members.
-            let _ = expired.await;
         }
     }
 }

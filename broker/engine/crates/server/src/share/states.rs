@@ -4,12 +4,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use headrace_cluster::controller::names::SHARE_GROUP_STATE;
-use headrace_cluster::NodeId;
-use headrace_groups::records::Record;
-use headrace_groups::share::{
-    ShareState, ShareStates, StateBatch, StateKey, StateWrite, NO_OFFSET,
-};
+use headrace_groups::share::{ShareState, StateBatch, StateKey, StateWrite, NO_OFFSET};
 use headrace_wire::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
     read_share_group_state as read, read_share_group_state_summary as summary,
@@ -22,8 +17,7 @@ use headrace_wire::{api, ErrorCode, Request, Str};
 use tokio::time::{sleep, Instant};
 
 use super::ShareService;
-use crate::coordinator::topic;
-use crate::ids::base64;
+use crate::coordinator::coordinator_key;
 
 /// How long to retry during a coordinator failover.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -46,11 +40,6 @@ pub(crate) struct Summary {
     pub leader_epoch: i32,
     pub start_offset: i64,
     pub complete: i32,
-}
-
-/// Returns the key that selects the share coordinator, in Apache Kafka's format.
-pub(crate) fn coordinator_key(key: &StateKey) -> String {
-    format!("{}:{}:{}", key.group, base64(key.topic), key.partition)
 }
 
 /// Returns the request version used between nodes.
@@ -133,11 +122,9 @@ serve!(
     InitializeShareGroupStateResponse, InitializeStateResult,
     |shares, key, entry| async {
         let (epoch, start) = (entry.state_epoch, entry.start_offset);
-        let now_ms = shares.now_ms();
-        let change = |states: &mut ShareStates| {
-            states.initialize(&key, epoch, start, now_ms).map(|records| (records, ()))
-        };
-        shares.change_state(&key, change).await?;
+        shares.states.change(&key, move |states, key, now_ms| {
+            states.initialize(key, epoch, start, now_ms).map(|records| (records, ()))
+        }).await?;
         Ok(initialize::PartitionResult { partition: key.partition, ..Default::default() })
     }
 );
@@ -145,9 +132,10 @@ serve!(
     /// Reads the state for a new leader.
     serve_read, read, ReadShareGroupStateRequest, ReadShareGroupStateResponse, ReadStateResult,
     |shares, key, entry| async {
-        let now_ms = shares.now_ms();
-        let read = |states: &mut ShareStates| states.read(&key, entry.leader_epoch, now_ms);
-        let state = shares.change_state(&key, read).await?;
+        let epoch = entry.leader_epoch;
+        let state = shares.states.change(&key, move |states, key, now_ms| {
+            states.read(key, epoch, now_ms)
+        }).await?;
         Ok(read_result(key.partition, state))
     }
 );
@@ -156,14 +144,11 @@ serve!(
     serve_write, write, WriteShareGroupStateRequest, WriteShareGroupStateResponse,
     WriteStateResult,
     |shares, key, entry| async {
-        let now_ms = shares.now_ms();
-        let partition = key.partition;
         let change = write_of(entry)?;
-        let write = |states: &mut ShareStates| {
-            states.write(&key, &change, now_ms).map(|records| (records, ()))
-        };
-        shares.change_state(&key, write).await?;
-        Ok(write::PartitionResult { partition, ..Default::default() })
+        shares.states.change(&key, move |states, key, now_ms| {
+            states.write(key, &change, now_ms).map(|records| (records, ()))
+        }).await?;
+        Ok(write::PartitionResult { partition: key.partition, ..Default::default() })
     }
 );
 serve!(
@@ -172,8 +157,7 @@ serve!(
     DeleteStateResult,
     |shares, key, entry| async {
         let partition = entry.partition;
-        let delete = |states: &mut ShareStates| Ok((states.delete(&key), ()));
-        shares.change_state(&key, delete).await?;
+        shares.states.change(&key, |states, key, _| Ok((states.delete(key), ()))).await?;
         Ok(delete::PartitionResult { partition, ..Default::default() })
     }
 );
@@ -182,9 +166,8 @@ serve!(
     serve_summary, summary, ReadShareGroupStateSummaryRequest,
     ReadShareGroupStateSummaryResponse, ReadStateSummaryResult,
     |shares, key, entry| async {
-        let host = shares.state_host(&key).await?;
         let partition = entry.partition;
-        let summarize = |state: &ShareState| summary::PartitionResult {
+        let summarize = move |state: &ShareState| summary::PartitionResult {
             partition,
             state_epoch: state.state_epoch,
             leader_epoch: state.leader_epoch,
@@ -198,37 +181,13 @@ serve!(
             delivery_complete_count: -1,
             ..Default::default()
         };
-        Ok(host.read(|states| states.get(&key).map_or(uninitialized, summarize)))
+        shares.states.change(&key, move |states, key, _| {
+            Ok((Vec::new(), states.get(key).map_or(uninitialized, summarize)))
+        }).await
     }
 );
 
 impl ShareService {
-    async fn state_host(
-        &self,
-        key: &StateKey,
-    ) -> Result<std::sync::Arc<super::ShareHost<ShareStates>>, ErrorCode> {
-        let key = coordinator_key(key);
-        let partition = topic::partition_for_key(&self.node.image(), SHARE_GROUP_STATE, &key);
-        self.states.get(partition.ok_or(ErrorCode::NotCoordinator)?).await
-    }
-
-    async fn change_state<R: Send>(
-        &self,
-        key: &StateKey,
-        change: impl FnOnce(&mut ShareStates) -> Result<(Vec<Record>, R), ErrorCode> + Send,
-    ) -> Result<R, ErrorCode> {
-        self.state_host(key).await?.change(self.now_ms(), change).await
-    }
-
-    /// Returns the node that keeps a share partition's state; creates the topic on first use.
-    ///
-    /// # Errors
-    /// `COORDINATOR_NOT_AVAILABLE`.
-    pub async fn state_coordinator(&self, key: &str) -> Result<NodeId, ErrorCode> {
-        topic::ensure_exists(&self.node, &self.env, &self.creating, SHARE_GROUP_STATE).await?;
-        topic::leader_of(&self.node, SHARE_GROUP_STATE, key).await
-    }
-
     /// Sends a request to the coordinator of `key`, retrying during failovers.
     async fn send<Q: ServeLocally, R>(
         &self,
@@ -239,7 +198,7 @@ impl ShareService {
         let deadline = Instant::now() + RETRY_TIMEOUT;
         let routing_key = coordinator_key(key);
         loop {
-            let outcome = match self.state_coordinator(&routing_key).await {
+            let outcome = match self.states.find(&routing_key).await {
                 Err(code) => Err(code),
                 Ok(node) if Some(node) == self.node.node_id() => {
                     result(request.clone().serve(self).await)

@@ -20,6 +20,7 @@ mod records;
 mod schema_validation;
 mod sessions;
 mod share;
+mod share_state;
 mod slow_readers;
 mod transactions;
 mod unknown_topics;

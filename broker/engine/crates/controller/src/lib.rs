@@ -1,7 +1,7 @@
 //! The controller: cluster metadata as a pure, replicated state machine.
 //!
 //! [`State::apply`] applies a committed command and [`State::image`] returns the read-only view.
-//! README.md in this directory lists the invariants that keep all nodes consistent.
+//! README.md lists the invariants that keep all nodes consistent.
 
 pub mod access;
 pub mod balance;
@@ -9,6 +9,7 @@ pub mod command;
 mod configs;
 pub mod error;
 pub mod health;
+pub mod image;
 pub mod internal_topics;
 pub mod lists;
 pub mod names;
@@ -28,7 +29,7 @@ mod topics;
 pub use command::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ErrorCode};
 pub use nodes::FEATURE_LEVEL_MAX;
-pub use sizes::SizeLimits;
+pub use sizes::{SizeLimits, MAX_REPLICATED_BATCH_BYTES};
 pub use snapshot::SnapshotError;
 
 use std::collections::BTreeMap;

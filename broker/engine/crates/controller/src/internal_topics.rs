@@ -9,7 +9,7 @@ use crate::image::{Image, Topic};
 /// Applies to internal topics that have no replication factor property.
 pub const DEFAULT_REPLICATION_FACTOR: i16 = 3;
 /// The feature level from which internal topics are resized.
-pub(crate) const SINCE_LEVEL: i32 = 3;
+pub const SINCE_LEVEL: i32 = 3;
 
 /// An internal topic with fewer replicas than the cluster allows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::{limit_exceeded, Secret, MAX_STORED};
-use crate::controller::error::{ControllerError, ErrorCode};
+use crate::error::{ControllerError, ErrorCode};
 
 /// All delegation tokens, by ID.
 pub type DelegationTokens = BTreeMap<String, DelegationToken>;
@@ -38,7 +38,7 @@ impl DelegationToken {
 }
 
 /// Stores a token and removes expired ones.
-pub(in crate::controller) fn create_token(
+pub(crate) fn create_token(
     stored: &mut DelegationTokens,
     id: String,
     token: DelegationToken,
@@ -52,7 +52,7 @@ pub(in crate::controller) fn create_token(
 }
 
 /// Sets a token's expiry time, deleting the token if that time has passed.
-pub(in crate::controller) fn expire_token(
+pub(crate) fn expire_token(
     stored: &mut DelegationTokens,
     id: &str,
     expires_ms: i64,

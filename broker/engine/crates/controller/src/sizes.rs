@@ -3,8 +3,9 @@
 use super::command::{ConfigResource, NewTopic};
 use super::properties::ConfigOp;
 use crate::image::Image;
-use crate::rpc::frame::MAX_REPLICATED_BATCH_BYTES;
 
+/// The largest replicated batch. Leaves space for the rest of its RPC frame.
+pub const MAX_REPLICATED_BATCH_BYTES: usize = 120 << 20;
 /// The topic and cluster keys for the maximum batch size.
 const KEYS: [&str; 2] = ["max.message.bytes", "message.max.bytes"];
 

@@ -309,7 +309,7 @@ pub struct TopicResult {
 }
 
 impl TopicResult {
-    pub(crate) fn rejected(name: impl Into<String>, id: Uuid, error: ControllerError) -> Self {
+    pub fn rejected(name: impl Into<String>, id: Uuid, error: ControllerError) -> Self {
         TopicResult {
             name: name.into(),
             topic_id: id,

@@ -96,7 +96,7 @@ impl ControllerError {
     }
 }
 
-pub(crate) fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, ControllerError> {
+pub fn reject<T>(code: ErrorCode, message: impl Into<String>) -> Result<T, ControllerError> {
     Err(ControllerError::new(code, message))
 }
 

@@ -6,7 +6,7 @@ use std::net::IpAddr;
 use serde::{Deserialize, Serialize};
 
 use super::{invalid, limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
-use crate::controller::error::ControllerError;
+use crate::error::ControllerError;
 
 pub const USER: &str = "user";
 pub const CLIENT_ID: &str = "client-id";
@@ -107,7 +107,7 @@ fn apply_change(
 }
 
 /// Applies or validates quota changes.
-pub(in crate::controller) fn alter_quotas(
+pub(crate) fn alter_quotas(
     stored: &mut Quotas,
     changes: Vec<QuotaChange>,
     validate_only: bool,

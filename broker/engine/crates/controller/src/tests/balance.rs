@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::{registration, Cluster};
-use crate::controller::balance::{plan, plan_for, BalanceGoal, BalanceInputs, PartitionLoad};
-use crate::controller::command::{
+use crate::balance::{plan, plan_for, BalanceGoal, BalanceInputs, PartitionLoad};
+use crate::command::{
     Assignment, ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, Reassignment,
 };
-use crate::controller::ControllerCommand;
 use crate::image::{Image, NodeId, ReplicaGroupId};
+use crate::ControllerCommand;
 
 struct Fixture {
     cluster: Cluster,

@@ -17,7 +17,7 @@ pub struct SessionKey {
 
 /// Makes `key` current, unless another node rotated first. `after_ms` is the creation time of the
 /// newest key known to the proposer.
-pub(in crate::controller) fn renew(stored: &mut Vec<SessionKey>, key: SessionKey, after_ms: i64) {
+pub(crate) fn renew(stored: &mut Vec<SessionKey>, key: SessionKey, after_ms: i64) {
     if stored.first().map_or(0, |newest| newest.created_ms) == after_ms {
         stored.insert(0, key);
         stored.truncate(RETAINED_KEYS);

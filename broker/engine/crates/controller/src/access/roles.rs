@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{invalid, limit_exceeded, Acl, MAX_NAME_BYTES, MAX_STORED};
-use crate::controller::error::{ControllerError, ErrorCode};
+use crate::error::{ControllerError, ErrorCode};
 
 /// The principal type of roles, as used by Redpanda's tools.
 pub const ROLE: &str = "RedpandaRole";
@@ -87,7 +87,7 @@ fn change(
 }
 
 /// Applies the changes in order.
-pub(in crate::controller) fn alter_roles(
+pub(crate) fn alter_roles(
     stored: &mut Roles,
     acls: &mut BTreeSet<Acl>,
     changes: Vec<RoleChange>,

@@ -1,8 +1,8 @@
 //! Exclusivity and expiry of the restart permit.
 
 use super::Cluster;
-use crate::controller::{ControllerCommand, State};
 use crate::image::NodeId;
+use crate::{ControllerCommand, State};
 
 fn take(
     cluster: &mut Cluster,

@@ -1,9 +1,9 @@
 //! Starting, replacing, canceling and finishing reassignments.
 
 use super::Cluster;
-use crate::controller::command::Reassignment;
-use crate::controller::{ControllerCommand, ControllerReply, State};
+use crate::command::Reassignment;
 use crate::image::NodeId;
+use crate::{ControllerCommand, ControllerReply, State};
 
 fn reassign(cluster: &mut Cluster, replicas: Option<&[NodeId]>, allow_factor_change: bool) -> i16 {
     let change = Reassignment {
@@ -34,7 +34,7 @@ fn setup() -> (Cluster, u64) {
     let mut cluster = Cluster::with_racks(&["-"; 5]);
     let mut topic = cluster.topic("t", -1, -1);
     let replicas = vec![0, 1, 2];
-    topic.assignments = vec![crate::controller::command::Assignment { partition: 0, replicas }];
+    topic.assignments = vec![crate::command::Assignment { partition: 0, replicas }];
     let group = cluster.create(vec![topic])[0].groups[0];
     (cluster, group)
 }

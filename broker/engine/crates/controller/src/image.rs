@@ -10,16 +10,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::controller::access::{
-    Acl, Credentials, DelegationTokens, Quotas, Roles, Secret, SessionKey,
-};
-use crate::controller::command::ConfigResource;
-pub use crate::controller::properties::{
+use crate::access::{Acl, Credentials, DelegationTokens, Quotas, Roles, Secret, SessionKey};
+use crate::command::ConfigResource;
+pub use crate::properties::{
     CleanupPolicy, ClusterConfig, SchemaValidation, SubjectNameStrategy, TimestampType, TopicConfig,
 };
-use crate::controller::properties::{
-    Layers, Overrides, CONTROLLER_VOTER, DEFAULT_REPLICATION_FACTOR, GROUP,
-};
+use crate::properties::{Layers, Overrides, CONTROLLER_VOTER, DEFAULT_REPLICATION_FACTOR, GROUP};
 
 /// A node's ID, which is its Kafka broker ID.
 pub type NodeId = i32;
@@ -350,13 +346,13 @@ impl Image {
     }
 
     /// Returns whether the default of this cluster property follows the number of nodes.
-    pub(crate) fn default_follows_node_count(&self, key: &str) -> bool {
+    pub fn default_follows_node_count(&self, key: &str) -> bool {
         self.replicated_by_default && key == DEFAULT_REPLICATION_FACTOR
     }
 
     /// Returns the default replication factor derived from the node count, or `None` if the
     /// property is set or the cluster uses the fixed default.
-    pub(crate) fn automatic_replication_factor(&self) -> Option<i16> {
+    pub fn automatic_replication_factor(&self) -> Option<i16> {
         let set = self.cluster.overrides.contains_key(DEFAULT_REPLICATION_FACTOR);
         let follows = !set && self.default_follows_node_count(DEFAULT_REPLICATION_FACTOR);
         follows.then(|| self.capped_factor(DEFAULT_REPLICAS))

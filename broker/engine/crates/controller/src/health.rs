@@ -125,7 +125,7 @@ pub(super) fn in_sync(
 }
 
 /// Returns a partition's display name.
-pub(crate) fn name(topic: &Topic, index: i32) -> String {
+pub fn name(topic: &Topic, index: i32) -> String {
     format!("kafka/{}/{index}", topic.name)
 }
 

@@ -13,8 +13,8 @@
 use std::collections::BTreeMap;
 
 use super::error::{reject, ControllerError, ErrorCode};
+use crate::image::ReplicaGroupId;
 use crate::image::{Image, NodeId, NodeInfo};
-use crate::ReplicaGroupId;
 
 /// Upper bound of the `shards` setting.
 const SHARDS_MAX: usize = 256;

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use serde::{Deserialize, Serialize};
 
 use super::{invalid, limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
-use crate::controller::error::ControllerError;
+use crate::error::ControllerError;
 
 const ANY: i8 = 1;
 /// Filter pattern type that selects every ACL affecting the named resource.
@@ -153,7 +153,7 @@ fn check(level: i32, acl: &Acl) -> Result<(), ControllerError> {
 }
 
 /// Stores ACLs. Duplicates are not an error.
-pub(in crate::controller) fn create_acls(
+pub(crate) fn create_acls(
     level: i32,
     stored: &mut BTreeSet<Acl>,
     acls: Vec<Acl>,
@@ -170,10 +170,7 @@ pub(in crate::controller) fn create_acls(
 }
 
 /// Deletes the matching ACLs and returns them per filter.
-pub(in crate::controller) fn delete_acls(
-    stored: &mut BTreeSet<Acl>,
-    filters: &[AclFilter],
-) -> Vec<Vec<Acl>> {
+pub(crate) fn delete_acls(stored: &mut BTreeSet<Acl>, filters: &[AclFilter]) -> Vec<Vec<Acl>> {
     // Match before deleting, so that overlapping filters each report all of their matches.
     let matching = |filter: &AclFilter| -> Vec<Acl> {
         stored.iter().filter(|acl| filter.matches(acl)).cloned().collect()

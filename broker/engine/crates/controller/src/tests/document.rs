@@ -1,11 +1,11 @@
 //! Checks that docs/protocol/configuration-keys.md matches the property tables.
 //!
-//! Regenerate it with `HEADRACE_WRITE_DOCS=1 cargo test -p headrace-cluster document`.
+//! Regenerate it with `HEADRACE_WRITE_DOCS=1 cargo test -p headrace-controller document`.
 
 use std::fmt::Write;
 use std::path::Path;
 
-use crate::controller::properties::{
+use crate::properties::{
     table::{ALTERNATIVE_KEYS, CLUSTER_WIDE, NODE_FILE_KEYS},
     Property, Support, ValueKind, CLIENT_METRICS, CLUSTER, DEFAULT_REPLICATION_FACTOR, GROUP,
     MATCHES, TOPIC,

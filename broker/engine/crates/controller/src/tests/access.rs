@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 
 use super::Cluster;
-use crate::controller::access::{
+use crate::access::{
     AccessCommand, AccessReply, Acl, AclFilter, DelegationToken, QuotaChange, QuotaEntity, Rate,
     RoleChange, ScramChange, ScramCredential, ScramDeletion, Secret, SessionKey,
 };
-use crate::controller::{ControllerCommand, ControllerReply, ErrorCode, State};
+use crate::{ControllerCommand, ControllerReply, ErrorCode, State};
 
 fn apply(cluster: &mut Cluster, command: AccessCommand) -> AccessReply {
     match cluster.ok(ControllerCommand::Access(command)) {

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
-use crate::controller::error::{ControllerError, ErrorCode};
+use crate::error::{ControllerError, ErrorCode};
 
 /// Fewer iterations make brute-force attacks too cheap.
 pub const MIN_ITERATIONS: i32 = 4_096;
@@ -96,7 +96,7 @@ pub const PER_MECHANISM_CHANGES_LEVEL: i32 = 2;
 const SUPERSEDED_LEVEL: i32 = 3;
 
 /// Applies the deletions, then the upsertions.
-pub(in crate::controller) fn alter_scram(
+pub(crate) fn alter_scram(
     level: i32,
     stored: &mut Credentials,
     deletions: Vec<ScramDeletion>,

@@ -1,0 +1,83 @@
+//! `__share_group_state` is pruned without losing the state of any share partition.
+
+use std::time::Duration;
+
+use headrace_wire::messages::{
+    initialize_share_group_state as initialize, read_share_group_state as read,
+    write_share_group_state as write, FindCoordinatorRequest, InitializeShareGroupStateRequest,
+    ReadShareGroupStateRequest, WriteShareGroupStateRequest,
+};
+use uuid::Uuid;
+
+use crate::harness::{Client, TestBroker, TIMEOUT};
+
+const STATE_TOPIC: &str = "__share_group_state";
+const GROUP: &str = "g";
+const TOPIC: Uuid = Uuid::from_u128(7);
+const BUSY: i32 = 0;
+const WRITES: i64 = 2_100;
+/// More than `STATE_TOPIC` has partitions, so that some share a log with the busy one.
+const PARTITIONS: i32 = 120;
+
+async fn until(mut condition: impl AsyncFnMut() -> bool) {
+    let poll = async {
+        while !condition().await {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::time::timeout(TIMEOUT, poll).await.expect("the condition is met in time");
+}
+
+async fn advance(client: &mut Client, partition: i32, start_offset: i64) {
+    let partitions = vec![write::PartitionData { partition, start_offset, ..Default::default() }];
+    let topics = vec![write::WriteStateData { topic_id: TOPIC, partitions }];
+    let response =
+        client.call(0, &WriteShareGroupStateRequest { group_id: GROUP.into(), topics }).await;
+    assert_eq!(response.results[0].partitions[0].error_code, 0);
+}
+
+#[tokio::test]
+async fn pruning_keeps_busy_and_idle_share_partitions() {
+    let broker = TestBroker::start().await;
+    let mut client = broker.client().await;
+    let coordinator_keys = vec![format!("{GROUP}:AAAAAAAAAAAAAAAAAAAABw:0").into()];
+    client
+        .call(6, &FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() })
+        .await;
+    for partition in 0..PARTITIONS {
+        let partitions = vec![initialize::PartitionData { partition, ..Default::default() }];
+        let topics = vec![initialize::InitializeStateData { topic_id: TOPIC, partitions }];
+        let request = InitializeShareGroupStateRequest { group_id: GROUP.into(), topics };
+        until(async || client.call(0, &request).await.results[0].partitions[0].error_code == 0)
+            .await;
+        advance(&mut client, partition, partition.into()).await;
+    }
+    let image = broker.node.image();
+    let logs = image.topic(STATE_TOPIC).expect("created").partitions.iter();
+    let logs: Vec<_> =
+        logs.map(|partition| broker.node.partition(partition.group).expect("local")).collect();
+    let busy_log = || {
+        logs.iter().map(|log| log.offsets()).max_by_key(|offsets| offsets.log_end).expect("a log")
+    };
+    let mut writes = 0;
+    while busy_log().log_start == 0 {
+        assert!(writes < 50 * WRITES, "the log is never pruned");
+        writes += 1;
+        advance(&mut client, BUSY, writes).await;
+    }
+    assert!(busy_log().log_end > writes + 10, "the log has idle share partitions too");
+    assert!(busy_log().log_end - busy_log().log_start < WRITES);
+
+    let broker = broker.restart().await;
+    let mut client = broker.client().await;
+    for partition in 0..PARTITIONS {
+        let partitions = vec![read::PartitionData { partition, leader_epoch: 0 }];
+        let topics = vec![read::ReadStateData { topic_id: TOPIC, partitions }];
+        let request = ReadShareGroupStateRequest { group_id: GROUP.into(), topics };
+        until(async || client.call(0, &request).await.results[0].partitions[0].error_code == 0)
+            .await;
+        let start_offset = client.call(0, &request).await.results[0].partitions[0].start_offset;
+        assert_eq!(start_offset, if partition == BUSY { writes } else { partition.into() });
+    }
+    broker.stop().await;
+}
