@@ -1,13 +1,13 @@
 ---
 - name: Check for untuned settings
   # A running broker gets its staged configuration only in the rolling restart, so tune from that
-  # file now. Status 2 means that only the pending package understands it.
+  # file now. No report means that only the pending package understands it.
   ansible.builtin.shell:
     cmd: |
       staged={{ __headrace_tune_staged_file | quote }} live=/etc/headrace/headrace.yaml
       if [ "$staged" -nt $live ] && ! cmp --silent "$staged" $live; then
         report=$(headrace tune --from-config --check --format json --config "$staged")
-        if [ $? != 2 ]; then printf '%s\n' "$report"; echo staged >&2; exit 0; fi
+        if [ -n "$report" ]; then printf '%s\n' "$report"; echo staged >&2; exit 0; fi
       fi
       headrace tune --from-config --check --format json
   register: __headrace_tune_check
