@@ -11,7 +11,7 @@ ROOT = Path(__file__).parents[2]
 SEMANTICS = ROOT / "docs/protocol/semantics.md"
 RELIABILITY = ROOT / "docs/operate/reliability.md"
 BUNDLE = ROOT / "docs/operate/bundle.md"
-CITATION = re.compile(r"`([\w/]+\.(?:py|rs))::(\w+)`(?: \((\w+\.txt)\))?")
+CITATION = re.compile(r"`([\w/-]+\.(?:py|rs))::(\w+)`(?: \((\w+\.txt)\))?")
 CRATES = ROOT / "broker/engine/crates"
 
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use headrace_wire::messages::{
-    initialize_share_group_state as initialize, read_share_group_state as read,
-    write_share_group_state as write, FindCoordinatorRequest, InitializeShareGroupStateRequest,
-    ReadShareGroupStateRequest, WriteShareGroupStateRequest,
+    incremental_alter_configs as alter, initialize_share_group_state as initialize,
+    read_share_group_state as read, write_share_group_state as write, FindCoordinatorRequest,
+    IncrementalAlterConfigsRequest, InitializeShareGroupStateRequest, ReadShareGroupStateRequest,
+    WriteShareGroupStateRequest,
 };
 use uuid::Uuid;
 
@@ -16,8 +17,7 @@ const GROUP: &str = "g";
 const TOPIC: Uuid = Uuid::from_u128(7);
 const BUSY: i32 = 0;
 const WRITES: i64 = 2_100;
-/// More than `STATE_TOPIC` has partitions, so that some share a log with the busy one.
-const PARTITIONS: i32 = 120;
+const PARTITIONS: i32 = 4;
 
 async fn until(mut condition: impl AsyncFnMut() -> bool) {
     let poll = async {
@@ -40,6 +40,20 @@ async fn advance(client: &mut Client, partition: i32, start_offset: i64) {
 async fn pruning_keeps_busy_and_idle_share_partitions() {
     let broker = TestBroker::start().await;
     let mut client = broker.client().await;
+    // With one log, the idle share partitions are pruned along with the busy one.
+    let config = alter::AlterableConfig {
+        name: "share.coordinator.state.topic.num.partitions".into(),
+        value: Some("1".into()),
+        ..Default::default()
+    };
+    let resources = vec![alter::AlterConfigsResource {
+        resource_type: 4,
+        configs: vec![config],
+        ..Default::default()
+    }];
+    let altered =
+        client.call(1, &IncrementalAlterConfigsRequest { resources, ..Default::default() }).await;
+    assert_eq!(altered.responses[0].error_code, 0, "{altered:?}");
     let coordinator_keys = vec![format!("{GROUP}:AAAAAAAAAAAAAAAAAAAABw:0").into()];
     client
         .call(6, &FindCoordinatorRequest { key_type: 2, coordinator_keys, ..Default::default() })
@@ -52,21 +66,12 @@ async fn pruning_keeps_busy_and_idle_share_partitions() {
             .await;
         advance(&mut client, partition, partition.into()).await;
     }
-    let image = broker.node.image();
-    let logs = image.topic(STATE_TOPIC).expect("created").partitions.iter();
-    let logs: Vec<_> =
-        logs.map(|partition| broker.node.partition(partition.group).expect("local")).collect();
-    let busy_log = || {
-        logs.iter().map(|log| log.offsets()).max_by_key(|offsets| offsets.log_end).expect("a log")
-    };
-    let mut writes = 0;
-    while busy_log().log_start == 0 {
-        assert!(writes < 50 * WRITES, "the log is never pruned");
-        writes += 1;
-        advance(&mut client, BUSY, writes).await;
+    let group = broker.node.image().partition(STATE_TOPIC, 0).expect("created").group;
+    let log = broker.node.partition(group).expect("a local replica");
+    for start_offset in 1..=WRITES {
+        advance(&mut client, BUSY, start_offset).await;
     }
-    assert!(busy_log().log_end > writes + 10, "the log has idle share partitions too");
-    assert!(busy_log().log_end - busy_log().log_start < WRITES);
+    until(async || log.offsets().log_start >= 2_000).await;
 
     let broker = broker.restart().await;
     let mut client = broker.client().await;
@@ -77,7 +82,7 @@ async fn pruning_keeps_busy_and_idle_share_partitions() {
         until(async || client.call(0, &request).await.results[0].partitions[0].error_code == 0)
             .await;
         let start_offset = client.call(0, &request).await.results[0].partitions[0].start_offset;
-        assert_eq!(start_offset, if partition == BUSY { writes } else { partition.into() });
+        assert_eq!(start_offset, if partition == BUSY { WRITES } else { partition.into() });
     }
     broker.stop().await;
 }
