@@ -29,7 +29,7 @@ ALLOWED_DEPENDENCIES = {
 }
 PURE = ("wire", "raft", "controller", "groups", "txn")
 SIDE_EFFECTS = re.compile(
-    r"\b(std::(fs|net|thread)|SystemTime|Instant::now|tokio::|thread_rng|rand::rng\(\))"
+    r"\b(std::(fs|net(?!::IpAddr)|thread)|SystemTime|Instant::now|tokio::|thread_rng|rand::rng\(\))"
 )
 DISK_OR_NET = re.compile(r"\b(std::(fs|net)|tokio::)")
 
