@@ -31,8 +31,15 @@ def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
         truncate_tail(largest_segment(Path(cluster.node(node)["dir"])))
     # The third replica is lost entirely.
     shutil.rmtree(largest_segment(Path(cluster.node(2)["dir"])).parent)
-    with pytest.raises(AssertionError, match=rf"leaderless_partitions \(kafka/{TOPIC}/0\)"):
-        headrace("dev", "up", "--dir", str(cluster.folder), "--timeout", "10")
+
+    def startup_error() -> str:
+        with pytest.raises(AssertionError, match="not ready") as error:
+            headrace("dev", "up", "--dir", str(cluster.folder), "--timeout", "1")
+        return str(error.value)
+
+    # The nodes keep running after the timeout, so only the first call starts them.
+    offline = f"leaderless_partitions (kafka/{TOPIC}/0)"
+    eventually(lambda: offline in startup_error(), "only this partition is offline", 120)
     report = recover(cluster, 2, TOPIC, "0")
     assert report["leader_id"] is None
     by_node = {replica["node_id"]: replica for replica in report["copies"]}

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from concurrent.futures import ThreadPoolExecutor
 from typing import TYPE_CHECKING
 
 import httpx
@@ -18,7 +19,6 @@ SHOP = "https://shop.example.com"
 LIMITS = (
     "consumers_max=2",
     "streams_max=2",
-    "requests_per_s=50",
     "public_url=https://e.org/kafka/",
     f"allow_origins=['{SHOP}']",
 )
@@ -55,16 +55,20 @@ def test_consumer_limit_is_enforced(limited):
 
 def test_idle_consumers_expire_and_leave_their_group(tmp_path):
     """A consumer with a poll in flight is not idle, however long the poll takes."""
-    cluster = DevCluster.up(tmp_path / "c", 1, "headrace.http_proxy.consumer_idle_s=2")
+    cluster = DevCluster.up(tmp_path / "c", 1, "headrace.http_proxy.consumer_idle_s=5")
     headrace("topic", "create", "t", "--brokers", cluster.bootstrap)
     with ProxyClient([cluster.node(0)["proxy"]]) as client:
         client.metrics = f"http://{cluster.node(0)['admin']}/metrics"
-        slow = client.consumer("g", "t", **{"consumer.request.timeout.ms": "6000"})
-        for _ in range(3):
-            client.consumer("g", "t")
-        assert metric(client, "headrace_http_proxy_consumers") == 4
-        assert client.get(f"{slow}/records") == []
-        assert metric(client, "headrace_http_proxy_consumers") == 1
+        slow = client.consumer("g", "t", **{"consumer.request.timeout.ms": "30000"})
+        with ThreadPoolExecutor(1) as pool:
+            poll = pool.submit(client.get, f"{slow}/records")
+            # These are younger than the polling consumer, and yet they expire first.
+            for _ in range(3):
+                client.consumer("g", "t")
+            eventually(lambda: metric(client, "headrace_http_proxy_consumers") == 1, "one is left")
+            assert not poll.done()
+            client.request("POST", "/topics/t", {"records": [{}]}).raise_for_status()
+            assert len(poll.result()) == 1
         eventually(lambda: metric(client, "headrace_http_proxy_consumers") == 0, "none is left")
         cluster_url = client.get("/v3/clusters")["data"][0]["metadata"]["self"]
         members = f"{cluster_url}/consumer-groups/g/consumers"
@@ -107,11 +111,13 @@ def test_a_body_without_records_has_a_bounded_number_of_values(limited):
     assert (code, "524288 JSON values" in message) == (413, True)
 
 
-def test_rate_limit_is_enforced(limited):
-    """This test must run last because it exhausts the rate limit."""
-    responses = [limited.request("GET", "/") for _ in range(200)]
-    rejected = [response for response in responses if response.status_code == 429]
-    assert rejected
-    assert rejected[0].headers["retry-after"] == "1"
-    assert "requests per second" in rejected[0].json()["message"]
-    eventually(lambda: limited.request("GET", "/").status_code == 200, "the token bucket refills")
+def test_rate_limit_is_enforced(tmp_path):
+    cluster = DevCluster.up(tmp_path / "c", 1, "headrace.http_proxy.requests_per_s=1")
+    with ProxyClient([cluster.node(0)["proxy"]]) as client:
+        responses = [client.request("GET", "/") for _ in range(100)]
+        rejected = [response for response in responses if response.status_code == 429]
+        assert rejected
+        assert rejected[0].headers["retry-after"] == "1"
+        assert "requests per second" in rejected[0].json()["message"]
+        eventually(lambda: client.request("GET", "/").status_code == 200, "the bucket refills")
+    cluster.down()
