@@ -23,6 +23,7 @@ from typing import TYPE_CHECKING, Any
 
 from confluent_kafka import KafkaException
 
+import coordinator
 import encryption
 import loads
 import peer
@@ -48,7 +49,7 @@ if TYPE_CHECKING:
 ROOT = Path(__file__).resolve().parents[1]
 SETTLE_SECONDS = 5
 # These measurements start and stop their own clusters.
-FAILOVER, START, RESTART = "failover", "start", "restart"
+FAILOVER, COORDINATOR, START, RESTART = "failover", "coordinator", "start", "restart"
 RESTART_RECORD_BYTES = 10_000
 FLOOR_BATCH_BYTES = 65_536
 FLOOR_RATE = 500
@@ -157,6 +158,11 @@ class Bench:
                 }
                 gap_ms = failover_gap_ms(Run(cluster, self.sides_of(system)[0], self.plan))
                 self.add(system, startup | {f"{FAILOVER} gap_ms": gap_ms})
+        if COORDINATOR in self.names and not self.options.tls:
+            log(f"  {COORDINATOR}: {system}")
+            with running(system, directory, secondary=True) as cluster:
+                run = Run(cluster, self.sides_of(system)[0], self.plan)
+                self.add(system, {f"{COORDINATOR} gap_ms": coordinator.failover_gap_ms(run)})
         if START in self.names:
             log(f"  {START}: {system}")
             with running(system, directory, 1, secondary=True) as node:
@@ -219,7 +225,7 @@ class Bench:
 
 def choices(options: argparse.Namespace) -> list[str]:
     """Return the names of the available measurements."""
-    return [*LONG, RESTART] if options.long else [*STANDARD, FAILOVER, START]
+    return [*LONG, RESTART] if options.long else [*STANDARD, FAILOVER, COORDINATOR, START]
 
 
 def int_list(text: str) -> tuple[int, ...]:
