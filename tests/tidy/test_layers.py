@@ -22,10 +22,13 @@ ALLOWED_DEPENDENCIES = {
     "groups": {"wire"},
     "txn": {"wire"},
     "transforms": {"wire"},
-    "server": {"cluster", "env", "groups", "tls", "transforms", "txn", "wire"},
+    "access": {"cluster", "env", "wire"},
+    "coordinators": {"cluster", "env", "groups", "txn", "wire"},
+    "kafka": {"access", "cluster", "coordinators", "env", "groups", "tls", "txn", "wire"},
+    "server": {"access", "cluster", "coordinators", "env", "groups", "kafka", "transforms", "wire"},
     "sim": {"cluster", "env", "log", "raft", "wire"},
     "sim-nodes": {"cluster", "env", "history", "server", "wire"},
-    "pybridge": {"cluster", "env", "groups", "server", "tls", "transforms", "wire"},
+    "pybridge": {"access", "cluster", "env", "groups", "server", "tls", "transforms", "wire"},
 }
 PURE = ("wire", "raft", "controller", "groups", "txn")
 SIDE_EFFECTS = re.compile(
@@ -89,7 +92,7 @@ def test_log_crate_does_io_only_through_env():
             )
 
 
-@pytest.mark.parametrize("crate", ["cluster", "server"])
+@pytest.mark.parametrize("crate", ["cluster", "access", "coordinators", "kafka", "server"])
 def test_simulated_crates_get_sockets_and_threads_from_env(crate):
     for path, text in sources(crate):
         bypass = re.search(

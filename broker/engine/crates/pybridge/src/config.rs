@@ -1,7 +1,7 @@
 //! The engine's configuration, as `headrace/node/engine_config.py` writes it.
 
 use headrace_cluster::NodeConfig;
-use headrace_server::config::ServerConfig;
+use headrace_server::ServerConfig;
 use serde::{Deserialize, Serialize};
 
 use crate::errors::{Code, Failure};

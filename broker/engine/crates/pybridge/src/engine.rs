@@ -158,6 +158,7 @@ impl Engine {
             node: running.node.clone(),
             env: running.env.clone(),
             access: running.server.http_security(),
+            metrics: running.server.metrics(),
             client: running.server.internal_client(),
             schemas: running.server.schemas(),
             transforms: running.server.transforms(),

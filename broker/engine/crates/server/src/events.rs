@@ -1,14 +1,15 @@
 //! Buffers events in a bounded queue and writes them to a topic in batches.
 
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_access::AuditQueue;
+use headrace_coordinators::topic::InternalTopic;
+use headrace_coordinators::{Peers, ServiceDeps};
 use headrace_wire::records::BatchBuilder;
-use tokio::sync::{mpsc, Mutex};
-
-use crate::context::Broker;
-use crate::coordinator::topic::{ensure_exists, leader_of};
+use serde_json::Value;
+use tokio::sync::mpsc;
 
 const QUEUE_CAPACITY: usize = 2_000;
 /// A batch is closed once it reaches this size.
@@ -33,21 +34,28 @@ pub(crate) struct EventQueue {
 }
 
 /// The receiving side of the queue.
-pub(crate) struct EventWriter {
-    topic: &'static str,
+struct EventWriter {
+    topic: InternalTopic,
+    peers: Peers,
     queue: mpsc::Receiver<Event>,
     dropped: Arc<AtomicU64>,
 }
 
-/// Creates an event queue. The topic is created when the first event is written.
-pub(crate) fn queue(topic: &'static str) -> (EventQueue, EventWriter) {
-    let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
-    let dropped = Arc::new(AtomicU64::new(0));
-    let events = EventWriter { topic, queue: receiver, dropped: Arc::clone(&dropped) };
-    (EventQueue { queue, dropped }, events)
-}
-
 impl EventQueue {
+    /// Creates a queue and spawns its writer. The topic is created when the first event is written.
+    pub fn start(topic: &'static str, deps: &ServiceDeps) -> EventQueue {
+        let (queue, receiver) = mpsc::channel(QUEUE_CAPACITY);
+        let dropped = Arc::new(AtomicU64::new(0));
+        let writer = EventWriter {
+            topic: InternalTopic::new(topic, deps.node.clone(), deps.env.clone()),
+            peers: deps.peers.clone(),
+            queue: receiver,
+            dropped: Arc::clone(&dropped),
+        };
+        deps.runtime.spawn(writer.run());
+        EventQueue { queue, dropped }
+    }
+
     /// Enqueues an event if more than `reserved` slots are free; otherwise counts it as dropped.
     pub fn push(&self, reserved: usize, event: impl FnOnce() -> Event) {
         if self.queue.capacity() <= reserved || self.queue.try_send(event()).is_err() {
@@ -56,10 +64,20 @@ impl EventQueue {
     }
 }
 
+impl AuditQueue for EventQueue {
+    fn push(&self, reserved: usize, event: &dyn Fn() -> Value) {
+        EventQueue::push(self, reserved, || {
+            let json = event();
+            let time_ms = json["time"].as_i64().unwrap_or_default();
+            Event { time_ms, key: None, json: json.to_string() }
+        });
+    }
+}
+
 impl EventWriter {
-    /// Writes events until the server shuts down.
-    pub async fn run(mut self, broker: Weak<Broker>) {
-        let (topic, creating) = (self.topic, Mutex::default());
+    /// Writes events until all senders are gone.
+    async fn run(mut self) {
+        let topic = self.topic.name;
         while let Some(first) = self.queue.recv().await {
             tokio::time::sleep(LINGER).await;
             let (mut bytes, mut batch) = (0, vec![first]);
@@ -70,10 +88,10 @@ impl EventWriter {
                 batch.push(event);
             }
             for attempt in 1..=MAX_ATTEMPTS {
-                let Some(broker) = broker.upgrade() else { return };
-                let written = write_all(&broker, &creating, topic, &batch).await;
-                drop(broker);
-                match written {
+                if self.queue.is_closed() {
+                    return;
+                }
+                match self.write(&batch).await {
                     Ok(()) => break,
                     Err(reason) if attempt == MAX_ATTEMPTS => {
                         self.dropped.fetch_add(batch.len() as u64, Ordering::Relaxed);
@@ -92,26 +110,19 @@ impl EventWriter {
             }
         }
     }
-}
 
-async fn write_all(
-    broker: &Broker,
-    creating: &Mutex<()>,
-    topic: &'static str,
-    events: &[Event],
-) -> Result<(), String> {
-    let text = |error: headrace_wire::ErrorCode| error.text().to_owned();
-    ensure_exists(&broker.node, &broker.env, creating, topic).await.map_err(text)?;
-    let leader = leader_of(&broker.node, topic, "").await.map_err(text)?;
-    let mut batch = BatchBuilder::new();
-    for event in events {
-        let key = event.key.as_deref().map(str::as_bytes);
-        batch.push(event.time_ms, key, Some(event.json.as_bytes()), &[]);
-    }
-    let records = batch.build().map_err(|error| error.to_string())?;
-    let response = broker.peers.write(leader, topic, records).await;
-    match response.map_err(|error| error.to_string())?.error_code {
-        0 => Ok(()),
-        code => Err(format!("error {code}")),
+    async fn write(&self, events: &[Event]) -> Result<(), String> {
+        let leader = self.topic.find("").await.map_err(|error| error.text().to_owned())?;
+        let mut batch = BatchBuilder::new();
+        for event in events {
+            let key = event.key.as_deref().map(str::as_bytes);
+            batch.push(event.time_ms, key, Some(event.json.as_bytes()), &[]);
+        }
+        let records = batch.build().map_err(|error| error.to_string())?;
+        let response = self.peers.write(leader, self.topic.name, records).await;
+        match response.map_err(|error| error.to_string())?.error_code {
+            0 => Ok(()),
+            code => Err(format!("error {code}")),
+        }
     }
 }

@@ -4,45 +4,20 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::Node;
+use bytes::Bytes;
+use headrace_access::{Audit, Authenticator, HttpSecurity, PasswordCheckRunner, PrincipalMapper};
+use headrace_cluster::controller::names::AUDIT_LOG;
+use headrace_cluster::{BoxFuture, Node};
+use headrace_coordinators::{Coordinators, DiskReads, PeerHandler, ServiceDeps};
 use headrace_env::Env;
+use headrace_kafka::{BindError, Broker, KafkaService, Listeners, Metrics, ServerConfig};
 use tokio::runtime::Handle;
 
-use crate::access::{Access, PrincipalMapper};
-use crate::activity::Activity;
-use crate::audit::Audit;
-use crate::auth::{
-    ensure_decoy_key, AuthThrottle, HttpAuthLimits, HttpSecurity, TokenValidator, Users,
-};
-use crate::config::ServerConfig;
-use crate::context::Broker;
-use crate::coordinator::{GroupCoordinators, TransactionCoordinators};
-use crate::disk::DiskReads;
-use crate::dispatch::KafkaService;
-use crate::fetch_sessions::FetchSessions;
-use crate::handlers::schema_checks::SchemaChecks;
-use crate::internal_client::{InternalClient, PeerRequests};
-use crate::metrics::Metrics;
-use crate::net::{BindError, Budget, ConnectionLimits, Listeners, LogLimiter, ResponseMemory};
-use crate::peers::{PeerHandler, Peers};
-use crate::producer_ids::ProducerIds;
-use crate::quotas::QuotaManager;
+use crate::events::EventQueue;
+use crate::internal_client::InternalClient;
+use crate::peer_requests::PeerRequests;
 use crate::schemas::Schemas;
-use crate::share::ShareService;
-use crate::telemetry::Telemetry;
 use crate::transforms::Transforms;
-
-/// Minimum interval between log lines about failed authentications.
-const LOG_INTERVAL: Duration = Duration::from_secs(10);
-
-/// Dependencies shared by the background services. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct ServiceDeps {
-    pub node: Node,
-    pub env: Env,
-    pub disk: Arc<DiskReads>,
-    pub runtime: Handle,
-}
 
 /// A startup failure. The messages are shown to the operator.
 #[derive(Debug, thiserror::Error)]
@@ -69,12 +44,13 @@ impl ServerError {
 pub struct Server {
     listeners: Listeners,
     broker: Arc<Broker>,
-    /// Keeps the handler alive, since [`Peers`] holds only a weak reference.
+    coordinators: Coordinators,
+    /// Keeps the handler alive, since `Peers` holds only a weak reference.
     _peer_handler: Arc<dyn PeerHandler>,
+    http_security: Arc<HttpSecurity>,
     schemas: Arc<Schemas>,
     internal_client: InternalClient,
     transforms: Transforms,
-    grace: Duration,
 }
 
 impl Server {
@@ -92,71 +68,42 @@ impl Server {
         config.validate().map_err(ServerError::Config)?;
         let principal_mapper =
             PrincipalMapper::parse(&config.principal_mapping_rules).map_err(ServerError::Config)?;
-        let limits = ConnectionLimits {
-            budget: Budget::new(config.request_budget_bytes()),
-            request_max_bytes: config.socket_request_max_bytes,
-            in_flight: config.max_in_flight_requests_per_connection,
-            idle: Duration::from_millis(config.connections_max_idle_ms),
-            stall: Duration::from_millis(config.socket_stall_timeout_ms),
-            grace: Duration::from_millis(config.shutdown_grace_ms),
-        };
-        let disk = Arc::new(DiskReads::new(env.threads.clone()));
-        let peers = Peers::new(node.clone());
-        let deps = ServiceDeps { node, env, disk, runtime };
-        let coordinators = GroupCoordinators::start(deps.clone());
-        let shares = ShareService::start(deps.clone(), peers.clone());
-        let transactions = TransactionCoordinators::start(deps.clone(), peers.clone());
-        let ServiceDeps { node, env, disk, runtime } = deps;
-        let (audit, events) = Audit::new(node.clone(), Arc::clone(&env.clock));
-        let access = Arc::new(Access::new(node.clone(), audit));
-        let broker = Arc::new(Broker {
-            node,
-            coordinators,
-            shares,
-            transactions,
-            peers,
-            metrics: Metrics::new(),
-            producer_ids: ProducerIds::default(),
-            schema_checks: SchemaChecks::default(),
-            telemetry: Telemetry::default(),
-            fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
-            response_memory: ResponseMemory::new(config.queued_max_response_bytes),
-            users: Users::new(&env),
-            tokens: TokenValidator::new(config.tokens.clone()),
-            principal_mapper,
-            auth_throttle: AuthThrottle::default(),
-            http_auth: HttpAuthLimits::default(),
-            quotas: QuotaManager::default(),
-            activity: Activity::default(),
-            access,
-            peer_requests: PeerRequests::default(),
-            auth_failure_log: LogLimiter::every(LOG_INTERVAL),
-            disk,
-            env,
-            config,
-        });
-        runtime.spawn(events.run(Arc::downgrade(&broker)));
+        let deps = ServiceDeps::new(node, env, runtime);
+        let coordinators = Coordinators::start(&deps);
+        let events = Box::new(EventQueue::start(AUDIT_LOG, &deps));
+        let audit = Audit::new(deps.node.clone(), Arc::clone(&deps.env.clock), events);
+        let broker =
+            Broker::new(config, principal_mapper, deps.clone(), coordinators.clone(), audit);
+        let broker = Arc::new(broker);
         if broker.config.listeners.iter().any(|listener| !listener.sasl.is_empty()) {
-            runtime.spawn(ensure_decoy_key(Arc::downgrade(&broker)));
+            let authenticator = Arc::downgrade(&broker.authenticator);
+            deps.runtime.spawn(Authenticator::ensure_decoy_key(authenticator));
         }
-        let grace = limits.grace;
-        let service = Arc::new(KafkaService::new(Arc::clone(&broker)));
-        let peer_handler: Arc<dyn PeerHandler> = service.clone();
-        broker.peers.serve(&peer_handler, runtime.clone());
-        let listeners =
-            Listeners::start(&broker.config, limits, service, &*broker.env.network, &runtime);
-        let listeners = listeners.inspect_err(|_| stop_coordinators(&broker))?;
-        let schemas = Arc::new(Schemas::new(&broker));
-        let internal_client = InternalClient::new(&broker);
-        let transforms = Transforms::start(&broker, runtime);
+        let kafka = Arc::new(KafkaService::new(Arc::clone(&broker)));
+        let peer_requests = Arc::<PeerRequests>::default();
+        let router =
+            PeerRouter { kafka: Arc::clone(&kafka), control_plane: Arc::clone(&peer_requests) };
+        let peer_handler: Arc<dyn PeerHandler> = Arc::new(router);
+        deps.peers.serve(&peer_handler, deps.runtime.clone());
+        let listeners = kafka.listen(&deps.runtime).inspect_err(|_| coordinators.shutdown())?;
+        let run_check = password_check_runner(Arc::clone(&deps.disk));
         Ok(Server {
             listeners,
-            broker,
             _peer_handler: peer_handler,
-            schemas,
-            internal_client,
-            transforms,
-            grace,
+            http_security: Arc::new(HttpSecurity::new(
+                Arc::clone(&broker.authenticator),
+                run_check,
+            )),
+            schemas: Arc::new(Schemas::new(&deps, Arc::clone(&broker.schema_checks))),
+            transforms: Transforms::start(&deps, coordinators.clone(), Arc::clone(&peer_requests)),
+            internal_client: InternalClient::new(
+                deps,
+                coordinators.groups.clone(),
+                Arc::clone(&broker.activity),
+                peer_requests,
+            ),
+            broker,
+            coordinators,
         })
     }
 
@@ -166,8 +113,8 @@ impl Server {
     }
 
     /// Returns authentication and authorization for the HTTP listeners.
-    pub fn http_security(&self) -> HttpSecurity {
-        HttpSecurity::new(&self.broker)
+    pub fn http_security(&self) -> Arc<HttpSecurity> {
+        Arc::clone(&self.http_security)
     }
 
     /// Returns the schema registry's interface to the engine.
@@ -189,26 +136,46 @@ impl Server {
         self.listeners.certificates().map(|(_, expires)| expires).min()
     }
 
+    /// Returns the Kafka listeners' metrics.
+    pub fn metrics(&self) -> Metrics {
+        self.broker.metrics.clone()
+    }
+
     /// Returns Prometheus text without the final `# EOF`.
     pub fn metrics_text(&self) -> String {
-        self.broker.metrics.set_response_memory(&self.broker.response_memory.usage());
-        for (listener, expires) in self.listeners.certificates() {
-            self.broker.metrics.certificate(listener, expires);
-        }
-        self.broker.metrics.text() + &self.transforms.metrics_text()
+        self.broker.metrics_text(&self.listeners) + &self.transforms.metrics_text()
     }
 
     /// Stops accepting connections and waits up to the grace period for in-flight requests.
     pub async fn shutdown(&self) {
         self.transforms.shutdown();
         // Fail pending group requests first, so that their connections can drain.
-        stop_coordinators(&self.broker);
-        self.listeners.stop(self.grace).await;
+        self.coordinators.shutdown();
+        self.listeners.stop(Duration::from_millis(self.broker.config.shutdown_grace_ms)).await;
     }
 }
 
-fn stop_coordinators(broker: &Broker) {
-    broker.coordinators.shutdown();
-    broker.transactions.shutdown();
-    broker.shares.shutdown();
+/// Routes a frame from a node to the control plane or to the Kafka API.
+struct PeerRouter {
+    kafka: Arc<KafkaService>,
+    control_plane: Arc<PeerRequests>,
+}
+
+impl PeerHandler for PeerRouter {
+    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>> {
+        Box::pin(async move {
+            match PeerRequests::decode(&frame) {
+                Some(request) => self.control_plane.call(request).await,
+                None => self.kafka.handle_internal(frame).await,
+            }
+        })
+    }
+}
+
+/// Password checks share the fair queue of disk reads, so one client cannot occupy all threads.
+fn password_check_runner(disk: Arc<DiskReads>) -> PasswordCheckRunner {
+    Box::new(move |host, check| {
+        let disk = Arc::clone(&disk);
+        Box::pin(async move { disk.run(host, check).await })
+    })
 }

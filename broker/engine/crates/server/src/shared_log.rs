@@ -4,20 +4,17 @@
 //! Appends are conditional on the log end offset. Of two concurrent writers, one fails and must
 //! catch up first, so all decisions are based on the same state without electing a writer.
 
-use std::sync::Arc;
-
 use bytes::{Bytes, BytesMut};
 use headrace_cluster::NodeId;
+use headrace_coordinators::topic::InternalTopic;
+use headrace_coordinators::ServiceDeps;
+use headrace_kafka::ApiError;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic};
 use headrace_wire::messages::metadata::MetadataRequestTopic;
 use headrace_wire::messages::{FetchRequest, MetadataRequest};
 use headrace_wire::records::{read_all, BatchBuilder, Record};
 use headrace_wire::{ErrorCode, Str};
-use tokio::sync::Mutex;
 use uuid::Uuid;
-
-use crate::context::{ApiError, Broker};
-use crate::coordinator::topic::{ensure_exists, leader_of};
 
 /// These versions identify topics by name.
 const FETCH_VERSION: i16 = 12;
@@ -40,14 +37,14 @@ pub struct Page {
 }
 
 pub struct SharedLog {
-    topic: &'static str,
-    broker: Arc<Broker>,
-    creating: Mutex<()>,
+    topic: InternalTopic,
+    deps: ServiceDeps,
 }
 
 impl SharedLog {
-    pub(crate) fn new(broker: &Arc<Broker>, topic: &'static str) -> Self {
-        SharedLog { topic, broker: Arc::clone(broker), creating: Mutex::default() }
+    pub(crate) fn new(deps: &ServiceDeps, topic: &'static str) -> Self {
+        let topic = InternalTopic::new(topic, deps.node.clone(), deps.env.clone());
+        SharedLog { topic, deps: deps.clone() }
     }
 
     /// Reads from the partition leader, starting at offset `from`.
@@ -59,14 +56,14 @@ impl SharedLog {
     }
 
     async fn page(&self, from: i64) -> Result<Page, ApiError> {
-        let node = &self.broker.node;
-        let Some(topic) = node.image().topic(self.topic).map(|topic| topic.id) else {
+        let node = &self.deps.node;
+        let Some(topic) = node.image().topic(self.topic.name).map(|topic| topic.id) else {
             return match self.exists_on_controller().await? {
                 true => Err(ErrorCode::LeaderNotAvailable.into()),
                 false => Ok(Page::default()),
             };
         };
-        let leader = leader_of(node, self.topic, "").await?;
+        let leader = self.topic.leader("").await?;
         let (mut records, end) = self.fetch(leader, from).await?;
         let mut next = records.last().map_or(from, |record| record.offset + 1);
         if records.is_empty() && end > from {
@@ -84,13 +81,13 @@ impl SharedLog {
             ..Default::default()
         };
         let topic = FetchTopic {
-            topic: Str::from(self.topic),
+            topic: Str::from(self.topic.name),
             partitions: vec![partition],
             ..Default::default()
         };
         let request =
             FetchRequest { max_bytes: PAGE_BYTES, topics: vec![topic], ..Default::default() };
-        let response = self.broker.peers.send(leader, FETCH_VERSION, &request).await;
+        let response = self.deps.peers.send(leader, FETCH_VERSION, &request).await;
         let response = response.map_err(|error| unreachable(&error))?;
         let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let data = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
@@ -99,7 +96,7 @@ impl SharedLog {
         }
         let bytes = data.records.unwrap_or_default().into_bytes();
         let records = read_all(bytes).map_err(|error| {
-            let reason = format!("{} cannot be read: {error}", self.topic);
+            let reason = format!("{} cannot be read: {error}", self.topic.name);
             ApiError::new(ErrorCode::CorruptMessage, reason)
         })?;
         // The first batch may start before the requested offset.
@@ -109,16 +106,16 @@ impl SharedLog {
 
     /// Checks with the controller, since this node's metadata may lag.
     async fn exists_on_controller(&self) -> Result<bool, ApiError> {
-        let node = &self.broker.node;
+        let node = &self.deps.node;
         let controller = node.controller().ok_or(ErrorCode::LeaderNotAvailable)?;
         let topic =
-            MetadataRequestTopic { name: Some(Str::from(self.topic)), ..Default::default() };
+            MetadataRequestTopic { name: Some(Str::from(self.topic.name)), ..Default::default() };
         let request = MetadataRequest {
             topics: Some(vec![topic]),
             allow_auto_topic_creation: false,
             ..Default::default()
         };
-        let response = self.broker.peers.send(controller, METADATA_VERSION, &request).await;
+        let response = self.deps.peers.send(controller, METADATA_VERSION, &request).await;
         let response = response.map_err(|error| unreachable(&error))?;
         let unknown = ErrorCode::UnknownTopicOrPartition.code();
         Ok(response.topics.iter().any(|topic| topic.error_code != unknown))
@@ -134,18 +131,17 @@ impl SharedLog {
     }
 
     async fn write(&self, end: i64, changes: &[Change]) -> Result<bool, ApiError> {
-        let broker = &self.broker;
-        ensure_exists(&broker.node, &broker.env, &self.creating, self.topic).await?;
-        let leader = leader_of(&broker.node, self.topic, "").await?;
+        let leader = self.topic.find("").await?;
         let mut batch = BatchBuilder::new();
-        let now_ms = broker.env.clock.now_ms();
+        let now_ms = self.deps.env.clock.now_ms();
         for (key, value) in changes {
             batch.push(now_ms, Some(key.as_bytes()), value.as_deref().map(str::as_bytes), &[]);
         }
         let batch = batch.build();
         let batch =
             batch.map_err(|error| ApiError::new(ErrorCode::MessageTooLarge, error.to_string()))?;
-        let outcome = broker.peers.write(leader, self.topic, with_base_offset(end, &batch)).await;
+        let outcome =
+            self.deps.peers.write(leader, self.topic.name, with_base_offset(end, &batch)).await;
         let outcome = outcome.map_err(|error| unreachable(&error))?;
         match code_of(outcome.error_code) {
             ErrorCode::None => Ok(true),

@@ -2,16 +2,13 @@
 
 use std::net::IpAddr;
 
+use headrace_access::acl_text::{AclText, CodeNames, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCES};
+use headrace_access::{Decision, Operation, Requester, Resource, Target};
 use headrace_cluster::controller::access::{
     AccessCommand, AccessReply, Acl, AclFilter, REGISTRY, SUBJECT,
 };
 use headrace_cluster::controller::properties::Authorization;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
-use headrace_server::access::acl_text::{
-    AclText, CodeNames, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCES,
-};
-use headrace_server::access::{Decision, Operation, Requester, Resource};
-use headrace_server::Target;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -77,7 +74,7 @@ pub struct Filter {
 
 /// Returns a predicate for the topics that a principal may describe.
 pub(super) fn topic_visibility<'a>(
-    rules: &'a headrace_server::access::Authorizer,
+    rules: &'a headrace_access::Authorizer,
     principal: &'a str,
     groups: &'a [String],
     host: IpAddr,

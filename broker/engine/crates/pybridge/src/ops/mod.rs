@@ -19,10 +19,11 @@ mod views;
 use std::net::IpAddr;
 use std::sync::Arc;
 
+use headrace_access::HttpSecurity;
 use headrace_cluster::Node;
 use headrace_env::Env;
 use headrace_server::internal_client::InternalClient;
-use headrace_server::{HttpSecurity, Schemas, Transforms};
+use headrace_server::{Metrics, Schemas, Transforms};
 use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
@@ -33,7 +34,8 @@ pub use size_cache::SizeCache;
 pub struct Context {
     pub node: Node,
     pub env: Env,
-    pub access: HttpSecurity,
+    pub access: Arc<HttpSecurity>,
+    pub metrics: Metrics,
     pub client: InternalClient,
     pub schemas: Arc<Schemas>,
     pub transforms: Transforms,

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
+use headrace_access::{credential, password_matches, SCRAM_MECHANISMS};
 use headrace_cluster::controller::access::{
     AccessCommand, AccessReply, ScramChange, ScramDeletion, Secret, SessionKey,
     PER_MECHANISM_CHANGES_LEVEL,
 };
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
-use headrace_server::{credential, password_matches, SCRAM_MECHANISMS};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 

@@ -260,7 +260,7 @@ pub(super) fn run_blocking<T>(scan: impl FnOnce() -> T) -> T {
 
 /// Returns this node's counters in Prometheus text format, without per-topic series.
 pub async fn counters(context: &Context, _: NoArgs) -> Outcome {
-    to_json(&(context.node.counters() + &context.access.metrics_text()))
+    to_json(&(context.node.counters() + &context.metrics.text()))
 }
 
 /// Returns, per topic, the records that this node has appended as leader since it started.

@@ -1,6 +1,7 @@
 //! Kafka requests as JSON, using the protocol's field names.
 
 use headrace_cluster::NodeId;
+use headrace_kafka::ApiError;
 use headrace_wire::messages as m;
 use headrace_wire::{ErrorCode, Request};
 use serde::de::DeserializeOwned;
@@ -8,7 +9,6 @@ use serde::Serialize;
 use serde_json::Value;
 
 use super::{InternalClient, User};
-use crate::context::ApiError;
 
 /// The node that handles a request.
 pub enum Destination {
@@ -96,7 +96,7 @@ impl InternalClient {
         let node = match destination {
             Destination::Local => self.local_node()?,
             Destination::Node(node) => node,
-            Destination::GroupCoordinator(group) => self.broker.coordinators.find(&group).await?,
+            Destination::GroupCoordinator(group) => self.groups.find(&group).await?,
         };
         let response = self.send(user, node, version, &request).await;
         let response = response.map_err(|error| {

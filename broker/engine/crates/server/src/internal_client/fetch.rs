@@ -184,7 +184,7 @@ impl InternalClient {
         let deadline = Instant::now() + Duration::from_millis(options.wait_ms);
         // The first partitions can use up `max_bytes`; a fixed order would starve the others.
         let mut order: Vec<usize> = (0..positions.len()).collect();
-        order.sort_by_cached_key(|_| self.broker.env.random.next_u64());
+        order.sort_by_cached_key(|_| self.deps.env.random.next_u64());
         let mut lagging = HashSet::new();
         loop {
             let (mut routes, mut responses) = (Routes::new(), Responses::new());
@@ -294,7 +294,7 @@ impl InternalClient {
         partition: i32,
         is_lagging: bool,
     ) -> Result<NodeId, ErrorCode> {
-        let node = &self.broker.node;
+        let node = &self.deps.node;
         let group = node.image().partition(topic, partition).map(|metadata| metadata.group);
         let group = group.ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let is_local = node.partition(group).is_some_and(|replica| replica.leader().is_some());

@@ -10,6 +10,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use base64::prelude::{Engine as _, BASE64_STANDARD};
+use headrace_coordinators::PeerError;
+use headrace_kafka::ApiError;
 use headrace_wire::messages::metadata::MetadataRequestTopic;
 use headrace_wire::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData,
@@ -22,8 +24,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::{api_error, InternalClient, User};
-use crate::context::ApiError;
-use crate::peers::PeerError;
 
 /// The last versions that identify topics by name.
 const PRODUCE_VERSION: i16 = 12;
@@ -206,7 +206,7 @@ impl InternalClient {
                 return records.iter().map(|_| failed.clone()).collect();
             }
         };
-        let env = &self.broker.env;
+        let env = &self.deps.env;
         let (now_ms, deadline) = (env.clock.now_ms(), Instant::now() + DELIVERY_TIMEOUT);
         let topic: Arc<str> = Arc::from(topic);
         let mut receivers = Vec::with_capacity(records.len());
@@ -246,7 +246,7 @@ impl InternalClient {
     async fn partitions(&self, user: &User, topic: &str) -> Result<i32, ApiError> {
         let deadline = Instant::now() + DELIVERY_TIMEOUT;
         let partition_count = || {
-            let image = self.broker.node.image();
+            let image = self.deps.node.image();
             image.topic(topic).and_then(|topic| i32::try_from(topic.partitions.len()).ok())
         };
         loop {

@@ -173,7 +173,7 @@ impl InternalClient {
                     std::mem::replace(&mut scanned[index], ScanResult::new(&ranges[index]));
                 let (filter, masks, end_offset) = (filter.clone(), masks.clone(), ranges[index].to);
                 // Matching can be slow, so keep it off the network threads.
-                let task = self.broker.env.threads.spawn_blocking(move || {
+                let task = self.deps.env.threads.spawn_blocking(move || {
                     let fetched = fetched.masked(&masks);
                     let next = partial.collect_matches(fetched, end_offset, &filter, options);
                     (partial, next)

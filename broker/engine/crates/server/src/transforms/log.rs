@@ -4,11 +4,12 @@ use std::sync::Arc;
 
 use headrace_cluster::controller::names::TRANSFORM_LOGS;
 use headrace_cluster::Node;
+use headrace_coordinators::ServiceDeps;
 use headrace_env::Clock;
 use headrace_transforms::messages::LogLine;
 use serde_json::{json, Value};
 
-use crate::events::{self, Event, EventQueue, EventWriter};
+use crate::events::{Event, EventQueue};
 
 /// OpenTelemetry severity numbers.
 const INFO: i32 = 9;
@@ -23,9 +24,9 @@ pub(super) struct TransformLog {
 }
 
 impl TransformLog {
-    pub fn new(node: Node, clock: Arc<dyn Clock>) -> (TransformLog, EventWriter) {
-        let (queue, events) = events::queue(TRANSFORM_LOGS);
-        (TransformLog { node, clock, queue }, events)
+    pub fn start(deps: &ServiceDeps) -> TransformLog {
+        let queue = EventQueue::start(TRANSFORM_LOGS, deps);
+        TransformLog { node: deps.node.clone(), clock: Arc::clone(&deps.env.clock), queue }
     }
 
     pub fn write(&self, transform: &str, line: LogLine) {

@@ -17,20 +17,20 @@ mod workers;
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use headrace_cluster::controller::names::TRANSFORMS;
 use headrace_cluster::PartitionHandle;
+use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_transforms::messages::{Counts, LogLine, SchemaQuery, Setup};
 use headrace_transforms::{Schemas, Worker};
 use serde::{Deserialize, Serialize};
-use tokio::runtime::Handle;
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{oneshot, watch, Notify};
 use tokio::task::JoinHandle;
 
-use crate::context::Broker;
+use crate::peer_requests::PeerRequests;
 use crate::shared_log::SharedLog;
 use log::TransformLog;
 use partition::PartitionIo;
@@ -137,8 +137,8 @@ pub struct Transforms {
 }
 
 struct Shared {
-    broker: Weak<Broker>,
-    runtime: Handle,
+    deps: ServiceDeps,
+    coordinators: Coordinators,
     log: TransformLog,
     schemas: Schemas,
     transforms: Mutex<BTreeMap<String, Transform>>,
@@ -148,20 +148,22 @@ struct Shared {
 
 impl Transforms {
     /// Starts the service with no transforms.
-    pub(crate) fn start(broker: &Arc<Broker>, runtime: Handle) -> Transforms {
-        let (log, events) = TransformLog::new(broker.node.clone(), Arc::clone(&broker.env.clock));
-        runtime.spawn(events.run(Arc::downgrade(broker)));
+    pub(crate) fn start(
+        deps: &ServiceDeps,
+        coordinators: Coordinators,
+        peer_requests: Arc<PeerRequests>,
+    ) -> Transforms {
         let shared = Arc::new(Shared {
-            broker: Arc::downgrade(broker),
-            runtime: runtime.clone(),
-            log,
-            schemas: schemas(Arc::downgrade(broker)),
+            deps: deps.clone(),
+            coordinators,
+            log: TransformLog::start(deps),
+            schemas: schemas(peer_requests),
             transforms: Mutex::default(),
             changed: Notify::new(),
             stop: watch::channel(false).0,
         });
-        runtime.spawn(watch_all(Arc::clone(&shared)));
-        let definitions = Arc::new(SharedLog::new(broker, TRANSFORMS));
+        deps.runtime.spawn(watch_all(Arc::clone(&shared)));
+        let definitions = Arc::new(SharedLog::new(deps, TRANSFORMS));
         Transforms { shared, definitions }
     }
 
@@ -246,12 +248,11 @@ impl Shared {
 
     /// Reconciles every transform with its definition. Returns true once shutdown is complete.
     fn reconcile(&self, is_stopping: bool) -> bool {
-        let Some(broker) = self.broker.upgrade() else { return true };
         let mut transforms = self.transforms();
         for transform in transforms.values_mut() {
             transform.desired = transform.desired.take().filter(|_| !is_stopping);
             transform.apply_definition(self);
-            transform.reconcile_processors(&broker, &self.runtime);
+            transform.reconcile_processors(self);
         }
         transforms
             .retain(|_, transform| transform.desired.is_some() || !transform.processors.is_empty());
@@ -260,12 +261,12 @@ impl Shared {
 }
 
 /// Returns a resolver that queries this node's schema registry in the control plane.
-fn schemas(broker: Weak<Broker>) -> Schemas {
+fn schemas(peer_requests: Arc<PeerRequests>) -> Schemas {
     Arc::new(move |lookup: SchemaQuery| {
-        let broker = broker.clone();
+        let peer_requests = Arc::clone(&peer_requests);
         Box::pin(async move {
             let request = serde_json::json!({ "port": "schemas", "question": lookup });
-            let response = broker.upgrade()?.peer_requests.call(request.to_string()).await.ok()?;
+            let response = peer_requests.call(request.to_string()).await.ok()?;
             serde_json::from_slice(&response).ok()?
         })
     })
@@ -273,8 +274,7 @@ fn schemas(broker: Weak<Broker>) -> Schemas {
 
 /// Starts and stops processors on leadership changes, until [`Transforms::shutdown`].
 async fn watch_all(shared: Arc<Shared>) {
-    let Some(node) = shared.broker.upgrade().map(|broker| broker.node.clone()) else { return };
-    let (mut leaders, mut stop) = (node.leadership_events(), shared.stop.subscribe());
+    let (mut leaders, mut stop) = (shared.deps.node.leadership_events(), shared.stop.subscribe());
     let mut is_open = true;
     loop {
         let is_stopping = *stop.borrow();
@@ -329,22 +329,23 @@ impl Transform {
         let (ready, next) = oneshot::channel();
         self.next = Some(next);
         let is_idle = self.processors.is_empty();
-        shared.runtime.spawn(async move {
+        shared.deps.runtime.spawn(async move {
             let prepared = if is_idle { Ok(()) } else { workers.prepare().await };
             let _ = ready.send(prepared.map(|()| workers));
         });
     }
 
     /// Runs exactly one processor for each input partition that this node leads.
-    fn reconcile_processors(&mut self, broker: &Arc<Broker>, runtime: &Handle) {
+    fn reconcile_processors(&mut self, shared: &Shared) {
         let program = Arc::clone(&self.program.borrow());
         let should_run = self.desired.as_ref().is_some_and(|desired| !desired.is_paused);
-        let image = broker.node.image();
+        let node = &shared.deps.node;
+        let image = node.image();
         let topic = image.topic(&program.workers.setup.input).filter(|_| should_run);
         let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
         let led: BTreeMap<i32, PartitionHandle> = (0..)
             .zip(partitions)
-            .filter_map(|(index, partition)| Some((index, broker.node.partition(partition.group)?)))
+            .filter_map(|(index, partition)| Some((index, node.partition(partition.group)?)))
             .filter(|(_, handle)| handle.offsets().is_leader)
             .collect();
         for (index, processor) in &self.processors {
@@ -365,9 +366,9 @@ impl Transform {
             is_running
         });
         for (index, handle) in led {
-            self.processors.entry(index).or_insert_with(|| {
-                Running::start(index, handle, self.program.subscribe(), broker, runtime)
-            });
+            self.processors
+                .entry(index)
+                .or_insert_with(|| Running::start(index, handle, self.program.subscribe(), shared));
         }
         if self.processors.is_empty() {
             program.workers.stop_idle();
@@ -406,13 +407,13 @@ impl Running {
         index: i32,
         handle: PartitionHandle,
         program: watch::Receiver<Arc<Program>>,
-        broker: &Arc<Broker>,
-        runtime: &Handle,
+        shared: &Shared,
     ) -> Running {
         let (stop, stopped) = watch::channel(false);
         let (progress, epoch) = (Arc::<Mutex<Progress>>::default(), handle.offsets().epoch);
         let partition = PartitionIo {
-            broker: Arc::clone(broker),
+            deps: shared.deps.clone(),
+            coordinators: shared.coordinators.clone(),
             handle: handle.clone(),
             epoch,
             index,
@@ -421,7 +422,7 @@ impl Running {
             progress: Arc::clone(&progress),
             last_program: Mutex::default(),
         };
-        let task = runtime.spawn(async move { processor::run(&partition).await });
+        let task = shared.deps.runtime.spawn(async move { processor::run(&partition).await });
         Running { stop, task, handle, epoch, progress }
     }
 

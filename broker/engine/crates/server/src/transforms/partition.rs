@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::{Isolation, NodeId, PartitionError, PartitionHandle, ReadResult};
+use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_groups::TRANSFORMS_PREFIX;
 use headrace_transforms::messages::{Counts, DestinationTopic, Stopped, Task};
 use headrace_wire::messages::offset_commit::{
@@ -30,7 +31,6 @@ use tokio::time::Instant;
 use super::processor::{Outcome, ProcessorError, ProcessorIo, Producer, Recovery};
 use super::status::Progress;
 use super::{Delivery, Program};
-use crate::context::Broker;
 
 const INIT_VERSION: i16 = 5;
 const OFFSET_FETCH_VERSION: i16 = 7;
@@ -55,7 +55,8 @@ const DISK_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// One transform's access to an input partition that this node leads.
 pub(super) struct PartitionIo {
-    pub broker: Arc<Broker>,
+    pub deps: ServiceDeps,
+    pub coordinators: Coordinators,
     pub handle: PartitionHandle,
     /// The leader epoch that the processor belongs to.
     pub epoch: i32,
@@ -116,12 +117,12 @@ impl PartitionIo {
     }
 
     async fn coordinator(&self) -> Result<NodeId, ProcessorError> {
-        let coordinator = self.broker.coordinators.find(&self.group()).await;
+        let coordinator = self.coordinators.groups.find(&self.group()).await;
         coordinator.map_err(unavailable("group coordinator unavailable"))
     }
 
     async fn txn_coordinator(&self) -> Result<NodeId, ProcessorError> {
-        let coordinator = self.broker.transactions.find(&self.transactional_id()).await;
+        let coordinator = self.coordinators.transactions.find(&self.transactional_id()).await;
         coordinator.map_err(unavailable("transaction coordinator unavailable"))
     }
 
@@ -153,12 +154,12 @@ impl PartitionIo {
         }
         let handle = self.handle.clone();
         let read = move || handle.read_replica(next, READ_BYTES, isolation);
-        self.broker.disk.run(DISK_CLIENT, read).await
+        self.deps.disk.run(DISK_CLIENT, read).await
     }
 
     /// Returns the current partition counts and size limits of the output topics.
     fn outputs(&self, program: &Program) -> Result<Vec<DestinationTopic>, ProcessorError> {
-        let image = self.broker.node.image();
+        let image = self.deps.node.image();
         let output = |name: &String| {
             let topic = image.topic(name);
             let topic = topic.ok_or_else(|| ProcessorError(format!("topic '{name}' not found")))?;
@@ -177,7 +178,7 @@ impl PartitionIo {
         producer: Option<Producer>,
         round: &[&OutputBatch],
     ) -> Result<(), ProcessorError> {
-        let node = &self.broker.node;
+        let node = &self.deps.node;
         let image = node.image();
         let mut by_leader: HashMap<NodeId, Vec<TopicProduceData>> = HashMap::new();
         for OutputBatch { topic, partition, batch } in round {
@@ -202,7 +203,7 @@ impl PartitionIo {
                 timeout_ms: WRITE_TIMEOUT_MS,
                 topic_data,
             };
-            let peers = self.broker.peers.clone();
+            let peers = self.deps.peers.clone();
             requests.spawn(async move { peers.send(leader, PRODUCE_VERSION, &request).await });
         }
         while let Some(response) = requests.join_next().await {
@@ -239,7 +240,7 @@ impl ProcessorIo for PartitionIo {
         let deadline = Instant::now() + INIT_TIMEOUT;
         loop {
             let node = self.txn_coordinator().await?;
-            let response = self.broker.peers.send(node, INIT_VERSION, &request).await?;
+            let response = self.deps.peers.send(node, INIT_VERSION, &request).await?;
             let busy = response.error_code == ErrorCode::ConcurrentTransactions.code();
             if busy && Instant::now() < deadline {
                 tokio::time::sleep(RETRY_BACKOFF).await;
@@ -260,7 +261,7 @@ impl ProcessorIo for PartitionIo {
             ..Default::default()
         };
         let node = self.coordinator().await?;
-        let response = self.broker.peers.send(node, OFFSET_FETCH_VERSION, &request).await?;
+        let response = self.deps.peers.send(node, OFFSET_FETCH_VERSION, &request).await?;
         let context = "cannot fetch the committed offset";
         check(response.error_code, context)?;
         let committed = response.topics.iter().flat_map(|topic| &topic.partitions).next();
@@ -364,7 +365,7 @@ impl ProcessorIo for PartitionIo {
     ) -> Result<(), ProcessorError> {
         let node = self.coordinator().await?;
         let (group_id, name, partition_index) = (Str::from(self.group()), self.input(), self.index);
-        let (peers, committed_leader_epoch) = (&self.broker.peers, -1);
+        let (peers, committed_leader_epoch) = (&self.deps.peers, -1);
         let context = "cannot commit the offset";
         let Some((producer_id, producer_epoch)) = producer else {
             let partitions = vec![OffsetCommitRequestPartition {
@@ -417,7 +418,7 @@ impl ProcessorIo for PartitionIo {
                 committed: true,
             };
             let node = self.txn_coordinator().await?;
-            let response = self.broker.peers.send(node, END_VERSION, &request).await?;
+            let response = self.deps.peers.send(node, END_VERSION, &request).await?;
             check(response.error_code, "cannot commit the transaction")?;
             next = Some((response.producer_id, response.producer_epoch));
         }

@@ -1,0 +1,237 @@
+//! The in-flight windows of share partitions that this node leads, and their persistence.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+
+use headrace_cluster::PartitionHandle;
+use headrace_groups::share::{
+    AcquireLimits, MemberKey, SharePartition, StateKey, StateUpdate, StateWrite,
+};
+use headrace_wire::messages::share_acknowledge::AcknowledgementBatch;
+use headrace_wire::messages::share_fetch::AcquiredRecords;
+use headrace_wire::ErrorCode;
+use tokio::sync::{watch, OnceCell};
+
+use super::config::OffsetReset;
+use super::{lock, ShareConfig, ShareService};
+
+/// One share partition under one leader epoch.
+pub struct LeaderPartition {
+    key: StateKey,
+    pub handle: PartitionHandle,
+    epoch: i32,
+    state_epoch: i32,
+    window: Mutex<SharePartition>,
+    /// Serializes state writes.
+    writing: tokio::sync::Mutex<()>,
+    changed: watch::Sender<()>,
+    fenced: AtomicBool,
+}
+
+/// A lazily loaded share partition.
+pub(super) type Slot = Arc<OnceCell<Arc<LeaderPartition>>>;
+
+impl LeaderPartition {
+    /// Wakes when records may have become available.
+    pub fn changes(&self) -> watch::Receiver<()> {
+        self.changed.subscribe()
+    }
+
+    /// Returns the next offset that may have acquirable records.
+    pub fn next_fetch(&self) -> Option<i64> {
+        let mut window = lock(&self.window);
+        window.trim(self.handle.offsets().log_start);
+        window.next_fetch()
+    }
+
+    /// Acquires fetched records for `member`; see [`SharePartition::acquire`].
+    pub fn acquire(
+        &self,
+        member: &str,
+        read: (i64, i64),
+        batches: &[(i64, i64)],
+        limits: AcquireLimits,
+        now_ms: i64,
+    ) -> Vec<AcquiredRecords> {
+        lock(&self.window).acquire(member, read, batches, limits, now_ms)
+    }
+
+    fn is_current(&self) -> bool {
+        let offsets = self.handle.offsets();
+        !self.fenced.load(Ordering::Acquire) && offsets.is_leader && offsets.epoch == self.epoch
+    }
+}
+
+impl ShareService {
+    /// Returns the share partition, loading it if necessary. `handle` is the local replica.
+    ///
+    /// # Errors
+    /// `NOT_LEADER_OR_FOLLOWER`, or an error from the share coordinator.
+    pub async fn leader_partition(
+        &self,
+        key: &StateKey,
+        handle: PartitionHandle,
+        config: &ShareConfig,
+    ) -> Result<Arc<LeaderPartition>, ErrorCode> {
+        if !handle.offsets().is_leader {
+            lock(&self.partitions).remove(key);
+            return Err(ErrorCode::NotLeaderOrFollower);
+        }
+        let slot = {
+            let mut partitions = lock(&self.partitions);
+            let slot = partitions.entry(key.clone()).or_default();
+            if slot.get().is_some_and(|partition| !partition.is_current()) {
+                *slot = Slot::default();
+            }
+            Arc::clone(slot)
+        };
+        let partition = slot.get_or_try_init(|| self.load(key, handle, config)).await;
+        let partition = partition.map_err(|code| {
+            lock(&self.partitions).remove(key);
+            client_error(code)
+        })?;
+        lock(&partition.window).configure(config.limits);
+        Ok(Arc::clone(partition))
+    }
+
+    async fn load(
+        &self,
+        key: &StateKey,
+        handle: PartitionHandle,
+        config: &ShareConfig,
+    ) -> Result<Arc<LeaderPartition>, ErrorCode> {
+        let offsets = handle.offsets();
+        let state = match self.read_state(key, offsets.epoch).await? {
+            Some(state) => state,
+            None => {
+                let start = match config.reset {
+                    OffsetReset::Latest => offsets.high_watermark,
+                    OffsetReset::Earliest => offsets.log_start,
+                    OffsetReset::ByDuration { age_ms } => {
+                        let since_ms = self.now_ms().saturating_sub(age_ms);
+                        let (log, isolation) = (handle.clone(), config.isolation);
+                        let find = move || {
+                            log.check_leader().and_then(|()| log.list_offset(since_ms, isolation))
+                        };
+                        let listed = self.disk.load(find);
+                        let listed = listed.await.map_err(|_| ErrorCode::UnknownServerError)?;
+                        let listed = listed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+                        listed.map_or(offsets.high_watermark, |listed| listed.offset)
+                    }
+                };
+                // Persist the start offset before any delivery, so that the next leader uses the
+                // same one.
+                self.initialize_state(key, 0, start).await?;
+                self.read_state(key, offsets.epoch).await?.ok_or(ErrorCode::UnknownServerError)?
+            }
+        };
+        let start = state.start_offset.max(offsets.log_start);
+        tracing::info!(group = %key.group, topic = %key.topic, partition = key.partition, start,
+            "share partition loaded");
+        Ok(Arc::new(LeaderPartition {
+            key: key.clone(),
+            handle,
+            epoch: offsets.epoch,
+            state_epoch: state.state_epoch,
+            window: Mutex::new(SharePartition::new(config.limits, start, &state.batches)),
+            writing: tokio::sync::Mutex::new(()),
+            changed: watch::channel(()).0,
+            fenced: AtomicBool::new(false),
+        }))
+    }
+
+    /// Applies a member's acknowledgements and waits until they are durable.
+    pub async fn acknowledge(
+        &self,
+        partition: &LeaderPartition,
+        member: &str,
+        batches: &[AcknowledgementBatch],
+    ) -> Result<(), ErrorCode> {
+        let _writing = partition.writing.lock().await;
+        let update = lock(&partition.window).acknowledge(member, batches, self.now_ms())?;
+        self.persist(partition, update).await
+    }
+
+    /// Releases records whose acquisition lock has expired.
+    pub(super) async fn expire(&self, partition: &LeaderPartition) {
+        // If a write is in flight, try again on the next tick.
+        let Ok(_writing) = partition.writing.try_lock() else { return };
+        let update = lock(&partition.window).expire(self.now_ms());
+        if let Some(update) = update {
+            // If the write fails, the records are still redelivered and a later write counts them.
+            let _ = self.persist(partition, update).await;
+        }
+    }
+
+    /// Releases all records held by a member whose session has ended.
+    pub async fn release(&self, key: &MemberKey) {
+        for partition in self.group_partitions(&key.group) {
+            let _writing = partition.writing.lock().await;
+            let update = lock(&partition.window).release(&key.member);
+            if let Some(update) = update {
+                let _ = self.persist(&partition, update).await;
+            }
+        }
+        // An idle group's offsets can be reset without notice, so reload them on the next fetch.
+        if !lock(&self.sessions).has_group(&key.group) {
+            lock(&self.partitions).retain(|state_key, _| state_key.group != key.group);
+        }
+    }
+
+    fn group_partitions(&self, group: &str) -> Vec<Arc<LeaderPartition>> {
+        let partitions = lock(&self.partitions);
+        let group_partitions = partitions.iter().filter(|(key, _)| key.group == group);
+        group_partitions.filter_map(|(_, slot)| slot.get().cloned()).collect()
+    }
+
+    /// Returns the loaded share partitions, evicting those that this node no longer leads.
+    pub(super) fn leader_partitions(&self) -> Vec<Arc<LeaderPartition>> {
+        let mut partitions = lock(&self.partitions);
+        partitions.retain(|_, slot| slot.get().is_none_or(|partition| partition.is_current()));
+        partitions.values().filter_map(|slot| slot.get().cloned()).collect()
+    }
+
+    async fn persist(
+        &self,
+        partition: &LeaderPartition,
+        update: StateUpdate,
+    ) -> Result<(), ErrorCode> {
+        if update.is_empty() {
+            return Ok(());
+        }
+        let write = StateWrite {
+            state_epoch: partition.state_epoch,
+            leader_epoch: partition.epoch,
+            start_offset: update.start,
+            complete: update.complete,
+            batches: update.batches.clone(),
+        };
+        let outcome = self.write_state(&partition.key, write).await;
+        if let Err(code) = outcome {
+            // The local state is stale: there is a newer leader, or the state was reset or deleted.
+            let is_stale = matches!(
+                code,
+                ErrorCode::FencedLeaderEpoch
+                    | ErrorCode::FencedStateEpoch
+                    | ErrorCode::InvalidRequest
+            );
+            partition.fenced.fetch_or(is_stale, Ordering::AcqRel);
+        }
+        lock(&partition.window).settle(update, outcome.is_ok());
+        partition.changed.send_replace(());
+        outcome.map_err(client_error)
+    }
+}
+
+/// Maps a share coordinator error to the code that Apache Kafka returns to clients.
+fn client_error(code: ErrorCode) -> ErrorCode {
+    match code {
+        ErrorCode::FencedLeaderEpoch | ErrorCode::FencedStateEpoch | ErrorCode::InvalidRequest => {
+            ErrorCode::NotLeaderOrFollower
+        }
+        ErrorCode::NotCoordinator
+        | ErrorCode::CoordinatorNotAvailable
+        | ErrorCode::CoordinatorLoadInProgress => ErrorCode::UnknownServerError,
+        other => other,
+    }
+}

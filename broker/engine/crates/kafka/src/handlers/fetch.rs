@@ -1,0 +1,471 @@
+//! Fetch: returns records below the high watermark, long-polling until `min_bytes` are available.
+//!
+//! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, so this
+//! module only sees full fetches.
+//!
+//! A waiting fetch holds no response memory. Once data is available it takes a lease, which bounds
+//! the read and is released when the response has been written.
+
+use std::future::{poll_fn, Future};
+use std::pin::Pin;
+use std::task::Poll;
+
+use headrace_access::{Operation, QuotaType, Resource};
+use headrace_cluster::image::Image;
+use headrace_cluster::{AbortedTxn, Isolation, NodeId, Offsets, PartitionHandle, ReplicaGroupId};
+use headrace_wire::messages::fetch::{
+    AbortedTransaction, EpochEndOffset, FetchPartition, FetchTopic, FetchableTopicResponse,
+    LeaderIdAndEpoch, NodeEndpoint, PartitionData,
+};
+use headrace_wire::messages::{FetchRequest, FetchResponse};
+use headrace_wire::{ErrorCode, Records};
+use tokio::sync::watch;
+use tokio::time::{timeout_at, Instant};
+
+use super::await_leaders::request_timeout;
+use super::lookup;
+use crate::context::RequestContext;
+use crate::error::partition_error;
+use crate::net::{MemoryLease, Reply};
+
+/// The first version that identifies topics by ID.
+const TOPIC_IDS_SINCE: i16 = 13;
+/// The first version with current-leader hints (KIP-951).
+const LEADER_HINTS_SINCE: i16 = 12;
+/// The first version that supports fetching from followers (KIP-392).
+const FOLLOWERS_SINCE: i16 = 11;
+/// The first version whose leader hints include endpoints.
+const ENDPOINTS_SINCE: i16 = 16;
+
+/// A requested partition, resolved to its local replica.
+struct ResolvedPartition {
+    index: i32,
+    group: Option<ReplicaGroupId>,
+    params: FetchPartition,
+    state: Result<PartitionHandle, ErrorCode>,
+    preferred_replica: Option<NodeId>,
+    allow_follower: bool,
+}
+
+impl ResolvedPartition {
+    /// A follower serves fetches only while it knows its leader.
+    fn follower_can_serve(&self) -> bool {
+        self.allow_follower && self.state.as_ref().is_ok_and(|replica| replica.leader().is_some())
+    }
+}
+
+struct ResolvedTopic {
+    data: FetchTopic,
+    partitions: Vec<ResolvedPartition>,
+}
+
+/// Limits for one pass over the partitions.
+struct ReadLimits {
+    bytes_left: usize,
+    isolation: Isolation,
+    /// Nothing was read yet, so the next batch is returned whatever its size (KIP-74).
+    first: bool,
+}
+
+/// Progress of a response toward `min_bytes`.
+#[derive(Default)]
+struct ResponseSize {
+    /// Record bytes read.
+    read: usize,
+    /// Like `read`, but a partition whose next batch does not fit counts as full.
+    credited: usize,
+    /// The sum of the per-partition limits.
+    max: usize,
+}
+
+impl ResponseSize {
+    /// Returns whether the response has `min_bytes`, or as much as its limits allow.
+    fn is_enough(&self, min_bytes: usize, limit: usize) -> bool {
+        self.credited >= min_bytes.min(self.max.min(limit).max(1))
+    }
+}
+
+pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Reply {
+    let (sessions, by_id) = (&cx.broker.fetch_sessions, cx.version >= TOPIC_IDS_SINCE);
+    let (requested, session_context) =
+        match sessions.begin(&mut request, by_id, cx.broker.env.clock.now_ms()) {
+            Ok(expanded) => expanded,
+            Err(error) => {
+                let response = FetchResponse { error_code: cx.code(error), ..Default::default() };
+                return cx.reply(&response, MemoryLease::default());
+            }
+        };
+    let mut deadline = Instant::now() + request_timeout(request.max_wait_ms);
+    let image = cx.image();
+    let (min_bytes, isolation) = (bytes(request.min_bytes), isolation(request.isolation_level));
+    let limit = bytes(request.max_bytes).min(cx.broker.config.fetch_max_bytes);
+    let limit = limit.min(cx.burst(QuotaType::Fetch));
+    let allow_follower =
+        cx.version >= FOLLOWERS_SINCE || request.replica_id == lookup::DEBUGGING_REPLICA_ID;
+    let resolve = |topic| resolve(&cx, &image, topic, &request.rack_id, allow_follower);
+    let topics: Vec<ResolvedTopic> = requested.into_iter().map(resolve).collect();
+    if topics.iter().all(|topic| topic.partitions.iter().all(|p| p.group.is_none())) {
+        deadline = deadline.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
+    }
+    // Created lazily, since most fetches of a busy consumer never wait.
+    let mut watches: Option<Watches> = None;
+    loop {
+        let closing = *cx.session.peer.closing.borrow();
+        let timed_out = topics.is_empty() || closing || Instant::now() >= deadline;
+        // Any change after this point wakes the wait below.
+        watches.iter_mut().flatten().for_each(|watch| {
+            watch.borrow_and_update();
+        });
+        if timed_out || min_bytes == 0 || is_ready(&topics, isolation) {
+            let mut lease = cx.reserve_response_memory(limit).await;
+            let capacity = lease.bytes();
+            let limits = ReadLimits { bytes_left: capacity, isolation, first: true };
+            let (mut response, total) = read_all(&cx, &image, &topics, limits).await;
+            if timed_out
+                || total.is_enough(min_bytes, capacity)
+                || needs_immediate_response(&response)
+            {
+                lease.resize(total.read);
+                response.throttle_time_ms = cx.record_usage(QuotaType::Fetch, total.read as f64);
+                let env = &cx.broker.env;
+                let (random, now_ms) = (env.random.as_ref(), env.clock.now_ms());
+                sessions.end(session_context, &mut response, random, now_ms);
+                return cx.reply(&response, lease);
+            }
+        }
+        let Some(watches) = &mut watches else {
+            watches = Some(watch(&topics));
+            continue;
+        };
+        // The next iteration detects the timeout.
+        let _ = timeout_at(deadline, changed(&cx, watches)).await;
+    }
+}
+
+/// Converts a size from the request, treating negative values as zero.
+fn bytes(count: i32) -> usize {
+    usize::try_from(count).unwrap_or(0)
+}
+
+fn isolation(level: i8) -> Isolation {
+    match level {
+        1 => Isolation::ReadCommitted,
+        _ => Isolation::ReadUncommitted,
+    }
+}
+
+fn resolve(
+    cx: &RequestContext,
+    image: &Image,
+    mut data: FetchTopic,
+    rack: &str,
+    allow_follower: bool,
+) -> ResolvedTopic {
+    let by_id = cx.version >= TOPIC_IDS_SINCE;
+    let metadata = lookup::topic(image, by_id, &data.topic, data.topic_id);
+    let topic = match metadata {
+        // An unknown ID has no name to authorize. The error triggers a metadata refresh.
+        Err(ErrorCode::UnknownTopicId) => metadata,
+        _ => {
+            let name = metadata.map_or(&*data.topic, |topic| &topic.name);
+            cx.authorize(Operation::Read, Resource::Topic(name)).and(metadata)
+        }
+    };
+    let partitions = std::mem::take(&mut data.partitions).into_iter().map(|params| {
+        let group = topic.and_then(|topic| lookup::replica_group(topic, params.partition));
+        let state = group.and_then(|group| lookup::replica(cx, group));
+        let preferred_replica =
+            state.as_ref().ok().and_then(|handle| preferred_read_replica(cx, image, handle, rack));
+        ResolvedPartition {
+            index: params.partition,
+            group: group.ok(),
+            params,
+            state,
+            preferred_replica,
+            allow_follower,
+        }
+    });
+    ResolvedTopic { partitions: partitions.collect(), data }
+}
+
+/// Returns an in-sync follower in the client's rack, unless the leader is in it (KIP-392).
+fn preferred_read_replica(
+    cx: &RequestContext,
+    image: &Image,
+    handle: &PartitionHandle,
+    rack: &str,
+) -> Option<NodeId> {
+    if rack.is_empty() || !image.local_config().rack_aware_reads || !handle.offsets().is_leader {
+        return None;
+    }
+    let in_rack = |node: NodeId| {
+        let info = cx.reachable(image, node);
+        info.is_some_and(|info| info.rack.as_deref() == Some(rack))
+    };
+    let info = cx.live_leader(handle.group()).filter(|info| !in_rack(info.leader))?;
+    info.in_sync.into_iter().find(|&node| node != info.leader && in_rack(node))
+}
+
+type Watches = Vec<watch::Receiver<Offsets>>;
+
+fn watch(topics: &[ResolvedTopic]) -> Watches {
+    let handles = topics.iter().flat_map(|topic| &topic.partitions).map(|p| &p.state);
+    handles.flatten().map(PartitionHandle::offsets_changed).collect()
+}
+
+/// Waits until any partition's offsets change or the connection closes.
+async fn changed(cx: &RequestContext, watches: &mut [watch::Receiver<Offsets>]) {
+    let mut closing = cx.session.peer.closing.clone();
+    let mut waits: Vec<Pin<Box<dyn Future<Output = ()> + Send + '_>>> =
+        Vec::with_capacity(watches.len() + 1);
+    waits.push(Box::pin(async move {
+        let _ = closing.wait_for(|&closing| closing).await;
+    }));
+    for watch in watches {
+        waits.push(Box::pin(async move {
+            if watch.changed().await.is_err() {
+                // The replica was removed from this node. Wait for the timeout.
+                std::future::pending::<()>().await;
+            }
+        }));
+    }
+    poll_fn(|cx| {
+        let ready = waits.iter_mut().any(|wait| wait.as_mut().poll(cx).is_ready());
+        if ready {
+            Poll::Ready(())
+        } else {
+            Poll::Pending
+        }
+    })
+    .await;
+}
+
+/// Returns whether any partition has records or an error to report.
+fn is_ready(topics: &[ResolvedTopic], isolation: Isolation) -> bool {
+    topics.iter().flat_map(|topic| &topic.partitions).any(|partition| {
+        let handle = match &partition.state {
+            Ok(handle) => handle,
+            Err(error) => return !lookup::is_unfetchable(error.code()),
+        };
+        let offsets = handle.offsets();
+        partition.preferred_replica.is_some()
+            || check_position(&offsets, &partition.params, partition.follower_can_serve()).is_err()
+            || partition.params.fetch_offset < readable_end(&offsets, isolation)
+    })
+}
+
+fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
+    match isolation {
+        Isolation::ReadUncommitted => offsets.high_watermark,
+        Isolation::ReadCommitted => offsets.last_stable,
+    }
+}
+
+/// Checks the leader epoch, the replica's role and the offset range.
+fn check_position(
+    offsets: &Offsets,
+    params: &FetchPartition,
+    from_follower: bool,
+) -> Result<(), ErrorCode> {
+    lookup::check_epoch(offsets, params.current_leader_epoch)?;
+    // The leader may have offsets that this follower lacks. OFFSET_OUT_OF_RANGE would make the
+    // client reset its position.
+    if !offsets.is_leader && (!from_follower || params.fetch_offset > offsets.log_end) {
+        return Err(ErrorCode::NotLeaderOrFollower);
+    }
+    if !(offsets.log_start..=offsets.log_end).contains(&params.fetch_offset) {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    Ok(())
+}
+
+/// Reads every partition in the order of the request.
+async fn read_all(
+    cx: &RequestContext,
+    image: &Image,
+    topics: &[ResolvedTopic],
+    mut limits: ReadLimits,
+) -> (FetchResponse, ResponseSize) {
+    let allowed = limits.bytes_left;
+    let mut total = ResponseSize::default();
+    let mut hints = lookup::LeaderHints::default();
+    let mut responses = Vec::with_capacity(topics.len());
+    for topic in topics {
+        let mut partitions = Vec::with_capacity(topic.partitions.len());
+        for partition in &topic.partitions {
+            let max = partition.group.map_or(0, |_| bytes(partition.params.partition_max_bytes));
+            let capacity = max.min(limits.bytes_left);
+            let (data, is_full) =
+                read_partition(cx, partition, capacity, &mut limits).await.unwrap_or_else(
+                    |error| (partition_failure(cx, image, partition, error, &mut hints), false),
+                );
+            let size = data.records.as_ref().map_or(0, Records::len);
+            total.read += size;
+            total.credited += if is_full { size.max(capacity) } else { size };
+            total.max = total.max.saturating_add(max);
+            limits.bytes_left = allowed.saturating_sub(total.read);
+            partitions.push(data);
+        }
+        responses.push(FetchableTopicResponse {
+            topic: topic.data.topic.clone(),
+            topic_id: topic.data.topic_id,
+            partitions,
+        });
+    }
+    let endpoints = hints.endpoints(cx).into_iter().filter(|_| cx.version >= ENDPOINTS_SINCE);
+    let endpoints =
+        endpoints.map(|(node_id, host, port, rack)| NodeEndpoint { node_id, host, port, rack });
+    let node_endpoints = endpoints.collect();
+    (FetchResponse { responses, node_endpoints, ..Default::default() }, total)
+}
+
+/// Reads one partition. Also returns whether more data is available than fits in `capacity`.
+async fn read_partition(
+    cx: &RequestContext,
+    partition: &ResolvedPartition,
+    capacity: usize,
+    limits: &mut ReadLimits,
+) -> Result<(PartitionData, bool), ErrorCode> {
+    let handle = partition.state.as_ref().map_err(|&error| error)?;
+    let (params, offsets) = (&partition.params, handle.offsets());
+    check_position(&offsets, &partition.params, partition.follower_can_serve())?;
+    let mut data = PartitionData {
+        partition_index: partition.index,
+        high_watermark: offsets.high_watermark,
+        last_stable_offset: offsets.last_stable,
+        log_start_offset: offsets.log_start,
+        aborted_transactions: match limits.isolation {
+            Isolation::ReadCommitted => Some(Vec::new()),
+            Isolation::ReadUncommitted => None,
+        },
+        records: Some(Records::empty()),
+        ..Default::default()
+    };
+    if let Some(diverging) = diverging(handle, params)? {
+        data.diverging_epoch = diverging;
+        return Ok((data, false));
+    }
+    if let Some(preferred_replica) = partition.preferred_replica {
+        data.preferred_read_replica = preferred_replica;
+        return Ok((data, false));
+    }
+    let end = readable_end(&offsets, limits.isolation);
+    let at_end = params.fetch_offset >= end;
+    if at_end || (capacity == 0 && !limits.first) {
+        return Ok((data, !at_end));
+    }
+    let read = cx.read(handle, params.fetch_offset, capacity, limits.isolation).await;
+    let read = read.map_err(|error| partition_error(error).code)?;
+    let mut is_full = read.next_offset < end;
+    let records = Records::from(read.batches);
+    // A read returns at least one batch. An oversized one is kept only if the response is empty.
+    if !records.is_empty() && (limits.first || records.len() <= capacity) {
+        limits.first = false;
+        data.records = Some(records);
+    } else {
+        is_full |= !records.is_empty();
+    }
+    if limits.isolation == Isolation::ReadCommitted {
+        data.aborted_transactions = Some(read.aborted.iter().map(aborted).collect());
+    }
+    data.high_watermark = read.high_watermark;
+    data.last_stable_offset = read.last_stable_offset;
+    data.log_start_offset = read.log_start_offset;
+    Ok((data, is_full))
+}
+
+fn aborted(txn: &AbortedTxn) -> AbortedTransaction {
+    AbortedTransaction { producer_id: txn.producer_id, first_offset: txn.first_offset }
+}
+
+/// Returns where the client's log diverges, if it sent its last fetched epoch (KIP-595).
+fn diverging(
+    handle: &PartitionHandle,
+    params: &FetchPartition,
+) -> Result<Option<EpochEndOffset>, ErrorCode> {
+    if params.last_fetched_epoch < 0 {
+        return Ok(None);
+    }
+    let (epoch, end_offset) = handle.epoch_end_offset(params.last_fetched_epoch);
+    if epoch < 0 || end_offset < 0 {
+        return Err(ErrorCode::OffsetOutOfRange);
+    }
+    let diverged = epoch < params.last_fetched_epoch || end_offset < params.fetch_offset;
+    Ok(diverged.then_some(EpochEndOffset { epoch, end_offset }))
+}
+
+fn partition_failure(
+    cx: &RequestContext,
+    image: &Image,
+    partition: &ResolvedPartition,
+    error: ErrorCode,
+    hints: &mut lookup::LeaderHints,
+) -> PartitionData {
+    let leader = partition
+        .group
+        .filter(|_| cx.version >= LEADER_HINTS_SINCE)
+        .and_then(|group| hints.leader_after(cx, image, group, error));
+    PartitionData {
+        partition_index: partition.index,
+        error_code: cx.code(error),
+        high_watermark: -1,
+        current_leader: leader.map_or_else(
+            LeaderIdAndEpoch::default,
+            |(leader_id, leader_epoch)| LeaderIdAndEpoch { leader_id, leader_epoch },
+        ),
+        records: Some(Records::empty()),
+        ..Default::default()
+    }
+}
+
+/// Errors, log divergence and read replica redirects end the long poll.
+fn needs_immediate_response(response: &FetchResponse) -> bool {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.into_iter().any(|data| {
+        (data.error_code != 0 && !lookup::is_unfetchable(data.error_code))
+            || data.diverging_epoch.end_offset >= 0
+            || data.preferred_read_replica >= 0
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn offsets() -> Offsets {
+        Offsets {
+            log_start: 10,
+            high_watermark: 20,
+            last_stable: 20,
+            log_end: 25,
+            epoch: 4,
+            is_leader: true,
+        }
+    }
+
+    #[test]
+    fn epoch_is_checked_before_role_and_offset() {
+        let params = |epoch, offset| FetchPartition {
+            current_leader_epoch: epoch,
+            fetch_offset: offset,
+            ..Default::default()
+        };
+        let follower = Offsets { is_leader: false, ..offsets() };
+        for (offsets, params, from_follower, expected) in [
+            (offsets(), params(-1, 10), false, Ok(())),
+            (offsets(), params(4, 25), false, Ok(())),
+            (offsets(), params(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
+            (offsets(), params(5, 10), false, Err(ErrorCode::UnknownLeaderEpoch)),
+            (offsets(), params(-1, 9), false, Err(ErrorCode::OffsetOutOfRange)),
+            (offsets(), params(-1, 26), false, Err(ErrorCode::OffsetOutOfRange)),
+            (follower, params(4, 10), false, Err(ErrorCode::NotLeaderOrFollower)),
+            (follower, params(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
+            (follower, params(-1, 10), true, Ok(())),
+            (follower, params(4, 25), true, Ok(())),
+            (follower, params(-1, 9), true, Err(ErrorCode::OffsetOutOfRange)),
+            (follower, params(-1, 26), true, Err(ErrorCode::NotLeaderOrFollower)),
+        ] {
+            assert_eq!(check_position(&offsets, &params, from_follower), expected, "{params:?}");
+        }
+    }
+}

@@ -1,0 +1,35 @@
+//! The Kafka listener: sockets, frames, dispatch and the API handlers.
+//!
+//! `net` reads a frame within a memory budget, `dispatch` decodes it, a handler calls the cluster
+//! or a coordinator, and `net` writes the responses in request order. See the README for the
+//! invariants.
+
+mod activity;
+mod audited;
+mod batch_check;
+mod broker;
+mod config;
+mod context;
+mod dispatch;
+mod error;
+mod fetch_sessions;
+mod handlers;
+mod http_users;
+mod lag;
+mod metrics;
+mod net;
+mod retries;
+mod schema_checks;
+mod session;
+mod telemetry;
+mod topic_filter;
+
+pub use activity::{Activity, GroupActivity};
+pub use broker::Broker;
+pub use config::{ListenerConfig, ServerConfig};
+pub use dispatch::KafkaService;
+pub use error::ApiError;
+pub use http_users::{User, UserIdentity};
+pub use metrics::Metrics;
+pub use net::{BindError, Listeners};
+pub use schema_checks::{SchemaChecks, SchemaLookup, SchemaVerdict};
