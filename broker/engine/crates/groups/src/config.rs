@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
-use crate::consumer::assignor::ASSIGNORS;
 use crate::topics::{no_topics, Topics};
 
+/// The supported assignors, with Kafka's default first.
+const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 /// The maximum length of a group ID, member ID prefix, protocol name or instance ID. Records store
 /// them with 16-bit lengths, and an instance ID gets a UUID appended.
 pub const MAX_NAME_BYTES: usize = 16 * 1024;

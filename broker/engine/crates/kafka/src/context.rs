@@ -1,5 +1,6 @@
 //! The context passed to every handler.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -15,6 +16,7 @@ use headrace_wire::{api, ApiKey, EncodeError, ErrorCode, Message, Str, Writer};
 
 use crate::activity::ThrottledClient;
 use crate::broker::Broker;
+use crate::error::ApiError;
 use crate::net::{MemoryLease, Reply};
 use crate::session::Session;
 
@@ -64,6 +66,17 @@ impl RequestContext {
             allowed = allowed.and(self.authorize(op, Resource::Topic(topic.as_ref())));
         }
         allowed
+    }
+
+    /// Describing a group requires DESCRIBE on all of its topics.
+    pub fn authorize_group_topics<'a>(
+        &self,
+        topics: impl Iterator<Item = &'a str>,
+    ) -> Result<(), ApiError> {
+        let topics: BTreeSet<&str> = topics.collect();
+        self.authorize_topics(Operation::Describe, topics).map_err(|code| {
+            ApiError::new(code, "not authorized to describe all topics that this group consumes")
+        })
     }
 
     /// Shorthand for [`Session::audit`].

@@ -20,9 +20,6 @@ pub(crate) type MemberSpecs = BTreeMap<String, MemberSpec>;
 
 pub(crate) type PartitionCounts = BTreeMap<Uuid, i32>;
 
-/// The supported assignors, with Kafka's default first.
-pub(crate) const ASSIGNORS: [&str; 2] = ["uniform", "range"];
-
 /// Computes every member's target assignment.
 pub(crate) fn assign(
     assignor: &str,

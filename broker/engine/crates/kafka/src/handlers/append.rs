@@ -11,11 +11,13 @@ use headrace_wire::{ErrorCode, Str};
 use tokio::task::unconstrained;
 use tokio::time::{timeout_at, Instant};
 
-use super::produce::TRANSACTION_V2_SINCE;
 use super::txn_verify::{self, Verification};
 use crate::batch_check::{AppendTarget, BatchRejection, ValidatedBatch};
 use crate::context::RequestContext;
 use crate::error::{partition_error, ApiError};
+
+/// The first Produce version that implicitly adds partitions to the transaction (KIP-890).
+pub(super) const TRANSACTION_V2_SINCE: i16 = 12;
 
 const REGISTRY_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first version that supports TRANSACTION_ABORTABLE.

@@ -14,7 +14,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::groups::{authorize_group_topics, split_authorized};
+use super::groups::split_authorized;
 use super::lookup;
 use crate::context::RequestContext;
 
@@ -51,7 +51,7 @@ pub(crate) async fn describe(
     for group in &mut response.groups {
         let assigned = group.members.iter().flat_map(|m| [&m.assignment, &m.target_assignment]);
         let topics = assigned.flat_map(|assignment| &assignment.topic_partitions);
-        if let Err(error) = authorize_group_topics(&cx, topics.map(|topic| &*topic.topic_name)) {
+        if let Err(error) = cx.authorize_group_topics(topics.map(|topic| &*topic.topic_name)) {
             *group = DescribedGroup {
                 group_id: group.group_id.clone(),
                 error_code: error.code.code(),

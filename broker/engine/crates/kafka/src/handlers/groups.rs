@@ -328,17 +328,6 @@ pub(super) fn split_authorized(
     (allowed, rejected)
 }
 
-/// Describing a group requires DESCRIBE on all of its topics.
-pub(super) fn authorize_group_topics<'a>(
-    cx: &RequestContext,
-    topics: impl Iterator<Item = &'a str>,
-) -> Result<(), ApiError> {
-    let topics: BTreeSet<&str> = topics.collect();
-    cx.authorize_topics(Operation::Describe, topics).map_err(|code| {
-        ApiError::new(code, "not authorized to describe all topics that this group consumes")
-    })
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

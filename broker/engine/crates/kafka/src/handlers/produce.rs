@@ -21,7 +21,7 @@ use headrace_wire::{ErrorCode, Reader, Records, Str};
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use super::append::{self, Append};
+use super::append::{self, Append, TRANSACTION_V2_SINCE};
 use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::batch_check;
@@ -41,9 +41,6 @@ const MESSAGES_SINCE: i16 = 8;
 /// Lower bound on the client's timeout. A timed-out append is not rolled back, so responding
 /// earlier would only cause a duplicate.
 const MIN_TIMEOUT: Duration = Duration::from_millis(100);
-
-/// The first version that implicitly adds partitions to the transaction (KIP-890).
-pub(super) const TRANSACTION_V2_SINCE: i16 = 12;
 
 /// Settings shared by all batches of a request.
 struct ProduceParams {

@@ -26,7 +26,6 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::groups::authorize_group_topics;
 use super::lookup;
 use crate::context::RequestContext;
 use crate::error::ApiError;
@@ -120,7 +119,7 @@ async fn describe(cx: &RequestContext, id: &Str) -> Result<DescribedGroup, ApiEr
     });
     let described = described.await?.ok_or_else(|| not_found(id))?;
     let assigned = described.members.iter().flat_map(|member| &member.assignment.topic_partitions);
-    authorize_group_topics(cx, assigned.map(|topic| &*topic.topic_name))?;
+    cx.authorize_group_topics(assigned.map(|topic| &*topic.topic_name))?;
     Ok(described)
 }
 

@@ -14,7 +14,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::groups::{authorize_group_topics, split_authorized};
+use super::groups::split_authorized;
 use super::topics::{authorize_creation, create_missing};
 use crate::context::RequestContext;
 use crate::error::ApiError;
@@ -113,7 +113,7 @@ pub(crate) async fn describe(
     request.group_ids = allowed;
     let mut response = cx.broker.groups.streams_group_describe(cx.caller(), request).await;
     for group in &mut response.groups {
-        if let Err(error) = authorize_group_topics(&cx, topics_of(group).into_iter()) {
+        if let Err(error) = cx.authorize_group_topics(topics_of(group).into_iter()) {
             *group = DescribedGroup {
                 group_id: group.group_id.clone(),
                 error_code: error.code.code(),

@@ -22,7 +22,6 @@ use tokio::time::{timeout_at, Instant};
 
 use super::filter::{RecordView, Selector};
 use super::mask::{mask_path, Masks};
-use super::scan::OffsetRange;
 use super::{InternalClient, User};
 
 /// The last version that identifies topics by name.
@@ -341,8 +340,8 @@ fn request(
 }
 
 impl FetchedPartition {
-    pub(super) fn belongs_to(&self, range: &OffsetRange) -> bool {
-        range.is_for(&self.topic, self.partition)
+    pub(super) fn is_for(&self, topic: &str, partition: i32) -> bool {
+        self.topic == topic && self.partition == partition
     }
 
     /// Applies the topic's field masks.

@@ -165,8 +165,9 @@ impl InternalClient {
                 break;
             }
             for fetched in fetched {
-                let same_partition =
-                    |&(index, _): &(usize, i64)| fetched.belongs_to(&ranges[index]);
+                let same_partition = |&(index, _): &(usize, i64)| {
+                    fetched.is_for(&ranges[index].topic, ranges[index].partition)
+                };
                 let Some(slot) = cursors.iter().position(same_partition) else { continue };
                 let (index, _) = cursors[slot];
                 let mut partial =
@@ -187,12 +188,6 @@ impl InternalClient {
             }
         }
         scanned
-    }
-}
-
-impl OffsetRange {
-    pub(super) fn is_for(&self, topic: &str, partition: i32) -> bool {
-        self.topic == topic && self.partition == partition
     }
 }
 
