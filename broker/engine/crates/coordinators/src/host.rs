@@ -156,13 +156,12 @@ impl<M: StateMachine> HostTask<M> {
             standby,
         } = params;
         let clock = SteadyClock::new(clock);
-        let log = Arc::new(log);
         let standby = match standby {
             Some(standby) => standby.take().await,
             None => None,
         };
         let config = settings.changed(clock.now_ms()).unwrap_or_default();
-        let loading = load(&disk, &log, standby, config, clock.now_ms());
+        let loading = load(&disk, log.source(), standby, config, clock.now_ms());
         let outcome = tokio::select! {
             biased;
             _ = self.stopped.wait_for(|stop| *stop) => return,
@@ -175,6 +174,14 @@ impl<M: StateMachine> HostTask<M> {
                 let kind = M::KIND;
                 tracing::info!(partition, epoch, records, skipped, duration_ms, "{kind} loaded");
                 coordinator
+            }
+            Err(LoadError::Compacted) => {
+                // The watcher starts a new host, which replays from the log start offset.
+                return tracing::info!(
+                    partition,
+                    "log compacted during load; reloading {}",
+                    M::KIND
+                );
             }
             Err(error) => return self.handle_load_error(partition, &error).await,
         };
@@ -191,7 +198,7 @@ impl<M: StateMachine> HostTask<M> {
         let effects = active.coordinator.loaded(clock.now_ms());
         active.apply_effects(effects);
         self.ready.store(true, Ordering::Release);
-        let reason = self.serve(&mut active, &*log, &mut settings, &clock).await;
+        let reason = self.serve(&mut active, &log, &mut settings, &clock).await;
         self.ready.store(false, Ordering::Release);
         let kind = M::KIND;
         tracing::info!(partition, epoch, %reason, "{kind} unloaded");

@@ -10,7 +10,6 @@ use tokio::task::JoinHandle;
 
 use crate::disk::DiskReads;
 use crate::load::Replay;
-use crate::log::ReplicatedLog;
 use crate::machine::StateMachine;
 
 /// Lets records accumulate between steps. It also bounds what a failover has to replay.
@@ -50,7 +49,6 @@ async fn follow<M: StateMachine>(
     mut stopped: watch::Receiver<()>,
 ) -> Option<Replay<M>> {
     let mut offsets = partition.offsets_changed();
-    let log = Arc::new(ReplicatedLog { partition, epoch: -1 });
     let (mut replay, mut pause) = (Replay::new(empty, offsets.borrow().log_start), Duration::ZERO);
     loop {
         let next = replay.next_offset;
@@ -66,10 +64,16 @@ async fn follow<M: StateMachine>(
             _ = stopped.changed() => return Some(replay),
             end = has_records => end.ok()?,
         };
-        replay = match replay.step(&disk, &log).await {
+        let step = async {
+            match replay.step(&disk, &partition).await? {
+                replay if replay.next_offset < end => Ok(replay),
+                replay => replay.verify(&disk, &partition).await,
+            }
+        };
+        replay = match step.await {
             Ok(replay) => replay,
             Err(error) => {
-                let partition = log.partition.name();
+                let partition = partition.name();
                 tracing::debug!(%partition, %error, "standby coordinator failed");
                 let _ = tokio::time::timeout(RETRY_BACKOFF, stopped.changed()).await;
                 return None;

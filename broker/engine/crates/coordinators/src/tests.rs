@@ -16,6 +16,7 @@ use headrace_wire::messages::offset_commit::{
 };
 use headrace_wire::messages::offset_fetch::OffsetFetchRequestGroup;
 use headrace_wire::messages::{JoinGroupRequest, OffsetCommitRequest};
+use headrace_wire::records::retain;
 use headrace_wire::ErrorCode;
 use tokio::runtime::Handle;
 use tokio::sync::{oneshot, watch};
@@ -24,8 +25,8 @@ use uuid::Uuid;
 use crate::disk::DiskReads;
 use crate::groups::{GroupRequest, Groups};
 use crate::host::{ConfigSource, HostParams, Job};
-use crate::load::{load, Replay};
-use crate::log::{AppendFuture, Chunk, TopicLog};
+use crate::load::{load, LoadError, Replay};
+use crate::log::{AppendFuture, Chunk, LogSource, TopicLog};
 use crate::machine::StateMachine;
 use headrace_env::Threads;
 
@@ -74,6 +75,15 @@ impl FakeLog {
         self.batches.lock().expect("lock is not poisoned").len()
     }
 
+    /// Removes the records at `offsets`, as compaction does.
+    fn compact(&self, offsets: &[i64]) {
+        for batch in self.batches.lock().expect("lock is not poisoned").iter_mut() {
+            let header = BatchHeader::parse(batch).expect("valid");
+            let kept = retain(&header, batch, |record| !offsets.contains(&record.offset));
+            *batch = kept.expect("readable").unwrap_or(batch.clone());
+        }
+    }
+
     fn put(&self, batch: &Bytes) {
         let mut batch = batch.to_vec();
         stamp(&mut batch, self.end(), 1);
@@ -102,6 +112,12 @@ impl TopicLog for FakeLog {
         })
     }
 
+    fn source(&self) -> &impl LogSource {
+        self
+    }
+}
+
+impl LogSource for FakeLog {
     fn read(&self, offset: i64, _max_bytes: usize) -> Result<Chunk, PartitionError> {
         while !self.readable.load(Ordering::Acquire) {
             std::thread::sleep(Duration::from_millis(2));
@@ -376,10 +392,10 @@ async fn failover_replays_only_what_the_standby_has_not_seen() {
     for offset in 0..3 {
         assert_eq!(code(send(&host, commit(offset, "")).await), ErrorCode::None);
     }
-    let (log, disk) = (Arc::new(log), DiskReads::new(Threads::Real));
+    let disk = DiskReads::new(Threads::Real);
     let standby = || Replay::new(Groups::new(Config::default(), 0), 0);
     let replayed = async |standby| {
-        let loaded = load::<_, Groups>(&disk, &log, standby, Config::default(), 0).await;
+        let loaded = load::<Groups>(&disk, &log, standby, Config::default(), 0).await;
         loaded.expect("readable").1.records
     };
     assert_eq!(replayed(None).await, 3);
@@ -387,4 +403,45 @@ async fn failover_replays_only_what_the_standby_has_not_seen() {
     let mut beyond_the_log = standby();
     beyond_the_log.next_offset = 4;
     assert_eq!(replayed(Some(beyond_the_log)).await, 3);
+}
+
+#[tokio::test]
+async fn replay_that_missed_a_tombstone_is_discarded() {
+    let (log, disk) = (FakeLog::new(), DiskReads::new(Threads::Real));
+    let host = start(&log, 1, None);
+    ready(&host).await;
+    assert_eq!(code(send(&host, commit(9, "")).await), ErrorCode::None);
+    let standby = Replay::new(Groups::new(Config::default(), 0), 0);
+    let standby = standby.step(&disk, &log).await.expect("readable");
+    let deleted = crate::groups::Event::TopicsDeleted(vec![("t".to_owned(), Uuid::from_u128(3))]);
+    host.queue().send(Job::Event(deleted)).await.expect("open");
+    wait_until("a tombstone", || log.end() == 2).await;
+    log.compact(&[0, 1]);
+
+    let loaded = load(&disk, &log, Some(standby), Config::default(), 0).await;
+    assert!(matches!(loaded, Err(LoadError::Compacted)));
+    let next = start(&log, 2, Some(host));
+    ready(&next).await;
+    assert_eq!(committed(&next).await, -1);
+    next.stop();
+}
+
+#[tokio::test]
+async fn compaction_that_hides_nothing_keeps_the_standby() {
+    let (log, disk) = (FakeLog::new(), DiskReads::new(Threads::Real));
+    let host = start(&log, 1, None);
+    ready(&host).await;
+    for offset in 0..3 {
+        assert_eq!(code(send(&host, commit(offset, "")).await), ErrorCode::None);
+    }
+    log.compact(&[0]);
+    let mut standby = Replay::new(Groups::new(Config::default(), 0), 0);
+    while standby.next_offset < 2 {
+        standby = standby.step(&disk, &log).await.expect("readable");
+    }
+    let standby = standby.verify(&disk, &log).await.expect("compacted before the replay");
+    log.compact(&[1]);
+    let loaded = load(&disk, &log, Some(standby), Config::default(), 0).await;
+    assert_eq!(loaded.expect("compacted behind the replay").1.records, 1);
+    host.stop();
 }
