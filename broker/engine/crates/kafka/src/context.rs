@@ -16,7 +16,7 @@ use headrace_wire::{api, ApiKey, EncodeError, ErrorCode, Message, Str, Writer};
 
 use crate::activity::ThrottledClient;
 use crate::broker::Broker;
-use crate::error::ApiError;
+use crate::error::{error_code, ApiError};
 use crate::net::{MemoryLease, Reply};
 use crate::session::Session;
 
@@ -122,8 +122,7 @@ impl RequestContext {
     /// Counts an error code in a coordinator's response.
     pub fn count_error(&self, code: i16) {
         if code != ErrorCode::None.code() {
-            let error = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
-            self.code(error);
+            self.code(error_code(code));
         }
     }
 

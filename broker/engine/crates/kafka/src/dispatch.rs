@@ -12,13 +12,14 @@ use bytes::Bytes;
 use headrace_access::{QuotaType, SaslState};
 use headrace_coordinators::strip_length;
 use headrace_wire::messages::RequestHeader;
-use headrace_wire::{api, ApiKey, DecodeError, ErrorCode, Reader, Request};
+use headrace_wire::{api, ApiKey, DecodeError, Reader, Request};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
 
 use crate::audited::Audited;
 use crate::broker::Broker;
 use crate::context::RequestContext;
+use crate::error::error_code;
 use crate::handlers;
 use crate::http_users::{self, User, UserSessions};
 use crate::net::{BindError, Call, Listeners, MemoryLease, Peer, Reply, ReplyFuture, Service};
@@ -253,17 +254,30 @@ impl Service for KafkaService {
     }
 }
 
+/// A request that is ready to run, or the reason why its body is malformed.
+type Decoded = Result<ReplyFuture, DecodeError>;
+
+/// An async function from the request `Q` to the result `R`.
+trait Handler<Q, R>: FnOnce(RequestContext, Q) -> Self::Future + Send + 'static {
+    type Future: Future<Output = R> + Send;
+}
+
+impl<Q, F, A> Handler<Q, A::Output> for F
+where
+    F: FnOnce(RequestContext, Q) -> A + Send + 'static,
+    A: Future + Send,
+{
+    type Future = A;
+}
+
 /// Wraps a handler that maps a request to a response.
-fn simple<Q, F, A>(
+fn simple<Q>(
     cx: RequestContext,
     body: &mut Reader,
-    handler: F,
-) -> Result<ReplyFuture, DecodeError>
+    handler: impl Handler<Q, Q::Response>,
+) -> Decoded
 where
-    Q: Request + Send + 'static,
-    Q::Response: Send,
-    F: FnOnce(RequestContext, Q) -> A + Send + 'static,
-    A: Future<Output = Q::Response> + Send,
+    Q: Request<Response: Send> + Send + 'static,
 {
     let request = Q::decode(body, cx.version)?;
     Ok(Box::pin(async move {
@@ -274,16 +288,13 @@ where
 
 /// Wraps a handler that writes audit events. It runs in a task of its own, so that a client cannot
 /// keep a change out of the audit log by disconnecting before the response.
-fn detached<Q, F, A>(
+fn detached<Q>(
     cx: RequestContext,
     body: &mut Reader,
-    handler: F,
-) -> Result<ReplyFuture, DecodeError>
+    handler: impl Handler<Q, Q::Response>,
+) -> Decoded
 where
-    Q: Request + Send + 'static,
-    Q::Response: Send,
-    F: FnOnce(RequestContext, Q) -> A + Send + 'static,
-    A: Future<Output = Q::Response> + Send,
+    Q: Request<Response: Send> + Send + 'static,
 {
     let (broker, session) = (Arc::clone(&cx.broker), Arc::clone(&cx.session));
     let pending = simple(cx, body, handler)?;
@@ -301,23 +312,19 @@ where
 }
 
 /// Wraps a handler that changes the cluster. The outcome is audited once the response is known.
-fn audited<Q, F, A>(
+fn audited<Q>(
     cx: RequestContext,
     body: &mut Reader,
-    handler: F,
-) -> Result<ReplyFuture, DecodeError>
+    handler: impl Handler<Q, Q::Response>,
+) -> Decoded
 where
-    Q: Audited + Clone + Send + 'static,
-    Q::Response: Send,
-    F: FnOnce(RequestContext, Q) -> A + Send + 'static,
-    A: Future<Output = Q::Response> + Send,
+    Q: Audited<Response: Send> + Clone + Send + 'static,
 {
     detached(cx, body, |cx: RequestContext, request: Q| async move {
         let copy = cx.session.is_audited().then(|| request.clone());
         let response = handler(cx.clone(), request).await;
         for (target, code) in copy.iter().flat_map(|request| request.outcomes(&response)) {
-            let outcome = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
-            cx.audit(Q::OPERATION, target, outcome);
+            cx.audit(Q::OPERATION, target, error_code(code));
         }
         response
     })
@@ -325,16 +332,13 @@ where
 
 /// Wraps a discovery handler. An isolated node responds with its last known metadata and closes the
 /// connection, because clients only try another node after a disconnect.
-fn discovery<Q, F, A>(
+fn discovery<Q>(
     cx: RequestContext,
     body: &mut Reader,
-    handler: F,
-) -> Result<ReplyFuture, DecodeError>
+    handler: impl Handler<Q, Q::Response>,
+) -> Decoded
 where
-    Q: Request + Send + 'static,
-    Q::Response: Send,
-    F: FnOnce(RequestContext, Q) -> A + Send + 'static,
-    A: Future<Output = Q::Response> + Send,
+    Q: Request<Response: Send> + Send + 'static,
 {
     let node = cx.node().clone();
     let pending = simple(cx, body, handler)?;
@@ -348,22 +352,16 @@ where
 }
 
 /// Wraps a handler that builds its own [`Reply`], to omit the response or attach a memory lease.
-fn raw<Q, F, A>(
-    cx: RequestContext,
-    body: &mut Reader,
-    handler: F,
-) -> Result<ReplyFuture, DecodeError>
+fn raw<Q>(cx: RequestContext, body: &mut Reader, handler: impl Handler<Q, Reply>) -> Decoded
 where
     Q: Request + Send + 'static,
-    F: FnOnce(RequestContext, Q) -> A + Send + 'static,
-    A: Future<Output = Reply> + Send,
 {
     let request = Q::decode(body, cx.version)?;
     Ok(Box::pin(async move { handler(cx, request).await }))
 }
 
 /// Continues [`decode`] for the share group APIs.
-fn decode_share(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeError> {
+fn decode_share(cx: RequestContext, body: &mut Reader) -> Decoded {
     use handlers::{share_fetch, share_groups};
     match cx.api {
         ApiKey::ShareGroupHeartbeat => simple(cx, body, share_groups::share_group_heartbeat),
@@ -387,7 +385,7 @@ fn decode_share(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, De
 
 /// Decodes the request and pairs it with its handler. Bytes after the last field are ignored, as
 /// Apache Kafka ignores them.
-fn decode(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeError> {
+fn decode(cx: RequestContext, body: &mut Reader) -> Decoded {
     match cx.api {
         ApiKey::Produce => raw(cx, body, handlers::produce::produce),
         ApiKey::Fetch => raw(cx, body, handlers::fetch::fetch),
@@ -437,7 +435,7 @@ fn decode(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeEr
 }
 
 /// Continues [`decode`] for the administrative, security, telemetry and streams APIs.
-fn decode_admin(cx: RequestContext, body: &mut Reader) -> Result<ReplyFuture, DecodeError> {
+fn decode_admin(cx: RequestContext, body: &mut Reader) -> Decoded {
     match cx.api {
         ApiKey::AlterPartitionReassignments => {
             audited(cx, body, handlers::reassignments::alter_partition_reassignments)

@@ -19,6 +19,11 @@ impl ApiError {
         let message = self.message.as_deref().unwrap_or_else(|| self.code.text());
         Some(Str::from(message))
     }
+
+    /// Returns the code with the message, or with the code's default text.
+    pub fn into_parts(self) -> (ErrorCode, String) {
+        (self.code, self.message.unwrap_or_else(|| self.code.text().to_owned()))
+    }
 }
 
 impl From<ErrorCode> for ApiError {
@@ -63,9 +68,14 @@ pub(crate) fn partition_error(error: PartitionError) -> ApiError {
     }
 }
 
+/// Converts the error code in a response. Unknown codes become `UNKNOWN_SERVER_ERROR`.
+pub fn error_code(code: i16) -> ErrorCode {
+    ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError)
+}
+
 /// Converts a controller error code to the wire type.
 pub(crate) fn wire_code(code: controller::ErrorCode) -> ErrorCode {
-    ErrorCode::try_from(code.0).unwrap_or(ErrorCode::UnknownServerError)
+    error_code(code.0)
 }
 
 /// Maps a controller error to a Kafka error.

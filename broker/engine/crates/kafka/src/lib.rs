@@ -28,7 +28,7 @@ pub use activity::{Activity, GroupActivity};
 pub use broker::Broker;
 pub use config::{ListenerConfig, ServerConfig};
 pub use dispatch::KafkaService;
-pub use error::ApiError;
+pub use error::{error_code, ApiError};
 pub use http_users::{User, UserIdentity};
 pub use metrics::Metrics;
 pub use net::{BindError, Listeners};

@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use headrace_cluster::NodeId;
 use headrace_coordinators::topic::InternalTopic;
 use headrace_coordinators::ServiceDeps;
-use headrace_kafka::ApiError;
+use headrace_kafka::{error_code, ApiError};
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic};
 use headrace_wire::messages::metadata::MetadataRequestTopic;
 use headrace_wire::messages::{FetchRequest, MetadataRequest};
@@ -52,7 +52,7 @@ impl SharedLog {
     /// # Errors
     /// Fails if the partition is leaderless or the offset is out of range.
     pub async fn read(&self, from: i64) -> Result<Page, (ErrorCode, String)> {
-        self.page(from).await.map_err(into_code_and_message)
+        self.page(from).await.map_err(ApiError::into_parts)
     }
 
     async fn page(&self, from: i64) -> Result<Page, ApiError> {
@@ -92,7 +92,7 @@ impl SharedLog {
         let mut partitions = response.responses.into_iter().flat_map(|topic| topic.partitions);
         let data = partitions.next().ok_or(ErrorCode::UnknownServerError)?;
         if data.error_code != 0 {
-            return Err(code_of(data.error_code).into());
+            return Err(error_code(data.error_code).into());
         }
         let bytes = data.records.unwrap_or_default().into_bytes();
         let records = read_all(bytes).map_err(|error| {
@@ -127,7 +127,7 @@ impl SharedLog {
     /// # Errors
     /// The write failed or its outcome is unknown.
     pub async fn append(&self, end: i64, changes: &[Change]) -> Result<bool, (ErrorCode, String)> {
-        self.write(end, changes).await.map_err(into_code_and_message)
+        self.write(end, changes).await.map_err(ApiError::into_parts)
     }
 
     async fn write(&self, end: i64, changes: &[Change]) -> Result<bool, ApiError> {
@@ -143,7 +143,7 @@ impl SharedLog {
         let outcome =
             self.deps.peers.write(leader, self.topic.name, with_base_offset(end, &batch)).await;
         let outcome = outcome.map_err(|error| unreachable(&error))?;
-        match code_of(outcome.error_code) {
+        match error_code(outcome.error_code) {
             ErrorCode::None => Ok(true),
             ErrorCode::OffsetOutOfRange => Ok(false),
             code => {
@@ -161,15 +161,6 @@ fn with_base_offset(end: i64, batch: &[u8]) -> Bytes {
     batch.freeze()
 }
 
-fn code_of(number: i16) -> ErrorCode {
-    ErrorCode::try_from(number).unwrap_or(ErrorCode::UnknownServerError)
-}
-
 fn unreachable(error: &impl ToString) -> ApiError {
     ApiError::new(ErrorCode::LeaderNotAvailable, error.to_string())
-}
-
-fn into_code_and_message(error: ApiError) -> (ErrorCode, String) {
-    let text = error.text().map(|text| text.to_string());
-    (error.code, text.unwrap_or_default())
 }

@@ -113,17 +113,8 @@ impl Coordinator {
         }
     }
 
-    /// Returns the number of groups, including dead ones.
-    pub fn group_count(&self) -> usize {
-        self.groups.len()
-    }
-
     pub fn state(&self, group: &str) -> Option<GroupState> {
         self.groups.get(group).map(|group| group.state)
-    }
-
-    pub fn writes_in_flight(&self) -> usize {
-        self.context.writes.len() + self.transaction_writes.len()
     }
 
     pub fn handle(

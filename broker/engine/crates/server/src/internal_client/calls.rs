@@ -43,10 +43,7 @@ macro_rules! requests {
                         Err(ApiError::new(ErrorCode::InvalidRequest, reason))
                     }
                 };
-                response.map_err(|error| {
-                    let text = error.text().map(|text| text.to_string()).unwrap_or_default();
-                    (error.code, text)
-                })
+                response.map_err(ApiError::into_parts)
             }
         }
     };

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use headrace_cluster::NodeId;
 use headrace_coordinators::{GroupCoordinators, PeerError, ServiceDeps};
-use headrace_kafka::{Activity, ApiError, GroupActivity};
+use headrace_kafka::{error_code, Activity, ApiError, GroupActivity};
 use headrace_wire::{ErrorCode, Request, Str};
 use tokio::sync::Semaphore;
 
@@ -123,6 +123,5 @@ impl InternalClient {
 
 /// Converts a response's error code and message.
 fn api_error(code: i16, message: Option<&Str>) -> ApiError {
-    let code = ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError);
-    ApiError { code, message: message.map(Str::to_string) }
+    ApiError { code: error_code(code), message: message.map(Str::to_string) }
 }

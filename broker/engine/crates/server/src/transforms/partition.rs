@@ -76,7 +76,7 @@ pub(super) struct OutputBatch {
 
 /// Converts a nonzero error code into an error prefixed with `context`.
 fn check(code: i16, context: &str) -> Result<(), ProcessorError> {
-    match ErrorCode::try_from(code).unwrap_or(ErrorCode::UnknownServerError) {
+    match headrace_kafka::error_code(code) {
         ErrorCode::None => Ok(()),
         code => Err(ProcessorError(format!("{context}: {} ({})", code.text(), code.name()))),
     }
