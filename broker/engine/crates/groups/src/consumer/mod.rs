@@ -91,7 +91,7 @@ pub(crate) struct ConsumerGroup {
     /// The state to restore if the in-flight write fails; `None` if there is no such write.
     durable: Option<Arc<ConsumerState>>,
     /// Requests queued behind the in-flight write.
-    waiting: VecDeque<(GroupRequestContext, Request)>,
+    pub(crate) waiting: VecDeque<(GroupRequestContext, Request)>,
     timers: BTreeMap<String, Timers>,
     /// Whether topics may have changed since the hash was computed.
     stale: bool,
@@ -285,14 +285,6 @@ impl ConsumerGroup {
         self.stale = true;
     }
 
-    pub(crate) fn enqueue(&mut self, caller: GroupRequestContext, request: Request) {
-        self.waiting.push_back((caller, request));
-    }
-
-    pub(crate) fn enqueue_front(&mut self, first: (GroupRequestContext, Request)) {
-        self.waiting.push_front(first);
-    }
-
     /// Dequeues requests up to the first one that deletes or converts the group.
     pub(crate) fn take_batch(&mut self) -> Vec<(GroupRequestContext, Request)> {
         let empty = self.state.members.is_empty();
@@ -305,20 +297,12 @@ impl ConsumerGroup {
         self.waiting.drain(..count).collect()
     }
 
-    pub(crate) fn take_next(&mut self) -> Option<(GroupRequestContext, Request)> {
-        self.waiting.pop_front()
-    }
-
     /// Clears the state and returns the tombstones to write.
     pub(crate) fn clear(&mut self, group: &str) -> Vec<Record> {
         let previous = std::mem::take(&mut self.state);
         let records = previous.changes(group, &self.state);
         self.durable = Some(previous);
         records
-    }
-
-    pub(crate) fn take_waiting(&mut self) -> VecDeque<(GroupRequestContext, Request)> {
-        std::mem::take(&mut self.waiting)
     }
 
     /// Returns the state for modification, cloning it if it is shared.

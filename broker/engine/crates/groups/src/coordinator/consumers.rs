@@ -62,7 +62,7 @@ impl Coordinator {
         }
         let id = request.group().unwrap_or_default().to_owned();
         if let Some(hosted) = self.groups.get_mut(&id).and_then(|group| group.consumer.as_mut()) {
-            hosted.enqueue(caller, request);
+            hosted.waiting.push_back((caller, request));
             self.serve_consumers(now_ms, &id);
         }
     }
@@ -131,7 +131,7 @@ impl Coordinator {
             let dead = group.is(GroupState::Dead);
             let Some(hosted) = &mut group.consumer else { return };
             if dead {
-                for (caller, request) in hosted.take_waiting() {
+                for (caller, request) in hosted.waiting.drain(..) {
                     let response =
                         request.error_response(caller.version, ErrorCode::CoordinatorNotAvailable);
                     context.reply(caller.token, response);
@@ -148,7 +148,7 @@ impl Coordinator {
                 context.write_batch(id, outcome);
                 continue;
             }
-            match hosted.take_next() {
+            match hosted.waiting.pop_front() {
                 None => return,
                 Some((caller, Request::Delete(_))) => self.delete(&caller, id),
                 Some(other) => self.downgrade_empty_group(now_ms, id, other),
@@ -166,7 +166,7 @@ impl Coordinator {
         let Some(group) = self.groups.get_mut(id) else { return };
         let Some(hosted) = &mut group.consumer else { return };
         let records = hosted.clear(id);
-        hosted.enqueue_front(first);
+        hosted.waiting.push_front(first);
         let classic = Box::new(Group::new(id, now_ms));
         let conversion = Some(Conversion::Downgrade(classic));
         if records.is_empty() {
@@ -206,13 +206,11 @@ impl Coordinator {
                 }
             }
             (Ok(()), Some(Conversion::Downgrade(classic))) => {
-                to_reroute =
-                    group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
+                to_reroute = group.consumer.take().map(|hosted| hosted.waiting).unwrap_or_default();
                 group.become_classic(context, now_ms, *classic);
             }
             (Err(_), Some(Conversion::Upgrade { .. })) => {
-                to_reroute =
-                    group.consumer.take().map(|mut h| h.take_waiting()).unwrap_or_default();
+                to_reroute = group.consumer.take().map(|hosted| hosted.waiting).unwrap_or_default();
                 if group.is_pristine() {
                     groups.remove(id);
                 }

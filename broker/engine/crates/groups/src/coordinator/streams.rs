@@ -46,7 +46,7 @@ impl Coordinator {
             }
         }
         let group = self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
-        group.streams.get_or_insert_default().enqueue(caller, request);
+        group.streams.get_or_insert_default().waiting.push_back((caller, request));
         self.serve_streams_after(now_ms, &id, tombstones);
     }
 
@@ -88,7 +88,7 @@ impl Coordinator {
             let dead = group.is(GroupState::Dead);
             let Some(hosted) = &mut group.streams else { return };
             if dead {
-                for (caller, request) in hosted.take_waiting() {
+                for (caller, request) in hosted.waiting.drain(..) {
                     let response =
                         request.error_response(caller.version, ErrorCode::CoordinatorNotAvailable);
                     context.reply(caller.token, response);
@@ -107,7 +107,7 @@ impl Coordinator {
                 context.write_streams(id, outcome);
                 continue;
             }
-            match hosted.take_next() {
+            match hosted.waiting.pop_front() {
                 None => break,
                 Some((caller, Request::Delete(_))) => self.delete(&caller, id),
                 Some((caller, request)) if hosted.state.members.is_empty() => {
@@ -133,7 +133,7 @@ impl Coordinator {
             return;
         };
         let records = hosted.clear(id);
-        hosted.enqueue_front(first);
+        hosted.waiting.push_front(first);
         if records.is_empty() {
             self.streams_written(now_ms, id, Vec::new(), Ok(()));
         } else {
@@ -181,7 +181,7 @@ impl Coordinator {
         if removed.is_some() && group.is_pristine() {
             self.groups.remove(id);
         }
-        removed.into_iter().flat_map(|mut hosted| hosted.take_waiting()).collect()
+        removed.into_iter().flat_map(|hosted| hosted.waiting).collect()
     }
 
     /// Removes members that have timed out and computes any delayed target assignment.

@@ -217,8 +217,8 @@ impl Completion {
 impl Group {
     /// Drains the requests queued behind the group's write.
     fn take_waiting(&mut self) -> Vec<(GroupRequestContext, Request)> {
-        let consumers = self.consumer.iter_mut().flat_map(|hosted| hosted.take_waiting());
-        let streams = self.streams.iter_mut().flat_map(|hosted| hosted.take_waiting());
+        let consumers = self.consumer.iter_mut().flat_map(|hosted| hosted.waiting.drain(..));
+        let streams = self.streams.iter_mut().flat_map(|hosted| hosted.waiting.drain(..));
         consumers.chain(streams).collect()
     }
 

@@ -72,7 +72,7 @@ pub(crate) struct StreamsGroup {
     /// The state to restore if the in-flight write fails; `None` if there is no such write.
     durable: Option<Arc<StreamsState>>,
     /// Requests queued behind the in-flight write.
-    waiting: VecDeque<(GroupRequestContext, Request)>,
+    pub(crate) waiting: VecDeque<(GroupRequestContext, Request)>,
     timers: BTreeMap<String, Timers>,
     /// The cached configured topology. Cleared when topics may have changed.
     configured: Option<Arc<ConfiguredTopology>>,
@@ -176,10 +176,6 @@ impl StreamsGroup {
         self.configured = None;
     }
 
-    pub(crate) fn enqueue(&mut self, caller: GroupRequestContext, request: Request) {
-        self.waiting.push_back((caller, request));
-    }
-
     /// Dequeues requests up to the first one that is not a heartbeat.
     pub(crate) fn take_batch(&mut self) -> Vec<(GroupRequestContext, Request)> {
         let is_heartbeat = |(_, request): &&(GroupRequestContext, Request)| {
@@ -187,18 +183,6 @@ impl StreamsGroup {
         };
         let count = self.waiting.iter().take_while(is_heartbeat).count();
         self.waiting.drain(..count).collect()
-    }
-
-    pub(crate) fn take_next(&mut self) -> Option<(GroupRequestContext, Request)> {
-        self.waiting.pop_front()
-    }
-
-    pub(crate) fn enqueue_front(&mut self, first: (GroupRequestContext, Request)) {
-        self.waiting.push_front(first);
-    }
-
-    pub(crate) fn take_waiting(&mut self) -> VecDeque<(GroupRequestContext, Request)> {
-        std::mem::take(&mut self.waiting)
     }
 
     /// Clears the state and returns the tombstones to write.
