@@ -1,4 +1,7 @@
 //! The write side of a log: appending, truncating and rolling segments.
+//!
+//! Preconditions are asserted before the state's write lock is taken, so that a panic does not
+//! poison it.
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
@@ -312,6 +315,10 @@ impl Log {
         entries: &[LogEntry],
         headers: &[BatchHeader],
     ) -> Result<(), StoreError> {
+        assert_eq!(entries.len(), headers.len(), "each entry needs its header");
+        if let Some(first) = entries.first() {
+            assert_eq!(first.index, self.last_index() + 1, "entries must follow the log end");
+        }
         let mut from = 0;
         while from < entries.len() {
             let segment = self.segment_for(disk, &headers[from], &entries[from])?;
@@ -389,6 +396,7 @@ impl Log {
         if index > self.last_index() {
             return Ok(());
         }
+        assert!(index >= self.first_index(), "cannot truncate before the log start");
         let truncating = self.reader.truncating.clone();
         let _guard = truncating.write();
         let mut segments = self.with(|state| state.segments.clone());
@@ -476,6 +484,7 @@ impl Log {
         mut mark: TruncationMarker,
         done_round: u64,
     ) -> Result<(), StoreError> {
+        assert!(mark.round > done_round, "a truncation belongs to a future round");
         if mark.index > self.last_index() {
             return Ok(());
         }
@@ -498,6 +507,7 @@ impl Log {
     /// Advances the log start and returns the segments entirely before it. Their files may be
     /// removed once the new start is durable.
     pub(crate) fn advance_start(&mut self, start: LogStart) -> Vec<Arc<Segment>> {
+        assert!(start.index >= self.start().index, "the log start must not move back");
         self.start_dirty = true;
         let mut state = self.write();
         if start.index >= state.last_index {

@@ -121,12 +121,8 @@ impl Store {
             tail: VecDeque::new(),
             tail_bytes: 0,
         };
-        // Write a new baseline, then checkpoint to sync the recovered data and free the old files.
-        store.rotate_journal()?;
-        let round = store.build_round(Vec::new());
-        round.write_and_sync()?;
-        store.round_done(round.seq())?;
-        store.checkpoint_now()?;
+        // Sync the recovered data and free the old journal files.
+        store.write_baseline_and_checkpoint()?;
         let journal = store.dir.join("journal");
         for file in &recovered.broken {
             file.quarantine(&*store.disk)?;
@@ -226,6 +222,9 @@ impl Store {
     ///
     /// # Errors
     /// `BadEntry` (nothing is staged), `UnknownLog`, `Poisoned`, or `Io` (poisons the store).
+    ///
+    /// # Panics
+    /// If `hard` has a lower term than the log's hard state. Nothing is staged.
     pub fn stage(
         &mut self,
         id: LogId,
@@ -233,19 +232,22 @@ impl Store {
         hard: Option<HardState>,
     ) -> Result<(), StoreError> {
         self.check_usable()?;
-        let disk = self.disk.clone();
+        let disk = &*self.disk;
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        assert!(hard.is_none_or(|hard| hard.term >= log.hard.term), "the term must not decrease");
         let headers = log.check(&entries)?;
         if let Some(first) = entries.first() {
             let mark = TruncationMarker { index: first.index, round: self.next_round };
             let written = log
-                .mark_truncation(&*disk, mark, self.done_round)
-                .and_then(|()| log.truncate(&*disk, first.index))
-                .and_then(|()| log.append(&*disk, &entries, &headers));
-            self.poison_on_io_error(written)?;
+                .mark_truncation(disk, mark, self.done_round)
+                .and_then(|()| log.truncate(disk, first.index))
+                .and_then(|()| log.append(disk, &entries, &headers));
+            if written.is_err() {
+                return self.poison_on_io_error(written);
+            }
         }
         if let Some(hard) = hard {
-            self.logs.get_mut(&id).expect("looked up above").hard = hard;
+            log.hard = hard;
             self.push(id, Change::Hard(hard));
         }
         for entry in entries {
@@ -278,6 +280,7 @@ impl Store {
         self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        assert!(hard.term >= log.hard.term, "the term must not decrease");
         log.hard = hard;
         log.barrier_round = self.next_round;
         // Cancel pending removals, because new segments may reuse those names.
@@ -342,10 +345,13 @@ impl Store {
     }
 
     /// Collects all staged changes into one round. Returns `None` if nothing is staged or the
-    /// journal is full and waiting for a checkpoint. Only one round may be in flight, so call
-    /// `round_done` before calling this again.
+    /// journal is full and waiting for a checkpoint.
+    ///
+    /// # Panics
+    /// If a round is in flight.
     pub fn take_round(&mut self) -> Result<Option<Round>, StoreError> {
         self.check_usable()?;
+        assert_eq!(self.rounds_in_flight(), 0, "one round at a time");
         if self.staged.is_empty() {
             return Ok(None);
         }
@@ -369,10 +375,12 @@ impl Store {
         Ok(Some(self.build_round(staged)))
     }
 
+    fn rounds_in_flight(&self) -> u64 {
+        self.next_round - 1 - self.done_round
+    }
+
     fn build_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
-        if self.journal.is_fresh() {
-            return self.build_baseline_round(staged);
-        }
+        assert!(!self.journal.is_fresh(), "a journal file must begin with a baseline");
         let round = self.journal.round(self.next_round, &staged, &self.poisoned);
         self.next_round += 1;
         round
@@ -419,7 +427,12 @@ impl Store {
     }
 
     /// Marks a round as durable and removes the files that it made obsolete.
+    ///
+    /// # Panics
+    /// If `seq` is not the round in flight.
     pub fn round_done(&mut self, seq: u64) -> Result<(), StoreError> {
+        let in_flight = self.rounds_in_flight() == 1 && seq == self.done_round + 1;
+        assert!(in_flight, "round {seq} is not in flight");
         self.done_round = seq;
         self.round_bytes = 0;
         while self.cleanups.front().is_some_and(|(round, _)| *round <= seq) {
@@ -512,13 +525,18 @@ impl Store {
         self.cleanups.iter().filter_map(segment).collect()
     }
 
-    /// Writes staged changes and syncs everything, so that the next start has nothing to replay. No
-    /// round may be in flight.
+    /// Writes staged changes and syncs everything, so that the next start has nothing to replay.
     ///
     /// # Panics
-    /// If a checkpoint is in flight.
+    /// If a round or a checkpoint is in flight.
     pub fn flush_and_close(mut self) -> Result<(), StoreError> {
         self.check_usable()?;
+        self.write_baseline_and_checkpoint()
+    }
+
+    /// Durably starts a new journal file, then frees the old ones.
+    fn write_baseline_and_checkpoint(&mut self) -> Result<(), StoreError> {
+        assert_eq!(self.rounds_in_flight(), 0, "one round at a time");
         let staged = std::mem::take(&mut self.staged);
         let rotated = self.rotate_journal();
         self.poison_on_io_error(rotated)?;
@@ -585,6 +603,16 @@ mod tests {
         job.run();
         store.checkpoint_done(job).unwrap();
         assert!(store.take_round().unwrap().is_some(), "rounds must resume");
+    }
+
+    #[test]
+    #[should_panic(expected = "one round at a time")]
+    fn second_round_in_flight_is_refused() {
+        let (env, config) = (SimEnv::new(1).env, StoreConfig::default());
+        let (mut store, _) = Store::open(&env, Path::new("/d"), 0, config).unwrap();
+        store.create_log(1, LogMeta::default(), LogConfig::default()).unwrap();
+        let _in_flight = store.take_round();
+        let _ = store.take_round();
     }
 
     #[test]
