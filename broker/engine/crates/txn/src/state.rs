@@ -68,6 +68,23 @@ impl State {
     pub(crate) fn is_prepared(self) -> bool {
         matches!(self, State::PrepareCommit | State::PrepareAbort)
     }
+
+    /// Returns whether no transaction is open or completing.
+    pub(crate) fn is_idle(self) -> bool {
+        matches!(self, State::Empty | State::CompleteCommit | State::CompleteAbort)
+    }
+
+    /// Returns whether `next` may follow this state. `None` stands for the ID's removal.
+    pub(crate) fn allows(self, next: Option<State>) -> bool {
+        match next {
+            None | Some(State::Empty) => self.is_idle(),
+            // With transaction version 2, a producer may abort a transaction that it never opened.
+            Some(State::Ongoing | State::PrepareAbort) => !self.is_prepared(),
+            Some(State::PrepareCommit) => self == State::Ongoing,
+            Some(State::CompleteCommit) => self == State::PrepareCommit,
+            Some(State::CompleteAbort) => self == State::PrepareAbort,
+        }
+    }
 }
 
 /// The persistent state of a transactional ID.

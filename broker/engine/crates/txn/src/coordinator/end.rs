@@ -50,7 +50,7 @@ impl Coordinator {
                 };
                 next.next_producer_id = fresh_id;
             }
-            (next.epoch, next.last_epoch) = (metadata.epoch + 1, metadata.epoch);
+            (next.epoch, next.last_epoch) = (metadata.epoch.saturating_add(1), metadata.epoch);
         }
         self.write(id, Some(next), Completion::End { token: Some(token) })
     }

@@ -191,6 +191,7 @@ impl Coordinator {
     /// # Errors
     /// Fails if the record is malformed. The state is unchanged and loading can continue.
     pub fn load(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), DecodeError> {
+        assert!(self.writes.is_empty(), "loading must precede all writes");
         let id = decode_key(key)?;
         match value {
             Some(value) => {
@@ -207,11 +208,8 @@ impl Coordinator {
     /// Finishes loading. Resends the markers of prepared transactions; open ones keep their
     /// deadlines.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
-        let prepared = |(id, txn): (&String, &Transaction)| {
-            txn.metadata.state.is_prepared().then(|| id.clone())
-        };
-        let ids: Vec<String> = self.transactions.iter().filter_map(prepared).collect();
-        for id in ids {
+        assert!(self.writes.is_empty(), "loading must precede all writes");
+        for id in self.ids_where(|txn| txn.metadata.state.is_prepared()) {
             self.write_markers(now_ms, &id);
         }
         self.schedule_timeouts();
@@ -246,6 +244,9 @@ impl Coordinator {
         let (Ok(record), Some(txn)) = (record(), self.transactions.get_mut(id)) else {
             return Some(Response::Rejected(ErrorCode::UnknownServerError));
         };
+        assert!(txn.pending.is_none(), "one write at a time for each transactional ID");
+        let (from, to) = (txn.metadata.state, next.as_ref().map(|next| next.state));
+        assert!(from.allows(to), "invalid transition from {from:?} to {to:?}");
         let write = self.next_write;
         self.next_write += 1;
         self.writes.insert(write, id.to_owned());

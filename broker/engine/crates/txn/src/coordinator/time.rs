@@ -77,17 +77,16 @@ impl Coordinator {
 
     fn expire(&mut self, now_ms: i64) {
         let cutoff_ms = now_ms.saturating_sub(self.config.id_expiration_ms);
-        let idle = |metadata: &Metadata| {
-            matches!(metadata.state, State::Empty | State::CompleteCommit | State::CompleteAbort)
-        };
-        for id in self.ids_where(|txn| idle(&txn.metadata) && txn.metadata.update_ms <= cutoff_ms) {
+        let expired =
+            |metadata: &Metadata| metadata.state.is_idle() && metadata.update_ms <= cutoff_ms;
+        for id in self.ids_where(|txn| expired(&txn.metadata)) {
             // Cannot fail: the same key was encoded before.
             let _ = self.write(&id, None, Completion::Expire);
         }
     }
 
     /// Returns the IDs that match `predicate` and have no write in flight.
-    fn ids_where(&self, predicate: impl Fn(&Transaction) -> bool) -> Vec<String> {
+    pub(super) fn ids_where(&self, predicate: impl Fn(&Transaction) -> bool) -> Vec<String> {
         let transactions = self.transactions.iter();
         let matching = transactions.filter(|(_, txn)| txn.pending.is_none() && predicate(txn));
         matching.map(|(id, _)| id.clone()).collect()

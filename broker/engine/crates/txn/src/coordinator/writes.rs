@@ -52,13 +52,12 @@ impl Coordinator {
     ) -> Vec<Effect> {
         let Some(id) = self.writes.remove(&write) else { return Vec::new() };
         let pending = self.transactions.get_mut(&id).and_then(|txn| txn.pending.take());
-        if let Some(PendingWrite { next, completion }) = pending {
-            match outcome {
-                Ok(()) => self.on_written(now_ms, &id, next, completion),
-                Err(error) => self.on_write_failed(now_ms, &id, completion, error),
-            }
-            self.process_queue(now_ms, &id);
+        let PendingWrite { next, completion } = pending.expect("a write in flight is pending");
+        match outcome {
+            Ok(()) => self.on_written(now_ms, &id, next, completion),
+            Err(error) => self.on_write_failed(now_ms, &id, completion, error),
         }
+        self.process_queue(now_ms, &id);
         std::mem::take(&mut self.effects)
     }
 
@@ -70,14 +69,7 @@ impl Coordinator {
         completion: Completion,
     ) {
         let Some(txn) = self.transactions.get_mut(id) else { return };
-        let Some(next) = next else {
-            let waiting = std::mem::take(&mut txn.waiting);
-            self.transactions.remove(id);
-            for (token, request) in waiting {
-                self.route(now_ms, token, request);
-            }
-            return;
-        };
+        let Some(next) = next else { return self.remove(now_ms, id) };
         txn.metadata = next;
         txn.retry_completion = false;
         txn.marker_deadline_ms = None;
@@ -113,18 +105,22 @@ impl Coordinator {
         let Some(txn) = self.transactions.get_mut(id) else { return };
         match completion {
             Completion::Complete => txn.retry_completion = true,
-            // The ID was never persisted: drop it and reroute the queued requests.
+            // The ID was never persisted.
             Completion::Init { .. } if txn.metadata.epoch == NO_EPOCH => {
-                let waiting = std::mem::take(&mut txn.waiting);
-                self.transactions.remove(id);
-                for (token, request) in waiting {
-                    self.route(now_ms, token, request);
-                }
-                return;
+                return self.remove(now_ms, id);
             }
             _ => {}
         }
         self.schedule_retry(now_ms);
+    }
+
+    /// Forgets a transactional ID and reroutes its queued requests.
+    fn remove(&mut self, now_ms: i64, id: &str) {
+        let Some(txn) = self.transactions.remove(id) else { return };
+        assert!(txn.pending.is_none(), "cannot remove an ID with a write in flight");
+        for (token, request) in txn.waiting {
+            self.route(now_ms, token, request);
+        }
     }
 
     fn reply(&mut self, token: Option<Token>, response: Response) {
@@ -152,10 +148,8 @@ impl Coordinator {
 
     /// Requests the markers of a prepared transaction.
     pub(super) fn write_markers(&mut self, now_ms: i64, id: &str) {
-        let Some(txn) = self.transactions.get(id).filter(|txn| txn.metadata.state.is_prepared())
-        else {
-            return;
-        };
+        let txn = &self.transactions[id];
+        assert!(txn.metadata.state.is_prepared(), "markers must follow a durable decision");
         if txn.metadata.partitions.is_empty() {
             self.complete(now_ms, id);
             return;

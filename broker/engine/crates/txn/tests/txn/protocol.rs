@@ -204,6 +204,23 @@ fn producer_can_bump_epoch_unless_fenced() {
 }
 
 #[test]
+fn abort_at_the_reserved_epoch_allocates_new_producer_id() {
+    let mut harness = Harness::new();
+    let mut producer = harness.init_producer();
+    while producer.epoch < i16::MAX - 1 {
+        producer = harness.init_producer();
+    }
+    assert_eq!(harness.add(producer, &[0], V2), Response::Added);
+    // The timeout fences the producer with the epoch that is reserved for markers.
+    harness.tick(3_600_000);
+    harness.flush();
+    harness.complete_markers();
+    harness.flush();
+    let response = harness.end(epoch(producer, 1), false, V2);
+    assert!(matches!(response, Response::Producer(next) if next.id != producer.id), "{response:?}");
+}
+
+#[test]
 fn epoch_exhaustion_allocates_new_producer_id() {
     let mut harness = Harness::new();
     let mut producer = harness.init_producer();
