@@ -321,7 +321,13 @@ impl RaftGroup {
     }
 
     fn can_campaign(&self) -> bool {
-        !self.lost_log() && !self.raw.store().unreadable.get()
+        let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
+        // raft-rs requires a new leader's log to be durable. Vote requests wait for the sync, but a
+        // sole voter sends none and wins immediately.
+        let awaits_sync = raft.state != StateRole::Leader
+            && raft.prs().is_singleton()
+            && log.persisted < log.last_index();
+        !self.lost_log() && !self.raw.store().unreadable.get() && !awaits_sync
     }
 
     /// Whether a power loss may have discarded entries that this peer acknowledged.

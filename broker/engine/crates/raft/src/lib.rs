@@ -10,6 +10,8 @@ mod group;
 mod logger;
 mod message;
 mod source;
+#[cfg(test)]
+mod tests;
 mod timeout;
 
 pub use codec::{decode_message, encode_message, DecodeError, FrameDecoder, FrameWriter};
