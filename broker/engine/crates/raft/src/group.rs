@@ -680,6 +680,8 @@ impl RaftGroup {
     /// Reports that the last [`GroupReady`] is staged and its committed entries are applied.
     pub fn staged(&mut self) {
         let (ready, changes) = self.ready.take().expect("staged() follows ready()");
+        let last_index = self.raw.raft.raft_log.last_index();
+        assert_eq!(self.raw.store().source.last_index(), last_index, "the ready is not staged");
         self.raw.advance_append_async(ready);
         for change in changes {
             match self.raw.apply_conf_change(&change.conf_change()) {

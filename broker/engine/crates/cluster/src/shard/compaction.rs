@@ -72,7 +72,7 @@ fn cleanable(replica: &Replica) -> Cleanable {
     let is_aborted =
         move |header: &BatchHeader| aborted.contains(header.producer_id, header.base_offset);
     Cleanable {
-        upto_index: replica.saved.in_both.min(replica.raft.hard_state().commit),
+        upto_index: replica.positions.removable(),
         upto_offset: replica.shared.offsets().last_stable,
         replicated_offset: match replica.app.borrow().members.learners.is_empty() {
             true => replica.shared.replicated_offset.load(Ordering::Acquire),

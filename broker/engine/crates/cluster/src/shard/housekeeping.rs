@@ -10,7 +10,7 @@ use super::replica::Replica;
 use super::state::StatesFile;
 use super::Shard;
 use crate::image::{ClusterConfig, NodeId, ReplicaGroupId};
-use crate::partition::in_sync::{node_of, peer_of};
+use crate::partition::in_sync::node_of;
 
 /// Interval between leader balancing checks.
 const BALANCE_INTERVAL_MS: i64 = 500;
@@ -94,20 +94,16 @@ impl Shard {
             true => "this node is stopping, in maintenance mode or low on disk space",
             false => "preferred leader",
         };
-        let mut transferred = Vec::new();
-        for (&group, replica) in &mut self.replicas {
-            if transferred.len() == max {
-                break;
-            }
+        let transfer = |(&group, replica): (&ReplicaGroupId, &Replica)| {
             // The cheapest check comes first, because usually no group needs a transfer.
-            let Some(to) = successor(replica, local_id, &self.draining, now_ms) else { continue };
-            if replica.raft.status().established && !replica.raft.transferring() {
-                replica.raft.transfer_leader(peer_of(to));
-                replica.history.record_transfer_to(to, reason);
-                transferred.push(group);
-            }
+            let to = successor(replica, local_id, &self.draining, now_ms)?;
+            (replica.raft.status().established && !replica.raft.transferring())
+                .then_some((group, to))
+        };
+        let transfers: Vec<_> = self.replicas.iter().filter_map(transfer).take(max).collect();
+        for (group, to) in transfers {
+            self.begin_transfer(group, to, reason);
         }
-        transferred.into_iter().for_each(|group| self.touch(group));
     }
 
     /// Runs housekeeping, about once per second. Returns the states file when it is due;
@@ -118,15 +114,8 @@ impl Shard {
         if self.poisoned.is_some() {
             return None;
         }
-        if let Err(reason) = self.save_commits() {
-            self.poison(reason);
-            return None;
-        }
-        if let Err(reason) = self.update_boot_marker() {
-            self.poison(reason);
-            return None;
-        }
-        if let Err(reason) = self.truncate_machine_logs() {
+        self.save_commits();
+        if let Err(reason) = self.update_boot_marker().and_then(|()| self.truncate_machine_logs()) {
             self.poison(reason);
             return None;
         }
@@ -146,7 +135,7 @@ impl Shard {
         self.apply_retention(clock_is_confirmed.then_some(wall_ms), by_age);
         // Never truncate past the saved state from which the log would be replayed.
         let removable = |replica: &Replica| Removable {
-            upto_index: replica.saved.in_both.min(replica.raft.hard_state().commit),
+            upto_index: replica.positions.removable(),
             deleted_before: replica.app.borrow().deleted_before(),
             by_age,
         };
@@ -166,22 +155,19 @@ impl Shard {
     }
 
     /// Journals commit indexes that no other write has persisted.
-    fn save_commits(&mut self) -> Result<(), String> {
-        let mut store = self.store.borrow_mut();
-        for (&group, replica) in &mut self.replicas {
-            let hard = replica.raft.hard_state();
-            // With no write pending, the term and vote are already durable.
-            if hard.commit > replica.saved_commit && replica.unsynced.is_empty() {
-                let hard = headrace_log::HardState {
-                    term: hard.term,
-                    vote: hard.vote,
-                    commit: hard.commit,
-                };
-                store.stage(group, Vec::new(), Some(hard)).map_err(|e| e.to_string())?;
-                replica.saved_commit = hard.commit;
-            }
+    fn save_commits(&mut self) {
+        // With no write pending, the term and vote are already durable.
+        let is_due = |replica: &Replica| {
+            replica.positions.committed > replica.positions.saved_commit
+                && replica.unsynced.is_empty()
+        };
+        let due = self.replicas.values().filter(|replica| is_due(replica));
+        let store = self.store.clone();
+        for group in due.map(|replica| replica.group).collect::<Vec<_>>() {
+            self.guarded(group, |replica, _| {
+                replica.stage(&mut store.borrow_mut(), Vec::new(), replica.raft.hard_state())
+            });
         }
-        Ok(())
     }
 
     /// Snapshots and truncates state machine logs that have grown too long.
@@ -231,7 +217,7 @@ impl Shard {
     /// are carried over, because a truncated log cannot rebuild them.
     pub(super) fn states(&self) -> Option<StatesFile> {
         let plain = || self.replicas.iter().filter(|(_, r)| r.machine.is_none());
-        if !plain().any(|(_, r)| r.app.borrow().index > r.saved.in_both) {
+        if !plain().any(|(_, r)| r.app.borrow().index > r.positions.saved_in_both) {
             return None;
         }
         let mut states = self.saved.clone();
@@ -250,7 +236,7 @@ impl Shard {
         self.saving_states = false;
         for (group, index) in indices {
             if let Some(replica) = self.replicas.get_mut(&group) {
-                replica.saved.record(index);
+                replica.positions.record_saved_state(index);
             }
         }
     }

@@ -5,11 +5,11 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use headrace_env::Moment;
-use headrace_log::{LogEntry, Store};
+use headrace_log::Store;
 use headrace_raft::{GroupReady, Payload, PeerId, RaftMessage, Status};
 
 use super::leadership::Change;
-use super::replica::{hard_state, PublishedLeadership, Replica, Timing, Unsynced};
+use super::replica::{PublishedLeadership, Replica, Timing, Unsynced};
 use super::{IterationOutput, Outbox, Shard, ShardEvent};
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
@@ -108,7 +108,7 @@ impl Shard {
                 }
             }
         }
-        self.in_flight = Some((seq, groups));
+        self.in_flight = Some(groups);
         self.update_backlog_gauge();
         Some(round)
     }
@@ -125,8 +125,7 @@ impl Shard {
             self.poison(reason);
             return;
         }
-        let Some((expected, groups)) = self.in_flight.take() else { return };
-        assert_eq!(expected, seq, "journal rounds complete in order");
+        let Some(groups) = self.in_flight.take() else { return };
         let done = self.store.borrow_mut().round_done(seq);
         if let Err(error) = done {
             self.poison(error.to_string());
@@ -164,9 +163,8 @@ fn process(
         staged |= handle_ready(replica, store, outbox, ready, time.now)?;
         readies += 1;
     }
-    let status = replica.raft.status();
-    replica.sync_role(&status, peer_of(node), time)?;
-    replica.advance_acknowledged(&status);
+    let status = replica.sync_role(peer_of(node), time)?;
+    replica.advance_positions(&status);
     // Publish before acknowledging, so that a producer can immediately read its own record.
     replica.shared.publish(replica.offsets(&status));
     replica.shared.set_reached_goal(replica.reached_goal());
@@ -229,15 +227,11 @@ fn handle_ready(
         replica.active_ms = now.monotonic_ms;
     }
     if let Some(snapshot) = ready.snapshot.take() {
-        replica.install_snapshot(&mut store.borrow_mut(), &snapshot, &ready)?;
+        replica.install_snapshot(&mut store.borrow_mut(), &snapshot, ready.hard_state)?;
     }
     if ready.must_sync {
-        let entries = std::mem::take(&mut ready.entries).into_iter();
-        let entries =
-            entries.map(|e| LogEntry { index: e.index, term: e.term, batch: e.batch }).collect();
-        let hard = hard_state(&ready);
-        store.borrow_mut().stage(group, entries, Some(hard)).map_err(|e| e.to_string())?;
-        replica.saved_commit = hard.commit;
+        let entries = std::mem::take(&mut ready.entries);
+        replica.stage(&mut store.borrow_mut(), entries, ready.hard_state)?;
     }
     let members_change =
         ready.committed.iter().any(|e| matches!(e.payload, Payload::Membership { .. }));

@@ -114,17 +114,14 @@ impl Shard {
         };
         let steps: Vec<(ReplicaGroupId, Step)> = self.replicas.iter().filter_map(step).collect();
         for (group, step) in steps {
-            let Some(replica) = self.replicas.get_mut(&group) else { continue };
+            let Some(replica) = self.replicas.get(&group) else { continue };
             let goal = replica.goal.as_ref().map_or(0, |goal| goal.version);
             match step {
                 Step::Change(change) => self.propose_membership(group, change, NO_GOAL),
                 Step::Finalize => {
                     self.propose_membership(group, Membership::AddVoter(peer_of(local_id)), goal)
                 }
-                Step::TransferLeadership(to) => {
-                    replica.raft.transfer_leader(peer_of(to));
-                    self.touch(group);
-                }
+                Step::TransferLeadership(to) => self.begin_transfer(group, to, "reassignment"),
             }
         }
     }

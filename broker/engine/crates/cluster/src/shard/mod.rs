@@ -15,6 +15,7 @@ mod leadership;
 mod machine;
 mod members;
 mod open;
+mod positions;
 mod quiescence;
 mod recovery;
 mod repair;
@@ -216,8 +217,8 @@ pub struct Shard {
     changes: leadership::Changes,
     /// This shard's current contribution to the journal backlog gauge.
     backlog_bytes: i64,
-    /// The round that is being synced, and the groups that wait for it.
-    in_flight: Option<(u64, Vec<ReplicaGroupId>)>,
+    /// The groups that wait for the round that is being synced, if there is one.
+    in_flight: Option<Vec<ReplicaGroupId>>,
     draining: BTreeSet<NodeId>,
     free_space: FreeSpace,
     poisoned: Option<String>,
@@ -418,19 +419,21 @@ impl Shard {
     ) -> Option<T> {
         let replica = self.replicas.get_mut(&group)?;
         let outbox = &mut self.outbox;
-        let outcome = catch_unwind(AssertUnwindSafe(|| work(replica, outbox)));
-        let reason = match outcome {
-            Ok(Ok(value)) => return Some(value),
-            Ok(Err(reason)) => reason,
-            Err(panic) => panic_text(panic.as_ref()),
-        };
-        self.fence(group, reason);
-        None
+        let outcome = catching_panics(|| work(replica, outbox));
+        outcome.map_err(|reason| self.fence(group, reason)).ok()
+    }
+
+    /// Stops scheduling a group and returns its replica, if it is open.
+    fn take_replica(&mut self, group: ReplicaGroupId) -> Option<Replica> {
+        self.dirty.remove(&group);
+        self.staged.remove(&group);
+        self.quiescence.remove(group);
+        self.replicas.remove(&group)
     }
 
     /// Takes a replica out of service until the node is restarted.
     fn fence(&mut self, group: ReplicaGroupId, reason: String) {
-        let Some(mut replica) = self.replicas.remove(&group) else { return };
+        let Some(mut replica) = self.take_replica(group) else { return };
         tracing::error!(partition = %replica.name, why = reason, "replica taken out of service");
         self.metrics.fenced_replicas.inc();
         replica.shared.fence(&reason);
@@ -442,9 +445,6 @@ impl Shard {
         if let Some(machine) = &mut replica.machine {
             machine.lost_leadership();
         }
-        self.dirty.remove(&group);
-        self.staged.remove(&group);
-        self.quiescence.remove(group);
         if self.poisoned.is_none() {
             let mut states = read_states(self.disk.as_ref(), &self.config.dir);
             self.saved.extend(states.remove(&group).map(|state| (group, state)));
@@ -476,8 +476,7 @@ impl Shard {
         group: ReplicaGroupId,
         to: Option<NodeId>,
     ) -> Result<NodeId, PartitionError> {
-        let error = self.unavailable_error(group);
-        let replica = self.replicas.get_mut(&group).ok_or(error)?;
+        let replica = self.replicas.get(&group).ok_or_else(|| self.unavailable_error(group))?;
         let status = replica.raft.status();
         if status.role != Role::Leader {
             return Err(PartitionError::NotLeader { leader: status.leader.map(node_of) });
@@ -494,10 +493,17 @@ impl Shard {
         if !in_sync {
             return Err(PartitionError::NotEnoughReplicas);
         }
-        replica.raft.transfer_leader(peer_of(target));
-        replica.history.record_transfer_to(target, "transfer requested");
-        self.touch(group);
+        self.begin_transfer(group, target, "transfer requested");
         Ok(target)
+    }
+
+    fn begin_transfer(&mut self, group: ReplicaGroupId, to: NodeId, reason: &'static str) {
+        self.guarded(group, |replica, _| {
+            replica.raft.transfer_leader(peer_of(to));
+            replica.history.record_transfer_to(to, reason);
+            Ok(())
+        });
+        self.touch(group);
     }
 
     fn producers(
@@ -558,10 +564,13 @@ impl Shard {
     }
 }
 
-fn panic_text(panic: &(dyn std::any::Any + Send)) -> String {
-    let text = panic
-        .downcast_ref::<String>()
-        .map(String::as_str)
-        .or_else(|| panic.downcast_ref::<&str>().copied());
-    format!("internal error: {}", text.unwrap_or("panic without a message"))
+/// Runs `work` and turns a panic into an error, so that it does not stop the shard.
+fn catching_panics<T>(work: impl FnOnce() -> Result<T, String>) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(work)).unwrap_or_else(|panic| {
+        let text = panic
+            .downcast_ref::<String>()
+            .map(String::as_str)
+            .or_else(|| panic.downcast_ref::<&str>().copied());
+        Err(format!("internal error: {}", text.unwrap_or("panic without a message")))
+    })
 }

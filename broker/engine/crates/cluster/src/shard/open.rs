@@ -15,12 +15,13 @@ use super::compaction::Cleaner;
 use super::housekeeping::AgeChecks;
 use super::input::{NewReplica, OpenResult};
 use super::machine::StateMachine;
+use super::positions::Positions;
 use super::quiescence::Quiescence;
-use super::replica::{AppState, PublishedLeadership, Replica, SavedIndexes};
+use super::replica::{AppState, PublishedLeadership, Replica};
 use super::source::LogSource;
 use super::state::{read_states, GroupState};
 use super::throttle::ReplicaThrottle;
-use super::{Outbox, Shard, ShardConfig};
+use super::{catching_panics, Outbox, Shard, ShardConfig};
 use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
 use crate::metrics::Metrics;
@@ -110,7 +111,7 @@ impl Shard {
             return Err(PartitionError::Storage(reason.clone()));
         }
         let (partition, provisional) = (new.name.clone(), new.provisional);
-        let replica = self.build_replica(new).map_err(|reason| {
+        let replica = catching_panics(|| self.build_replica(new)).map_err(|reason| {
             // A provisional attempt is repeated once the node has registered.
             if !provisional {
                 tracing::error!(%partition, why = reason, "cannot open a replica");
@@ -161,6 +162,10 @@ impl Shard {
         }
         let shared = Arc::new(PartitionShared::new(group, new.name.clone(), log.clone(), aborted));
         let eager = new.campaign && hard == HardState::default() && log.last_index() == 0;
+        let saved_state = self.saved.get(&group).map_or(0, |state| state.index);
+        let positions =
+            Positions::open(log.start().index, &raft.status(), hard.commit, saved_state);
+        self.saved.remove(&group);
         let replica = Replica {
             group,
             name: new.name,
@@ -178,10 +183,8 @@ impl Shard {
             unsynced: Default::default(),
             active_ms: self.now.monotonic_ms,
             quiesce_offer: None,
-            saved_commit: hard.commit,
-            saved: SavedIndexes::at_startup(self.saved.remove(&group).map_or(0, |s| s.index)),
+            positions,
             eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
-            acknowledged: (0, 0),
             published: PublishedLeadership::default(),
             limits: self.config.limits(),
             lost_log: lost_log.is_some(),
@@ -349,16 +352,13 @@ impl Shard {
         if moved {
             self.mark_lost_log(group).map_err(PartitionError::Storage)?;
         }
-        if let Some(mut replica) = self.replicas.remove(&group) {
+        if let Some(mut replica) = self.take_replica(group) {
             if let Some(leader) = replica.leader.take() {
                 leader.step_down(None);
             }
             replica.shared.fence("the partition was removed from this node");
         }
         self.fenced.remove(&group);
-        self.dirty.remove(&group);
-        self.staged.remove(&group);
-        self.quiescence.remove(group);
         self.saved.remove(&group);
         let mut store = self.store.borrow_mut();
         let removed = match moved {

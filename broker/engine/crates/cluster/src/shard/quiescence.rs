@@ -135,10 +135,11 @@ impl Shard {
         }
         let leader = replica.raft.status().leader.map(node_of);
         let ticks = leader.map_or(0, |node| ticks_since(last_contact(node)));
-        for _ in 0..ticks.min(self.config.election_ticks) {
-            replica.raft.tick();
-        }
-        self.dirty.insert(group);
+        let ticks = ticks.min(self.config.election_ticks);
+        self.guarded(group, |replica, _| {
+            (0..ticks).for_each(|_| replica.raft.tick());
+            Ok(())
+        });
     }
 
     /// Sends shard heartbeats when due and wakes groups whose peers have timed out. Runs every

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use headrace_log::{HardState, LogEntry};
 use headrace_raft::{ConfState, Membership, PeerId};
 
-use super::Shard;
+use super::{catching_panics, Shard};
 use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
 use crate::partition::in_sync::peer_of;
@@ -34,9 +34,12 @@ impl Shard {
             None => format!("group {group}"),
         };
         self.close_replica(group);
-        self.check_unapplied(group, &name, &initial_members).map_err(PartitionError::Storage)?;
-        let done = self.salvage_as_single_member(group, initial_members, above_term);
-        done.and_then(|()| self.unmark_lost_log(group)).map_err(PartitionError::Storage)?;
+        let forced = catching_panics(|| {
+            self.check_unapplied(group, &name, &initial_members)?;
+            self.salvage_as_single_member(group, initial_members, above_term)?;
+            self.unmark_lost_log(group)
+        });
+        forced.map_err(PartitionError::Storage)?;
         tracing::warn!(partition = name, "forced the replica to become the only member");
         Ok(())
     }
@@ -44,7 +47,7 @@ impl Shard {
     /// Closes a replica and retains its state for reopening.
     fn close_replica(&mut self, group: ReplicaGroupId) {
         self.fenced.remove(&group);
-        let Some(mut replica) = self.replicas.remove(&group) else { return };
+        let Some(mut replica) = self.take_replica(group) else { return };
         if let Some(leader) = replica.leader.take() {
             leader.step_down(None);
         }
@@ -52,9 +55,6 @@ impl Shard {
             self.saved.insert(group, replica.state());
         }
         replica.shared.fence("the partition is being recovered");
-        self.dirty.remove(&group);
-        self.staged.remove(&group);
-        self.quiescence.remove(group);
     }
 
     pub(super) fn salvage_as_single_member(

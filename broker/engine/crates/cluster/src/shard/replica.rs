@@ -7,15 +7,16 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::Moment;
-use headrace_log::{LogReader, Store};
+use headrace_log::{LogEntry, LogReader, Store};
 use headrace_raft::{
-    Committed, ConfState, GroupReady, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage,
-    Role, Status, Token,
+    Committed, ConfState, HardState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage,
+    Role, Status, StoredEntry, Token,
 };
 use headrace_wire::batch::BatchHeader;
 
 use super::leadership::LeaderHistory;
 use super::machine::StateMachine;
+use super::positions::Positions;
 use super::state::{decode_snapshot, GroupState};
 use super::throttle::ReplicaThrottle;
 use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
@@ -145,26 +146,6 @@ pub(crate) struct PublishedLeadership {
     pub in_sync: Vec<NodeId>,
 }
 
-/// The indexes at which a replica's state is saved in the two states files.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct SavedIndexes {
-    pub newest: u64,
-    /// Both files cover at least this index.
-    pub in_both: u64,
-}
-
-impl SavedIndexes {
-    /// Creates the startup value, which assumes that the older file may be missing.
-    pub fn at_startup(newest: u64) -> SavedIndexes {
-        SavedIndexes { newest, in_both: 0 }
-    }
-
-    /// Records that a new file has replaced the older one.
-    pub fn record(&mut self, index: u64) {
-        *self = SavedIndexes { newest: self.newest.max(index), in_both: self.newest };
-    }
-}
-
 /// The time and timeouts for one iteration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
@@ -196,13 +177,9 @@ pub(crate) struct Replica {
     pub active_ms: i64,
     /// The term and commit index at which the leader quiesced.
     pub quiesce_offer: Option<(u64, u64)>,
-    /// The last commit index written to the journal.
-    pub saved_commit: u64,
-    pub saved: SavedIndexes,
+    pub positions: Positions,
     /// The deadline for campaigning without waiting for an election timeout.
     pub eager_until_ms: i64,
-    /// The acknowledged (term, index). With write caching, it can be ahead of the commit index.
-    pub acknowledged: (u64, u64),
     pub published: PublishedLeadership,
     pub limits: InflightLimits,
     /// The log is incomplete and still catching up.
@@ -245,8 +222,9 @@ impl Replica {
         &mut self,
         store: &mut Store,
         snapshot: &InstallSnapshot,
-        ready: &GroupReady,
+        hard: HardState,
     ) -> Result<(), String> {
+        assert!(snapshot.index >= self.positions.applied, "a snapshot must not undo entries");
         let (offset, mut state) =
             decode_snapshot(snapshot.data.clone()).map_err(|e| e.to_string())?;
         state.members = snapshot.members.clone();
@@ -256,13 +234,35 @@ impl Replica {
             offset,
             app: state.encode(),
         };
-        store.reset_log(self.group, start, hard_state(ready)).map_err(|e| e.to_string())?;
+        store.reset_log(self.group, start, stored(hard)).map_err(|e| e.to_string())?;
         let aborted = self.shared.aborted().clone();
         *self.app.borrow_mut() = AppState::open(&state, self.machine.is_some(), aborted)?;
         if let Some(machine) = &mut self.machine {
             machine.restore(&state.payload)?;
         }
         self.shared.set_members(state.members);
+        Ok(())
+    }
+
+    /// Stages entries and the hard state, which become durable with the next journal round.
+    ///
+    /// # Errors
+    /// If the store rejects them. The replica must then be fenced.
+    pub fn stage(
+        &mut self,
+        store: &mut Store,
+        entries: Vec<StoredEntry>,
+        hard: HardState,
+    ) -> Result<(), String> {
+        let Positions { applied, saved_commit, .. } = self.positions;
+        assert!(entries.first().is_none_or(|e| e.index > applied), "applied entries are final");
+        assert!(hard.commit >= saved_commit, "the saved commit index must not decrease");
+        let entries =
+            entries.into_iter().map(|e| LogEntry { index: e.index, term: e.term, batch: e.batch });
+        store
+            .stage(self.group, entries.collect(), Some(stored(hard)))
+            .map_err(|e| e.to_string())?;
+        self.positions.saved_commit = hard.commit;
         Ok(())
     }
 
@@ -299,16 +299,12 @@ impl Replica {
         app.state(payload)
     }
 
-    /// Creates or drops the leader state to match the Raft role.
+    /// Creates or drops the leader state to match the Raft role, and returns Raft's status.
     ///
     /// # Errors
     /// If the term does not fit in a leader epoch.
-    pub fn sync_role(
-        &mut self,
-        status: &Status,
-        local_id: PeerId,
-        time: &Timing,
-    ) -> Result<(), String> {
+    pub fn sync_role(&mut self, local_id: PeerId, time: &Timing) -> Result<Status, String> {
+        let status = self.raft.status();
         let epoch = i32::try_from(status.term).map_err(|_| "term beyond 2^31")?;
         let is_leader = status.role == Role::Leader;
         if self.leader.as_ref().is_some_and(|l| !is_leader || l.epoch() != epoch) {
@@ -332,7 +328,7 @@ impl Replica {
                         "a leader cannot read its log"
                     );
                     self.raft.step_down();
-                    return Ok(());
+                    return Ok(self.raft.status());
                 }
             };
             self.leader = Some(Leader::new(epoch, self.log.end_offset(), producers, self.limits));
@@ -345,7 +341,7 @@ impl Replica {
                 time.now.monotonic_ms,
             ));
         }
-        Ok(())
+        Ok(status)
     }
 
     /// Returns the producer state at the log end, including uncommitted entries.
@@ -368,45 +364,41 @@ impl Replica {
         Ok(producers)
     }
 
-    /// Advances the index up to which the log meets the topic's durability setting.
-    pub fn advance_acknowledged(&mut self, status: &Status) {
-        let index = match self.config.write_caching && status.established {
+    /// Updates the positions and asserts their order.
+    pub fn advance_positions(&mut self, status: &Status) {
+        let acknowledged = match self.config.write_caching && status.established {
             true => self.raft.cached_commit(),
             false => status.commit,
         };
-        // Never move backward within a term, even if write caching has just been disabled.
-        self.acknowledged = (status.term, index.max(self.acknowledged_index(status)));
+        self.positions.advance(self.log.first_index() - 1, status, acknowledged);
     }
 
-    /// Returns the index up to which records may be acknowledged. At least the commit index.
-    fn acknowledged_index(&self, status: &Status) -> u64 {
-        let (term, index) = self.acknowledged;
-        let acknowledged = if term == status.term { index.min(status.last_index) } else { 0 };
-        acknowledged.max(status.commit)
-    }
-
-    /// Completes the appends and deletions that are sufficiently replicated.
+    /// Completes the requests that are sufficiently replicated.
     pub fn acknowledge(&mut self, status: &Status) {
-        let acknowledged_index = self.acknowledged_index(status);
-        let caching = self.config.write_caching;
-        let written = if caching { self.raft.cached_index() } else { status.persisted };
+        let Positions { acknowledged, persisted, last, .. } = self.positions;
         let Some(leader) = &mut self.leader else { return };
         if !status.established {
             return;
         }
-        let (raft, log) = (&self.raft, &self.log);
+        assert_eq!(
+            u64::try_from(leader.epoch()),
+            Ok(status.term),
+            "a deposed leader must not reply"
+        );
+        let (raft, log, caching) = (&self.raft, &self.log, self.config.write_caching);
+        let written = if caching { raft.cached_index() } else { persisted };
         let replicas_at = |end_offset: i64| {
             raft.peers()
                 .filter(|p| {
                     let matched = if caching { p.cached } else { p.matched };
-                    p.voter && log.end_offset_at(matched.min(status.last_index)) >= end_offset
+                    p.voter && log.end_offset_at(matched.min(last)) >= end_offset
                 })
                 .count()
         };
         let voters = self.app.borrow().members.voters.len();
         let progress = AckProgress {
-            committed: log.end_offset_at(acknowledged_index),
-            written: log.end_offset_at(written.min(status.last_index)),
+            committed: log.end_offset_at(acknowledged),
+            written: log.end_offset_at(written.min(last)),
             in_sync: self.in_sync.as_ref().map_or(1, IsrTracker::potential_size),
             majority: voters / 2 + 1,
             replicas_at: &replicas_at,
@@ -424,20 +416,20 @@ impl Replica {
         let (log, app) = (&self.log, self.app.borrow());
         let log_start = app.log_start(log);
         // An unreadable batch must not move the offsets back, or consumers would start over.
-        let high_watermark = (log.try_end_offset_at(self.acknowledged_index(status)))
+        let high_watermark = (log.try_end_offset_at(self.positions.acknowledged))
             .unwrap_or_else(|| self.shared.offsets().high_watermark)
             .max(log_start);
         // Entries that are acknowledged but not yet applied may start a transaction.
         let decided = match &self.machine {
             Some(_) => high_watermark,
             None => {
-                let applied = (log.try_end_offset_at(app.index.min(status.commit)))
+                let applied = (log.try_end_offset_at(app.index.min(self.positions.committed)))
                     .unwrap_or_else(|| self.shared.offsets().last_stable);
                 let no_pending_txn = |leader: &Leader| leader.transactional_end() <= applied;
                 if self.leader.as_ref().is_some_and(no_pending_txn) {
                     high_watermark
                 } else {
-                    applied
+                    applied.min(high_watermark)
                 }
             }
         };
@@ -453,8 +445,7 @@ impl Replica {
     }
 }
 
-/// Converts a ready's hard state to the log's type.
-pub(crate) fn hard_state(ready: &GroupReady) -> headrace_log::HardState {
-    let hard = ready.hard_state;
-    headrace_log::HardState { term: hard.term, vote: hard.vote, commit: hard.commit }
+/// Converts Raft's hard state to the log's type.
+fn stored(HardState { term, vote, commit }: HardState) -> headrace_log::HardState {
+    headrace_log::HardState { term, vote, commit }
 }
