@@ -96,7 +96,7 @@ impl Membership {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Payload {
-    /// The first entry of a term.
+    /// The first entry of a term, or a barrier.
     Empty,
     Membership {
         change: Membership,

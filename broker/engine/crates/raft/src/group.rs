@@ -565,6 +565,12 @@ impl RaftGroup {
         self.propose_entries(vec![Payload::Start(offset).into_entry(0, 0)])
     }
 
+    /// Proposes an empty entry and returns its index. Once it commits, this peer is known to have
+    /// been the leader at the time of the call.
+    pub fn propose_barrier(&mut self) -> Result<u64, ProposeError> {
+        self.propose_entries(vec![Entry::default()])
+    }
+
     /// Proposes a membership change for goal version `goal` and returns the entry's index. Fails
     /// with `Busy` until the previous change is applied.
     pub fn propose_membership(

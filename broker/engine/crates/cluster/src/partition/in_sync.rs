@@ -128,23 +128,12 @@ impl IsrTracker {
         self.potential_size
     }
 
-    /// Returns whether a majority of `voters`, including the leader, responded within `limit_ms`.
-    pub fn majority_responded(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
-        self.count_responded(voters, limit_ms, now_ms) > voters.len() / 2
-    }
-
-    /// Returns whether all `voters` responded within `limit_ms`.
+    /// Returns whether all `voters` other than the leader responded within `limit_ms`.
     pub fn all_responded(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> bool {
-        self.count_responded(voters, limit_ms, now_ms) == voters.len()
-    }
-
-    /// Counts the `voters` that responded within `limit_ms`, including the leader.
-    fn count_responded(&self, voters: &[PeerId], limit_ms: i64, now_ms: i64) -> usize {
-        let responded = |peer: &&PeerId| {
+        voters.iter().filter(|&&peer| peer != self.local_id).all(|peer| {
             let time_ms = self.followers.get(peer).and_then(|f| f.last_contact_ms);
-            **peer == self.local_id || time_ms.is_some_and(|time_ms| now_ms - time_ms <= limit_ms)
-        };
-        voters.iter().filter(responded).count()
+            time_ms.is_some_and(|time_ms| now_ms - time_ms <= limit_ms)
+        })
     }
 
     /// Returns when `peer` last responded and when it was last caught up.
@@ -215,13 +204,13 @@ mod tests {
     }
 
     #[test]
-    fn majority_requires_recent_responses() {
+    fn only_recent_responses_count() {
         let mut in_sync = IsrTracker::new(1, 2, 1000, 300, 0);
-        assert!(in_sync.majority_responded(&[1], 50, 0), "alone");
-        assert!(!in_sync.majority_responded(&[1, 2, 3], 50, 0));
+        assert!(in_sync.all_responded(&[1], 50, 0), "alone");
+        assert!(!in_sync.all_responded(&[1, 3], 50, 0));
         in_sync.record_contact(3, 0);
-        assert!(in_sync.majority_responded(&[1, 2, 3], 50, 50));
-        assert!(!in_sync.majority_responded(&[1, 2, 3], 50, 51));
+        assert!(in_sync.all_responded(&[1, 3], 50, 50));
+        assert!(!in_sync.all_responded(&[1, 3], 50, 51));
     }
 
     #[test]

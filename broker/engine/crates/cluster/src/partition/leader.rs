@@ -3,6 +3,11 @@
 //!
 //! The state covers the whole log, including uncommitted batches. It is created on election and
 //! dropped on step-down, which fails all pending requests with `NotLeader`.
+//!
+//! A deposed leader may misjudge a valid batch, and producers treat sequence and epoch errors as
+//! fatal. These errors therefore wait for a barrier: an empty entry, proposed after the request,
+//! whose commit proves that there was no newer leader. Heartbeat responses cannot prove it, because
+//! they do not identify the heartbeat that they answer.
 
 use std::collections::VecDeque;
 
@@ -36,13 +41,20 @@ struct Waiter {
     reply: AppendReply,
 }
 
+/// A fatal producer error that waits for a barrier.
+struct Rejection {
+    /// The barrier's index, once it is proposed.
+    barrier: Option<u64>,
+    error: PartitionError,
+    reply: AppendReply,
+}
+
 /// The replica's status at the time of an append.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LeaderStatus {
     pub established: bool,
-    /// A majority's responses were processed recently, so a newer leader is unlikely. This is not a
-    /// lease: responses queued during a process pause also set it.
-    pub confirmed: bool,
+    /// No other replica can have been elected.
+    pub sole_voter: bool,
     pub transferring: bool,
     /// The ISR size, including potential members just after an election.
     pub in_sync: usize,
@@ -60,6 +72,8 @@ enum ProducerCheck {
         base_offset: i64,
         end_offset: i64,
     },
+    /// Invalid, provided that this replica is still the leader.
+    Fatal(PartitionError),
 }
 
 /// Per-partition limits on in-flight appends.
@@ -79,6 +93,7 @@ pub(crate) struct Leader {
     queued_waiters: Vec<Waiter>,
     waiters: VecDeque<Waiter>,
     bytes: usize,
+    rejections: VecDeque<Rejection>,
     /// Pending deletions with their log indexes.
     deletions: VecDeque<(u64, DeleteReply)>,
     /// The last log start offset proposed by retention.
@@ -119,6 +134,7 @@ impl Leader {
             queued_waiters: Vec::new(),
             waiters: VecDeque::new(),
             bytes: 0,
+            rejections: VecDeque::new(),
             deletions: VecDeque::new(),
             retention_start: 0,
             transactional_end: next_offset,
@@ -175,10 +191,20 @@ impl Leader {
             Ok(ProducerCheck::New) => {}
             Ok(ProducerCheck::Duplicate { base_offset, end_offset }) => {
                 let appended = Appended { base_offset, ..appended };
-                self.wait(Waiter { end_offset, bytes: 0, acks: options.acks, appended, reply });
+                self.queued_waiters.push(Waiter {
+                    end_offset,
+                    bytes: 0,
+                    acks: options.acks,
+                    appended,
+                    reply,
+                });
                 return Ok(());
             }
-            Err(error) => return Err((error, reply)),
+            Ok(ProducerCheck::Fatal(error)) if !status.sole_voter => {
+                self.rejections.push_back(Rejection { barrier: None, error, reply });
+                return Ok(());
+            }
+            Ok(ProducerCheck::Fatal(error)) | Err(error) => return Err((error, reply)),
         }
         let stamped = self.stamp(batch, config, status.now.wall_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
@@ -191,7 +217,7 @@ impl Leader {
         self.bytes += stamped.len();
         let (end_offset, bytes) = (self.next_offset, stamped.len());
         self.queued.push(stamped);
-        self.wait(Waiter { end_offset, bytes, acks: options.acks, appended, reply });
+        self.queued_waiters.push(Waiter { end_offset, bytes, acks: options.acks, appended, reply });
         Ok(())
     }
 
@@ -215,6 +241,7 @@ impl Leader {
             }
             false => self.producers.check(header, checks.transaction_v2),
         };
+        let fatal = |error| Ok(ProducerCheck::Fatal(error));
         match verdict {
             Verdict::New => {}
             Verdict::Duplicate(first) => {
@@ -226,13 +253,10 @@ impl Leader {
                 let end_offset = self.next_offset;
                 return Ok(ProducerCheck::Duplicate { base_offset: end_offset, end_offset });
             }
-            // A deposed leader may misjudge a valid batch. Producers treat the errors below as
-            // fatal, so only a confirmed leader returns them.
-            _ if !status.confirmed => return Err(PartitionError::NotLeader { leader: None }),
-            Verdict::OutOfOrder => return Err(PartitionError::OutOfOrderSequence),
-            Verdict::StaleEpoch => return Err(PartitionError::InvalidProducerEpoch),
-            Verdict::NotInTransaction => return Err(PartitionError::InvalidTransaction),
-            Verdict::CoordinatorFenced => return Err(PartitionError::CoordinatorFenced),
+            Verdict::OutOfOrder => return fatal(PartitionError::OutOfOrderSequence),
+            Verdict::StaleEpoch => return fatal(PartitionError::InvalidProducerEpoch),
+            Verdict::NotInTransaction => return fatal(PartitionError::InvalidTransaction),
+            Verdict::CoordinatorFenced => return fatal(PartitionError::CoordinatorFenced),
         }
         let begins = header.is_transactional() && !self.producers.in_transaction(id, epoch);
         if begins && !header.is_control() {
@@ -314,9 +338,7 @@ impl Leader {
         if options.expected_end.is_some_and(|end| end != self.next_offset) {
             return Err(PartitionError::EndMoved);
         }
-        if self.waiters.len() + self.queued_waiters.len() >= self.limits.appends
-            || self.bytes >= self.limits.bytes
-        {
+        if self.waiting() >= self.limits.appends || self.bytes >= self.limits.bytes {
             return Err(PartitionError::Overloaded);
         }
         if options.acks == Acks::All && status.in_sync < config.min_insync_replicas {
@@ -347,17 +369,18 @@ impl Leader {
         batch.freeze()
     }
 
-    fn wait(&mut self, waiter: Waiter) {
-        self.queued_waiters.push(waiter);
-    }
-
-    /// Proposes all queued batches to Raft.
+    /// Proposes all queued batches to Raft, and one barrier for all new rejections.
     ///
     /// # Errors
     /// If Raft rejects the proposal. The leader state must then be discarded.
     pub fn propose(&mut self, raft: &mut RaftGroup) -> Result<(), headrace_raft::ProposeError> {
         if !self.queued.is_empty() {
             raft.propose(std::mem::take(&mut self.queued))?;
+        }
+        if self.rejections.back().is_some_and(|rejection| rejection.barrier.is_none()) {
+            let barrier = Some(raft.propose_barrier()?);
+            let new = self.rejections.iter_mut().rev().take_while(|r| r.barrier.is_none());
+            new.for_each(|rejection| rejection.barrier = barrier);
         }
         for waiter in self.queued_waiters.drain(..) {
             if waiter.acks == Acks::None {
@@ -391,12 +414,22 @@ impl Leader {
         }
     }
 
+    /// Sends the rejections whose barriers a majority has replicated, up to `index`.
+    pub fn confirm_rejections(&mut self, index: u64) {
+        while self.rejections.front().and_then(|r| r.barrier).is_some_and(|entry| entry <= index) {
+            let Some(Rejection { error, reply, .. }) = self.rejections.pop_front() else { return };
+            let _ = reply.send(Err(error));
+        }
+    }
+
+    /// Returns the number of appends that await their response.
+    fn waiting(&self) -> usize {
+        self.waiters.len() + self.queued_waiters.len() + self.rejections.len()
+    }
+
     /// Returns whether no request is pending.
     pub fn is_idle(&self) -> bool {
-        self.queued.is_empty()
-            && self.queued_waiters.is_empty()
-            && self.waiters.is_empty()
-            && self.deletions.is_empty()
+        self.queued.is_empty() && self.waiting() == 0 && self.deletions.is_empty()
     }
 
     /// Proposes `offset` as the log start offset, after any queued batches.
@@ -434,12 +467,7 @@ impl Leader {
 
     /// Fails all pending requests with `NotLeader`.
     pub fn step_down(self, leader: Option<NodeId>) {
-        for (_, reply) in self.deletions {
-            let _ = reply.send(Err(PartitionError::NotLeader { leader }));
-        }
-        for waiter in self.waiters.into_iter().chain(self.queued_waiters) {
-            let _ = waiter.reply.send(Err(PartitionError::NotLeader { leader }));
-        }
+        self.fail(&PartitionError::NotLeader { leader });
     }
 
     /// Fails all pending requests with `error`.
@@ -447,14 +475,10 @@ impl Leader {
         for (_, reply) in self.deletions {
             let _ = reply.send(Err(error.clone()));
         }
-        for waiter in self.waiters.into_iter().chain(self.queued_waiters) {
-            let _ = waiter.reply.send(Err(error.clone()));
+        let appends = self.waiters.into_iter().chain(self.queued_waiters).map(|w| w.reply);
+        for reply in appends.chain(self.rejections.into_iter().map(|r| r.reply)) {
+            let _ = reply.send(Err(error.clone()));
         }
-    }
-
-    #[cfg(test)]
-    pub fn waiting(&self) -> usize {
-        self.waiters.len() + self.queued_waiters.len()
     }
 }
 
@@ -492,7 +516,7 @@ mod tests {
     fn status() -> LeaderStatus {
         LeaderStatus {
             established: true,
-            confirmed: true,
+            sole_voter: true,
             transferring: false,
             in_sync: 3,
             log_start: 0,

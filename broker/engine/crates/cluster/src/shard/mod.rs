@@ -324,7 +324,7 @@ impl Shard {
         options: crate::partition::AppendOptions,
         reply: crate::partition::leader::AppendReply,
     ) {
-        let (bytes, lease_ms) = (batch.len() as u64, self.config.lease_ms());
+        let bytes = batch.len() as u64;
         if let Err(error) = self.check_free_space(group, &batch) {
             let _ = reply.send(Err(error));
             return;
@@ -334,7 +334,7 @@ impl Shard {
             let _ = reply.send(Err(self.unavailable_error(group)));
             return;
         };
-        let leader_status = replica.leader_status(lease_ms, self.now);
+        let leader_status = replica.leader_status(self.now);
         if replica.leader.is_none() {
             let status = replica.raft.status();
             let local_id = peer_of(self.config.node);

@@ -188,17 +188,13 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    /// Leadership is treated as confirmed for `lease_ms` after a majority responds.
-    pub fn leader_status(&self, lease_ms: i64, now: Moment) -> LeaderStatus {
+    pub fn leader_status(&self, now: Moment) -> LeaderStatus {
         let status = self.raft.status();
         let members = &self.app.borrow().members;
-        let responded =
-            |s: &IsrTracker| s.majority_responded(&members.voters, lease_ms, now.monotonic_ms);
-        let confirmed = self.in_sync.as_ref().is_some_and(responded);
         let sole_member = members.voters.len() + members.learners.len() <= 1;
         LeaderStatus {
             established: status.established,
-            confirmed,
+            sole_voter: members.voters.len() == 1,
             transferring: self.raft.transferring(),
             in_sync: self.in_sync.as_ref().map_or(1, IsrTracker::potential_size),
             log_start: self.app.borrow().log_start(&self.log),
@@ -404,6 +400,7 @@ impl Replica {
             replicas_at: &replicas_at,
         };
         leader.acknowledge(&self.config, &progress);
+        leader.confirm_rejections(acknowledged);
         let app = self.app.borrow();
         let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
         let matched =
