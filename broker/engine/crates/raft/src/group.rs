@@ -281,8 +281,8 @@ impl RaftGroup {
     }
 
     /// The members as of the last applied entry.
-    pub fn members(&self) -> ConfState {
-        self.raw.store().members.borrow().clone()
+    pub fn members(&self) -> &ConfState {
+        &self.raw.store().members
     }
 
     pub fn hard_state(&self) -> HardState {
@@ -641,7 +641,7 @@ impl RaftGroup {
         }
         if let Some(snapshot) = &snapshot {
             self.applied_to = self.applied_to.max(snapshot.index);
-            *self.raw.store().members.borrow_mut() = snapshot.members.clone();
+            self.raw.mut_store().members = snapshot.members.clone();
         }
         let group_ready = GroupReady {
             messages_now,
@@ -691,9 +691,7 @@ impl RaftGroup {
         self.raw.advance_append_async(ready);
         for change in changes {
             match self.raw.apply_conf_change(&change.conf_change()) {
-                Ok(members) => {
-                    *self.raw.store().members.borrow_mut() = ConfState::from_raft(&members);
-                }
+                Ok(members) => self.raw.mut_store().members = ConfState::from_raft(&members),
                 Err(error) => {
                     let name = &self.config.name;
                     tracing::error!(partition = %name, %error, ?change, "membership change failed");
@@ -708,9 +706,8 @@ impl RaftGroup {
     /// raft-rs keeps a removed leader in office, where it cannot make progress and panics on the
     /// next persisted entry.
     fn step_down_if_removed(&mut self) {
-        let raft = &mut self.raw.raft;
-        if raft.state == StateRole::Leader && !raft.promotable() {
-            raft.become_follower(raft.term, raft::INVALID_ID);
+        if !self.raw.raft.promotable() {
+            self.step_down();
         }
     }
 

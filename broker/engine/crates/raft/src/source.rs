@@ -1,6 +1,6 @@
 //! [`EntrySource`], the read interface to a group's log, and its raft-rs adapter.
 
-use std::cell::{Cell, RefCell};
+use std::cell::Cell;
 
 use bytes::Bytes;
 use raft::eraftpb::{self, Entry};
@@ -106,7 +106,8 @@ pub trait EntrySource {
     /// Returns a batch's end offset. Must be defined for `first_index - 1 ..= last_index`.
     fn end_offset_at(&self, index: u64) -> i64;
     /// Builds a snapshot of the state just before `first_index`. Failures are retried later.
-    fn snapshot(&self) -> Result<Snapshot, SourceError>;
+    /// `members` are those as of the last applied entry.
+    fn snapshot(&self, members: &ConfState) -> Result<Snapshot, SourceError>;
 }
 
 /// Implements raft-rs's `Storage` for an [`EntrySource`].
@@ -114,7 +115,7 @@ pub(crate) struct Adapter {
     pub(crate) source: Box<dyn EntrySource>,
     pub(crate) initial: HardState,
     /// The members as of the last applied entry.
-    pub(crate) members: RefCell<ConfState>,
+    pub(crate) members: ConfState,
     /// Set while committed entries are being read for applying.
     pub(crate) applying: Cell<bool>,
     /// Whether the last such read failed.
@@ -128,7 +129,7 @@ impl Adapter {
         members: ConfState,
     ) -> Adapter {
         let (applying, unreadable) = (Cell::new(false), Cell::new(false));
-        Adapter { source, initial, members: RefCell::new(members), applying, unreadable }
+        Adapter { source, initial, members, applying, unreadable }
     }
 }
 
@@ -147,7 +148,7 @@ impl Storage for Adapter {
             commit: self.initial.commit,
             ..eraftpb::HardState::default()
         };
-        Ok(RaftState::new(hard, self.members.borrow().to_raft()))
+        Ok(RaftState::new(hard, self.members.to_raft()))
     }
 
     fn entries(
@@ -190,13 +191,13 @@ impl Storage for Adapter {
 
     fn snapshot(&self, request_index: u64, to: u64) -> raft::Result<eraftpb::Snapshot> {
         let unavailable = || raft::Error::Store(StorageError::SnapshotTemporarilyUnavailable);
-        let snapshot = self.source.snapshot().map_err(|_| unavailable())?;
+        let snapshot = self.source.snapshot(&self.members).map_err(|_| unavailable())?;
         if snapshot.index < request_index || snapshot.index == 0 {
             return Err(unavailable());
         }
         // The receiver rejects a snapshot that does not list it, which happens until the entry that
         // adds it has been applied.
-        let mut members = self.members.borrow().clone();
+        let mut members = self.members.clone();
         if !members.contains(to) {
             members.learners.push(to);
             members.learners.sort_unstable();

@@ -33,7 +33,7 @@ impl EntrySource for MemoryLog {
         0
     }
 
-    fn snapshot(&self) -> Result<Snapshot, SourceError> {
+    fn snapshot(&self, _: &ConfState) -> Result<Snapshot, SourceError> {
         Err(SourceError::Compacted)
     }
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use gungraun::{library_benchmark, library_benchmark_group, main};
-use headrace_cluster::shard::{Input, NewReplica, Shard, ShardConfig};
+use headrace_cluster::shard::{Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
 use headrace_cluster::{
     Acks, AppendOptions, Appended, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
 };
@@ -168,19 +168,21 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         topic_id: Uuid::from_u128(1),
         partition: 0,
         members: ConfState { voters: vec![1, 2, 3], learners: Vec::new() },
-        preferred: Some(0),
-        log: LogConfig::default(),
-        config: PartitionConfig {
-            log_append_time: false,
-            min_insync_replicas: 2,
-            producer_expiration_ms: i64::MAX,
-            write_caching: false,
-            internal: false,
-        },
+        settings: Arc::new(ReplicaSettings {
+            preferred: Some(0),
+            log: LogConfig::default(),
+            config: PartitionConfig {
+                log_append_time: false,
+                min_insync_replicas: 2,
+                producer_expiration_ms: i64::MAX,
+                write_caching: false,
+                internal: false,
+            },
+            goal: None,
+        }),
         machine: None,
         broadcast_commit: false,
         campaign: id == 0,
-        goal: None,
         joining: false,
         sole_member: true,
         provisional: false,

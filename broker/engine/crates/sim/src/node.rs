@@ -9,8 +9,8 @@ use bytes::Bytes;
 use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
-    FreeSpace, Input, IterationOutput, NewReplica, Rates, Shard, ShardConfig, ShardEvent, Throttle,
-    Throttled,
+    FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard, ShardConfig,
+    ShardEvent, Throttle, Throttled,
 };
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
@@ -259,9 +259,7 @@ impl SimNode {
             match (self.holds(group), open.contains(&group)) {
                 (true, false) => shard.open_now(new, now).map_err(|e| e.to_string())?,
                 (true, true) => {
-                    let NewReplica { preferred, log, config, goal, .. } = new;
-                    let input = Input::Configure { group, preferred, log, config, goal };
-                    shard.handle(input, now);
+                    shard.handle(Input::Configure { group, settings: new.settings }, now)
                 }
                 (false, true) => {
                     let reply = tokio::sync::oneshot::channel().0;
@@ -287,12 +285,7 @@ impl SimNode {
             Some(partition) => partition.target()[0],
             None => i32::try_from(group % self.members.voters.len() as u64).unwrap_or(0),
         };
-        NewReplica {
-            group,
-            name: format!("sim/{group}").into(),
-            topic_id: Uuid::from_u128(u128::from(group) + 1),
-            partition: 0,
-            members: partition.map_or(self.members.clone(), |p| peers(p.initial_voters())),
+        let settings = ReplicaSettings {
             preferred: Some(preferred),
             log: LogConfig {
                 segment_bytes: SEGMENT_BYTES,
@@ -308,10 +301,18 @@ impl SimNode {
                 write_caching: self.write_caching && !machine,
                 internal: false,
             },
+            goal: partition.map(Partition::goal),
+        };
+        NewReplica {
+            group,
+            name: format!("sim/{group}").into(),
+            topic_id: Uuid::from_u128(u128::from(group) + 1),
+            partition: 0,
+            members: partition.map_or(self.members.clone(), |p| peers(p.initial_voters())),
+            settings: Arc::new(settings),
             machine: machine.then(|| Box::new(HashMachine::new(self.chain.clone())) as _),
             broadcast_commit: machine,
             campaign: preferred == self.id,
-            goal: partition.map(Partition::goal),
             joining: partition.is_some_and(|p| p.adding.contains(&self.id)),
             sole_member: false,
             provisional: false,

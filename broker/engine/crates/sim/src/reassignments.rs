@@ -122,7 +122,7 @@ impl Reassignments {
         let partitions = image.partitions();
         let reports = |node: &SimNode, p: &Partition| {
             let shared = node.shard.as_ref().and_then(|shard| shard.shared(p.group));
-            shared.is_some_and(|shared| shared.reached_goal() == Some(p.target_version))
+            shared.is_some_and(|shared| shared.view().reached_goal == Some(p.target_version))
         };
         let done = |p: &&Partition| p.is_reassigning() && nodes.iter().any(|node| reports(node, p));
         partitions.filter(done).map(|p| (p.group, p.goal())).collect()

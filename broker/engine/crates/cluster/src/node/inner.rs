@@ -58,7 +58,7 @@ pub type BoxFuture<T> = std::pin::Pin<Box<dyn std::future::Future<Output = T> + 
 #[derive(Clone, Debug)]
 pub(crate) struct HostedReplica {
     pub handle: PartitionHandle,
-    pub settings: super::reconcile::ReplicaSettings,
+    pub settings: Arc<crate::shard::ReplicaSettings>,
 }
 
 /// All of a node's state outside of its shards.

@@ -19,12 +19,11 @@ use super::throttle;
 use crate::controller::health;
 use crate::identity::InitialMember;
 use crate::image::{
-    ClusterConfig, Image, NodeId, Partition, ReplicaGoal, ReplicaGroupId, TimestampType, Topic,
-    CONTROLLER_GROUP,
+    ClusterConfig, Image, NodeId, Partition, ReplicaGroupId, TimestampType, Topic, CONTROLLER_GROUP,
 };
 use crate::partition::in_sync::peer_of;
 use crate::partition::PartitionConfig;
-use crate::shard::{Input, NewReplica, PartitionHandle};
+use crate::shard::{Input, NewReplica, PartitionHandle, ReplicaSettings};
 
 /// Interval between passes when the metadata has not changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -35,15 +34,6 @@ const MAX_CONCURRENT_OPENS: usize = 256;
 /// Small, because the controller state is small.
 const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
-/// The part of the metadata that configures a replica.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ReplicaSettings {
-    pub preferred: Option<NodeId>,
-    pub log: LogConfig,
-    pub config: PartitionConfig,
-    pub goal: Option<ReplicaGoal>,
-}
-
 struct DesiredReplica {
     name: Arc<str>,
     topic_id: Uuid,
@@ -51,7 +41,7 @@ struct DesiredReplica {
     initial_members: Vec<NodeId>,
     joining: bool,
     sole_member: bool,
-    settings: ReplicaSettings,
+    settings: Arc<ReplicaSettings>,
 }
 
 fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -> ReplicaSettings {
@@ -104,7 +94,7 @@ fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<ReplicaGroupId,
                     initial_members: p.initial_voters().to_vec(),
                     joining: p.adding.contains(&local_id),
                     sole_member: p.replicas == [local_id],
-                    settings: settings(topic, image.local_config(), p),
+                    settings: settings(topic, image.local_config(), p).into(),
                 };
                 replicas.insert(p.group, desired);
             }
@@ -115,7 +105,12 @@ fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<ReplicaGroupId,
 
 /// Returns the controller group's initial Raft configuration.
 pub(super) fn initial_conf_state(members: &[InitialMember]) -> ConfState {
-    let mut voters: Vec<u64> = members.iter().map(|f| peer_of(f.node_id)).collect();
+    voters(members.iter().map(|member| member.node_id))
+}
+
+/// Returns a Raft configuration in which all `nodes` vote.
+pub(super) fn voters(nodes: impl Iterator<Item = NodeId>) -> ConfState {
+    let mut voters: Vec<u64> = nodes.map(peer_of).collect();
     voters.sort_unstable();
     ConfState { voters, learners: Vec::new() }
 }
@@ -128,8 +123,7 @@ pub(super) async fn reopen(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<
     let local_id = inner.identity().node_id.ok_or("the node has no id")?;
     let desired = desired_replicas(&inner.view.image(), local_id).remove(&group);
     let desired = desired.ok_or("this node has no replica of the partition")?;
-    let (inner, replica, settings) = prepare(inner, local_id, group, &desired);
-    open(&inner, replica, settings).await
+    open(inner, prepare(local_id, group, &desired)).await
 }
 
 /// Opens the local controller replica.
@@ -159,19 +153,16 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         topic_id: Uuid::nil(),
         partition: 0,
         members: initial_conf_state(&members),
-        preferred: None,
-        log: settings.log.clone(),
-        config: settings.config,
+        settings: Arc::new(settings),
         machine: Some(Box::new(ControllerMachine::new(local_id, inner.view.clone()))),
         broadcast_commit: true,
         campaign: members.first().is_some_and(|f| f.node_id == local_id),
-        goal: None,
         joining: false,
         // With more seeds, a lost log entry may have made another node a voter.
         sole_member: members.len() == 1 && inner.config.seeds.len() == 1,
         provisional: false,
     };
-    open(inner, replica, settings).await
+    open(inner, replica).await
 }
 
 /// The inputs of the last pass that found nothing to do.
@@ -225,9 +216,9 @@ async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool 
     for chunk in missing.chunks(MAX_CONCURRENT_OPENS) {
         let mut opening = tokio::task::JoinSet::new();
         for &group in chunk {
-            let (inner, replica, settings) = prepare(inner, local_id, group, &desired[&group]);
+            let (inner, replica) = (inner.clone(), prepare(local_id, group, &desired[&group]));
             let replica = NewReplica { provisional: !registered, ..replica };
-            opening.spawn(async move { open(&inner, replica, settings).await });
+            opening.spawn(async move { open(&inner, replica).await });
         }
         for outcome in opening.join_all().await {
             if let Err(reason) = outcome {
@@ -279,36 +270,25 @@ fn compare(
     (missing, changed, obsolete)
 }
 
-fn prepare(
-    inner: &Arc<Inner>,
-    local_id: NodeId,
-    group: ReplicaGroupId,
-    desired: &DesiredReplica,
-) -> (Arc<Inner>, NewReplica, ReplicaSettings) {
-    let mut voters: Vec<u64> = desired.initial_members.iter().map(|&node| peer_of(node)).collect();
-    voters.sort_unstable();
-    let replica = NewReplica {
+fn prepare(local_id: NodeId, group: ReplicaGroupId, desired: &DesiredReplica) -> NewReplica {
+    NewReplica {
         group,
         name: desired.name.clone(),
         topic_id: desired.topic_id,
         partition: desired.partition,
-        members: ConfState { voters, learners: Vec::new() },
-        preferred: desired.settings.preferred,
-        log: desired.settings.log.clone(),
-        config: desired.settings.config,
+        members: voters(desired.initial_members.iter().copied()),
+        settings: desired.settings.clone(),
         machine: None,
         broadcast_commit: false,
         campaign: desired.settings.preferred == Some(local_id),
-        goal: desired.settings.goal.clone(),
         joining: desired.joining,
         sole_member: desired.sole_member,
         provisional: false,
-    };
-    (inner.clone(), replica, desired.settings.clone())
+    }
 }
 
-async fn open(inner: &Inner, replica: NewReplica, settings: ReplicaSettings) -> Result<(), String> {
-    let group = replica.group;
+async fn open(inner: &Inner, replica: NewReplica) -> Result<(), String> {
+    let (group, settings) = (replica.group, replica.settings.clone());
     let shard = inner.shard(group).ok_or("the shards are stopped")?;
     let (reply, opened) = oneshot::channel();
     let input = Input::Open { replica: Box::new(replica), reply };
@@ -327,8 +307,7 @@ async fn open(inner: &Inner, replica: NewReplica, settings: ReplicaSettings) -> 
 
 fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {
     let Some(shard) = inner.shard(group) else { return };
-    let ReplicaSettings { preferred, log, config, goal } = desired.settings.clone();
-    if shard.try_send(Input::Configure { group, preferred, log, config, goal }).is_ok() {
+    if shard.try_send(Input::Configure { group, settings: desired.settings.clone() }).is_ok() {
         let mut hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner());
         if let Some(hosted) = hosted.get_mut(&group) {
             hosted.settings = desired.settings.clone();

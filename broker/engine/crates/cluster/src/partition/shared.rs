@@ -1,9 +1,9 @@
 //! Replica state published to other threads.
 
-use std::sync::atomic::{AtomicI32, AtomicI64, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64};
 use std::sync::Arc;
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::{ArcSwap, ArcSwapOption, Guard};
 use headrace_log::LogReader;
 use headrace_raft::ConfState;
 use tokio::sync::watch;
@@ -12,8 +12,21 @@ use super::aborted::AbortedTxns;
 use super::types::Offsets;
 use crate::image::{NodeId, ReplicaGroupId};
 
-const NO_LEADER: i32 = -1;
-const NO_VERSION: u64 = u64::MAX;
+/// A replica's view of its group. `Replica::publish` derives it and replaces it as a whole.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct GroupView {
+    /// This node is named only once it can serve.
+    pub leader: Option<NodeId>,
+    pub epoch: i32,
+    /// Whether this replica is serving as leader.
+    pub serving: bool,
+    /// The ISR. Known only on the leader.
+    pub in_sync: Vec<NodeId>,
+    /// The members as of the last applied entry.
+    pub members: ConfState,
+    /// The membership goal version that the group has reached. Known only on the leader.
+    pub reached_goal: Option<u64>,
+}
 
 /// Written by the owning shard and readable from any thread.
 pub struct PartitionShared {
@@ -22,10 +35,8 @@ pub struct PartitionShared {
     offsets: watch::Sender<Offsets>,
     pub reader: LogReader,
     aborted: Arc<AbortedTxns>,
-    leader: AtomicI32,
+    view: ArcSwap<GroupView>,
     fenced: ArcSwapOption<String>,
-    members: ArcSwap<ConfState>,
-    reached_goal: AtomicU64,
     /// Every member has the records below this offset. Written by `node/tombstones.rs`.
     pub replicated_offset: AtomicI64,
     /// Records appended as leader that `node/topic_metrics.rs` has not collected yet.
@@ -51,10 +62,8 @@ impl PartitionShared {
             offsets: watch::Sender::new(Offsets::default()),
             reader,
             aborted,
-            leader: AtomicI32::new(NO_LEADER),
+            view: ArcSwap::default(),
             fenced: ArcSwapOption::empty(),
-            members: ArcSwap::default(),
-            reached_goal: AtomicU64::new(NO_VERSION),
             replicated_offset: AtomicI64::new(0),
             appended_records: AtomicU64::new(0),
         }
@@ -65,7 +74,7 @@ impl PartitionShared {
     }
 
     /// Publishes new offsets and wakes subscribers if they changed.
-    pub fn publish(&self, offsets: Offsets) {
+    pub fn publish_offsets(&self, offsets: Offsets) {
         self.offsets.send_if_modified(|old| {
             let changed = *old != offsets;
             *old = offsets;
@@ -82,33 +91,21 @@ impl PartitionShared {
         &self.aborted
     }
 
-    pub fn members(&self) -> Arc<ConfState> {
-        self.members.load_full()
+    pub fn view(&self) -> Guard<Arc<GroupView>> {
+        self.view.load()
     }
 
-    pub fn set_members(&self, members: ConfState) {
-        self.members.store(Arc::new(members));
+    pub fn publish_view(&self, view: GroupView) {
+        self.view.store(Arc::new(view));
     }
 
-    pub fn set_reached_goal(&self, goal_version: Option<u64>) {
-        self.reached_goal.store(goal_version.unwrap_or(NO_VERSION), Ordering::Release);
-    }
-
-    /// Returns the membership goal version that the group has reached. Set only on the leader.
-    pub fn reached_goal(&self) -> Option<u64> {
-        Some(self.reached_goal.load(Ordering::Acquire)).filter(|&version| version != NO_VERSION)
-    }
-
-    pub fn set_leader(&self, leader: Option<NodeId>) {
-        self.leader.store(leader.unwrap_or(NO_LEADER), Ordering::Release);
-    }
-
-    pub fn leader(&self) -> Option<NodeId> {
-        Some(self.leader.load(Ordering::Acquire)).filter(|&id| id != NO_LEADER)
-    }
-
+    /// Publishes that the replica is out of service. Only the last known members remain.
     pub fn fence(&self, reason: &str) {
         self.fenced.store(Some(Arc::new(reason.to_string())));
+        self.publish_view(GroupView {
+            members: self.view().members.clone(),
+            ..GroupView::default()
+        });
         self.offsets.send_modify(|o| o.is_leader = false);
     }
 

@@ -53,7 +53,7 @@ impl Shard {
         let replica = self.replicas.get(&group).ok_or_else(|| self.unavailable_error(group))?;
         let offsets = replica.shared.offsets();
         if !offsets.is_leader || replica.leader.is_none() || replica.raft.transferring() {
-            return Err(PartitionError::NotLeader { leader: replica.shared.leader() });
+            return Err(PartitionError::NotLeader { leader: replica.shared.view().leader });
         }
         let (start, end) = (offsets.log_start, offsets.high_watermark);
         let offset = if before_offset == TO_HIGH_WATERMARK { end } else { before_offset };

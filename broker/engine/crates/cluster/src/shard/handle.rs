@@ -66,17 +66,17 @@ impl PartitionHandle {
 
     /// Returns the leader known to this replica.
     pub fn leader(&self) -> Option<NodeId> {
-        self.shared.leader()
+        self.shared.view().leader
     }
 
     /// Returns the group's members as of the last applied entry.
-    pub(crate) fn members(&self) -> Arc<ConfState> {
-        self.shared.members()
+    pub(crate) fn members(&self) -> ConfState {
+        self.shared.view().members.clone()
     }
 
     /// Returns the membership goal version that the group has reached. Set only on the leader.
     pub(crate) fn reached_goal(&self) -> Option<u64> {
-        self.shared.reached_goal()
+        self.shared.view().reached_goal
     }
 
     /// Returns whether all members are known to have the records of this replica's closed segments.
@@ -216,7 +216,7 @@ impl PartitionHandle {
         }
         match self.shared.fenced() {
             Some(reason) => Err(PartitionError::Fenced(reason)),
-            None => Err(PartitionError::NotLeader { leader: self.shared.leader() }),
+            None => Err(PartitionError::NotLeader { leader: self.shared.view().leader }),
         }
     }
 

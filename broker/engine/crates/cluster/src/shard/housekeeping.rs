@@ -122,7 +122,7 @@ impl Shard {
         self.update_quiescence(now_ms);
         for replica in self.replicas.values_mut() {
             let before_ms = match clock_is_confirmed {
-                true => wall_ms.saturating_sub(replica.config.producer_expiration_ms),
+                true => wall_ms.saturating_sub(replica.settings.config.producer_expiration_ms),
                 false => i64::MIN,
             };
             let log_start = replica.shared.offsets().log_start;
@@ -146,7 +146,7 @@ impl Shard {
             self.poison(error.to_string());
             return None;
         }
-        self.publish_offsets();
+        self.refresh_offsets();
         self.begin_repair(now_ms);
         if clock_is_confirmed {
             self.begin_clean(now);
@@ -190,17 +190,15 @@ impl Shard {
         self.store.borrow_mut().truncate_prefix(group, start).map_err(|e| e.to_string())
     }
 
-    /// Publishes offsets. For a quiescent group, only the log start offset can have changed.
-    fn publish_offsets(&self) {
-        let active =
-            self.quiescence.active().into_iter().filter_map(|group| self.replicas.get(&group));
+    /// Has the next iteration publish the offsets. For a quiescent group, only the log start offset
+    /// can have changed.
+    fn refresh_offsets(&mut self) {
         let start_moved = |replica: &&Replica| {
             let log_start = replica.app.borrow().log_start(&replica.log);
             log_start != replica.shared.offsets().log_start
         };
-        for replica in active.chain(self.replicas.values().filter(start_moved)) {
-            replica.shared.publish(replica.offsets(&replica.raft.status()));
-        }
+        self.dirty.extend(self.replicas.values().filter(start_moved).map(|replica| replica.group));
+        self.dirty.extend(self.quiescence.active());
     }
 
     fn states_due(&mut self, now_ms: i64) -> Option<StatesFile> {
@@ -270,7 +268,7 @@ fn successor(
     if draining.contains(&local_id) {
         return best_successor(replica, local_id, draining);
     }
-    let preferred = replica.preferred?;
+    let preferred = replica.settings.preferred?;
     if preferred == local_id || draining.contains(&preferred) {
         return None;
     }
@@ -288,7 +286,7 @@ pub(super) fn best_successor(
     let is_eligible = |node: NodeId| {
         node != local_id && !draining.contains(&node) && in_sync.nodes().contains(&node)
     };
-    if let Some(preferred) = replica.preferred.filter(|&node| is_eligible(node)) {
+    if let Some(preferred) = replica.settings.preferred.filter(|&node| is_eligible(node)) {
         return Some(preferred);
     }
     replica

@@ -26,6 +26,17 @@ const MAX_QUEUED: usize = 8 * 1024;
 /// Maximum queued bytes of batches and frames.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
 
+/// The part of the metadata that configures a replica. The node and the shard share one value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ReplicaSettings {
+    /// The preferred leader.
+    pub preferred: Option<NodeId>,
+    pub log: headrace_log::LogConfig,
+    pub config: PartitionConfig,
+    /// The target membership.
+    pub goal: Option<ReplicaGoal>,
+}
+
 /// A replica to be opened.
 pub struct NewReplica {
     pub group: ReplicaGroupId,
@@ -35,18 +46,13 @@ pub struct NewReplica {
     pub partition: i32,
     /// The initial members. Used only if the replica has no newer state.
     pub members: ConfState,
-    /// The preferred leader.
-    pub preferred: Option<NodeId>,
-    pub log: headrace_log::LogConfig,
-    pub config: PartitionConfig,
+    pub settings: Arc<ReplicaSettings>,
     /// `None` for an ordinary partition.
     pub machine: Option<Box<dyn StateMachine>>,
     /// Notifies followers of commits immediately. Used by the controller group.
     pub broadcast_commit: bool,
     /// Starts an election immediately if the group is new.
     pub campaign: bool,
-    /// The target membership.
-    pub goal: Option<ReplicaGoal>,
     /// The replica is joining an existing group. It neither votes nor campaigns until it has caught
     /// up, because an earlier replica on this node may have acknowledged entries.
     pub joining: bool,
@@ -90,13 +96,7 @@ pub enum Input {
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
     /// A topic's configuration or placement changed.
-    Configure {
-        group: ReplicaGroupId,
-        preferred: Option<NodeId>,
-        log: headrace_log::LogConfig,
-        config: PartitionConfig,
-        goal: Option<ReplicaGoal>,
-    },
+    Configure { group: ReplicaGroupId, settings: Arc<ReplicaSettings> },
     /// Transfers leadership to `to`, or to the best candidate.
     Transfer {
         group: ReplicaGroupId,

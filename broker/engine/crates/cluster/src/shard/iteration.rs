@@ -6,14 +6,13 @@ use std::sync::Arc;
 
 use headrace_env::Moment;
 use headrace_log::Store;
-use headrace_raft::{GroupReady, Payload, PeerId, RaftMessage, Status};
+use headrace_raft::{GroupReady, PeerId, RaftMessage, Status};
 
 use super::leadership::Change;
-use super::replica::{PublishedLeadership, Replica, Timing, Unsynced};
+use super::replica::{Replica, Timing, Unsynced};
 use super::{IterationOutput, Outbox, Shard, ShardEvent};
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
-use crate::partition::LeaderInfo;
 
 /// Maximum Raft readies per group and iteration.
 const MAX_READIES: usize = 16;
@@ -166,8 +165,7 @@ fn process(
     let status = replica.sync_role(peer_of(node), time)?;
     replica.advance_positions(&status);
     // Publish before acknowledging, so that a producer can immediately read its own record.
-    replica.shared.publish(replica.offsets(&status));
-    replica.shared.set_reached_goal(replica.reached_goal());
+    let event = replica.publish(&status, node);
     replica.acknowledge(&status);
     replica.apply_throttle(time.now.monotonic_ms);
     let recovered = replica.lost_log && !replica.raft.lost_log() && !replica.raft.in_doubt();
@@ -176,7 +174,7 @@ fn process(
         recovered,
         staged,
         has_more_work: replica.raft.has_ready(),
-        event: publish_leadership(replica, node),
+        event,
         change: leadership_change(replica, was_leader, &status, node),
     })
 }
@@ -233,16 +231,9 @@ fn handle_ready(
         let entries = std::mem::take(&mut ready.entries);
         replica.stage(&mut store.borrow_mut(), entries, ready.hard_state)?;
     }
-    let members_change =
-        ready.committed.iter().any(|e| matches!(e.payload, Payload::Membership { .. }));
     replica.apply(std::mem::take(&mut ready.committed), now.wall_ms);
     replica.raft.staged();
-    if members_change {
-        let members = replica.raft.members();
-        replica.shared.set_members(members.clone());
-        replica.app.borrow_mut().members = members;
-    }
-    if replica.config.write_caching && may_cache(&store.borrow(), group) {
+    if replica.settings.config.write_caching && may_cache(&store.borrow(), group) {
         let cache_acks = replica.raft.cached(&ready.messages_after_persist);
         outbox.send(group, cache_acks);
     }
@@ -269,27 +260,4 @@ fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady) -> 
         outbox.send(replica.group, messages);
     }
     false
-}
-
-/// Publishes the leadership state and returns an event if it changed.
-fn publish_leadership(replica: &mut Replica, node: NodeId) -> Option<ShardEvent> {
-    let status = replica.raft.status();
-    let leader = status.leader.map(node_of);
-    let in_sync = match &replica.in_sync {
-        Some(in_sync) => in_sync.nodes().to_vec(),
-        None => Vec::new(),
-    };
-    let epoch = i32::try_from(status.term).unwrap_or(i32::MAX);
-    let serving = status.established && replica.leader.is_some();
-    let current = PublishedLeadership { leader, epoch, serving, in_sync };
-    if current == replica.published {
-        return None;
-    }
-    // Do not advertise this node as leader until it can serve.
-    let advertised = current.leader.filter(|&leader| leader != node || serving);
-    replica.shared.set_leader(advertised);
-    let info =
-        advertised.map(|leader| LeaderInfo { leader, epoch, in_sync: current.in_sync.clone() });
-    replica.published = current;
-    Some(ShardEvent::Leadership { group: replica.group, info, serving, epoch })
 }

@@ -62,7 +62,7 @@ fn next_step(
 }
 
 fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Option<Step> {
-    let goal = replica.goal.as_ref()?;
+    let goal = replica.settings.goal.as_ref()?;
     let in_sync = replica.in_sync.as_ref()?;
     let logged_version = replica.app.borrow().goal_version;
     if goal.version < logged_version || replica.has_target_members() {
@@ -80,29 +80,7 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
         let (last_contact_ms, caught_up_ms) = in_sync.times_ms(peer);
         is_recent(last_contact_ms) && is_recent(caught_up_ms)
     };
-    next_step(&replica.raft.members(), &goal.nodes, local_id, in_sync.nodes(), is_caught_up)
-}
-
-impl Replica {
-    /// Returns whether the members match the goal and the log records its version.
-    pub(super) fn has_target_members(&self) -> bool {
-        self.goal.as_ref().is_none_or(|goal| {
-            self.app.borrow().goal_version == goal.version && self.has_members(&goal.nodes)
-        })
-    }
-
-    fn has_members(&self, nodes: &[NodeId]) -> bool {
-        let members = &self.app.borrow().members;
-        members.learners.is_empty()
-            && members.voters.len() == nodes.len()
-            && nodes.iter().all(|&node| members.voters.contains(&peer_of(node)))
-    }
-
-    /// Returns the goal version that the group has reached, if this replica is leader.
-    pub(super) fn reached_goal(&self) -> Option<u64> {
-        let done = self.raft.status().established && self.has_target_members();
-        self.goal.as_ref().filter(|_| done).map(|goal| goal.version)
-    }
+    next_step(replica.raft.members(), &goal.nodes, local_id, in_sync.nodes(), is_caught_up)
 }
 
 impl Shard {
@@ -115,7 +93,7 @@ impl Shard {
         let steps: Vec<(ReplicaGroupId, Step)> = self.replicas.iter().filter_map(step).collect();
         for (group, step) in steps {
             let Some(replica) = self.replicas.get(&group) else { continue };
-            let goal = replica.goal.as_ref().map_or(0, |goal| goal.version);
+            let goal = replica.settings.goal.as_ref().map_or(0, |goal| goal.version);
             match step {
                 Step::Change(change) => self.propose_membership(group, change, NO_GOAL),
                 Step::Finalize => {
@@ -147,12 +125,12 @@ impl Shard {
 
     /// Returns a group's members as of the last applied entry. For tests.
     pub fn members(&self, group: ReplicaGroupId) -> Option<ConfState> {
-        Some(self.replicas.get(&group)?.raft.members())
+        Some(self.replicas.get(&group)?.raft.members().clone())
     }
 
     /// Returns the leader epoch and ISR size that this leader last published. For tests.
     pub fn published_isr(&self, group: ReplicaGroupId) -> Option<(i32, usize)> {
-        let published = &self.replicas.get(&group)?.published;
+        let published = self.replicas.get(&group)?.shared.view();
         published.serving.then_some((published.epoch, published.in_sync.len()))
     }
 

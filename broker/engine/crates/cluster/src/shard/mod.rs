@@ -41,7 +41,7 @@ use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role
 use headrace_wire::batch::BatchHeader;
 
 pub use handle::{PartitionHandle, ReadResult};
-pub use input::{shard_queue, Input, NewReplica, ShardReceiver, ShardSender};
+pub use input::{shard_queue, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender};
 pub use machine::StateMachine;
 pub use space::FreeSpace;
 pub use state::StatesFile;
@@ -264,11 +264,11 @@ impl Shard {
             Input::Remove { group, moved, reply } => {
                 let _ = reply.send(self.remove(group, moved));
             }
-            Input::Configure { group, preferred, log, config, goal } => {
+            Input::Configure { group, settings } => {
                 self.touch(group);
-                self.store.borrow_mut().set_config(group, log);
+                self.store.borrow_mut().set_config(group, settings.log.clone());
                 if let Some(replica) = self.replicas.get_mut(&group) {
-                    (replica.preferred, replica.config, replica.goal) = (preferred, config, goal);
+                    replica.settings = settings;
                 }
             }
             Input::Transfer { group, to, reply } => {
@@ -348,7 +348,7 @@ impl Shard {
         self.guarded(group, |replica, _| {
             let leader = replica.leader.as_mut().ok_or("no longer the leader")?;
             let before = leader.next_offset();
-            leader.append(batch, options, &replica.config, &leader_status, reply);
+            leader.append(batch, options, &replica.settings.config, &leader_status, reply);
             appended = leader.next_offset().abs_diff(before);
             if !is_marker {
                 replica.shared.appended_records.fetch_add(appended, Ordering::Relaxed);
@@ -437,7 +437,6 @@ impl Shard {
         tracing::error!(partition = %replica.name, why = reason, "replica taken out of service");
         self.metrics.fenced_replicas.inc();
         replica.shared.fence(&reason);
-        replica.shared.set_leader(None);
         if let Some(leader) = replica.leader.take() {
             self.metrics.leaderships_lost.inc();
             leader.fail(&PartitionError::Fenced(reason.clone()));

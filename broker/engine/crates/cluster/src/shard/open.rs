@@ -17,7 +17,7 @@ use super::input::{NewReplica, OpenResult};
 use super::machine::StateMachine;
 use super::positions::Positions;
 use super::quiescence::Quiescence;
-use super::replica::{AppState, PublishedLeadership, Replica};
+use super::replica::{AppState, Replica};
 use super::source::LogSource;
 use super::state::{read_states, GroupState};
 use super::throttle::ReplicaThrottle;
@@ -130,7 +130,7 @@ impl Shard {
         let group = new.group;
         self.store
             .borrow_mut()
-            .create_log(group, meta, new.log.clone())
+            .create_log(group, meta, new.settings.log.clone())
             .map_err(|e| e.to_string())?;
         self.check_unapplied(group, &new.name, &new.members)?;
         let lost_log = self.lost_log(&new)?;
@@ -146,7 +146,8 @@ impl Shard {
         let hard_state = headrace_raft::HardState { term, vote, commit };
         let durable = PersistedState { hard_state, members: state.members.clone(), applied };
         // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
-        let in_doubt = new.config.write_caching && (self.boot.cache_lost || lost_log.is_some());
+        let in_doubt =
+            new.settings.config.write_caching && (self.boot.cache_lost || lost_log.is_some());
         let config = GroupConfig {
             broadcast_commit: new.broadcast_commit,
             lost_log,
@@ -173,9 +174,7 @@ impl Shard {
             raft,
             log,
             shared,
-            config: new.config,
-            preferred: new.preferred,
-            goal: new.goal,
+            settings: new.settings,
             app,
             machine,
             leader: None,
@@ -185,13 +184,11 @@ impl Shard {
             quiesce_offer: None,
             positions,
             eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
-            published: PublishedLeadership::default(),
             limits: self.config.limits(),
             lost_log: lost_log.is_some(),
             throttle_state: ReplicaThrottle::new(self.config.throttle.clone()),
         };
-        replica.shared.set_members(state.members);
-        replica.shared.publish(replica.offsets(&replica.raft.status()));
+        self.events.extend(replica.publish(&replica.raft.status(), self.config.node));
         Ok(replica)
     }
 

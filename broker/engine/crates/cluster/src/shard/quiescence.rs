@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use headrace_raft::{Body, RaftMessage, Role};
+use headrace_raft::{Body, ConfState, RaftMessage, Role};
 
 use super::replica::Replica;
 use super::Shard;
@@ -211,7 +211,7 @@ impl Shard {
             let notified = self.guarded(group, |replica, outbox| {
                 let status = replica.raft.status();
                 let body = Body::Quiesce { commit: status.commit };
-                let members = replica.app.borrow().members.voters.clone();
+                let members = replica.raft.members().voters.clone();
                 let peers = members.into_iter().filter(|&peer| peer != local_id);
                 let messages =
                     peers.map(|peer| (peer, RaftMessage { term: status.term, body: body.clone() }));
@@ -244,7 +244,7 @@ impl Shard {
             return;
         }
         let local_id = self.config.node;
-        let voters = replica.app.borrow().members.voters.clone();
+        let voters = replica.raft.members().voters.clone();
         let peers = voters.into_iter().map(node_of).filter(|&node| node != local_id).collect();
         // Stagger the wakeups.
         let spread_ms = (group % 64) as i64 * self.config.max_quiescence_ms / 128;
@@ -259,15 +259,14 @@ impl Shard {
 }
 
 fn leader_can_quiesce(replica: &Replica, idle_ms: i64, lease_ms: i64, now_ms: i64) -> bool {
-    let app = replica.app.borrow();
-    let voters = &app.members.voters;
+    let ConfState { voters, learners } = replica.raft.members();
     // Publish the full ISR first, or a returning follower would go unreported until the next
     // wakeup.
-    let isr_published = replica.published.in_sync.len() == voters.len();
+    let isr_published = replica.shared.view().in_sync.len() == voters.len();
     replica.machine.is_none()
         && isr_published
         && now_ms - replica.active_ms >= idle_ms
-        && app.members.learners.is_empty()
+        && learners.is_empty()
         && replica.raft.status().established
         && replica.in_sync.as_ref().is_some_and(|s| s.all_responded(voters, lease_ms, now_ms))
         && replica.leader.as_ref().is_some_and(|l| l.is_idle())

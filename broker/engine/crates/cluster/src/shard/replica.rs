@@ -14,29 +14,30 @@ use headrace_raft::{
 };
 use headrace_wire::batch::BatchHeader;
 
+use super::input::ReplicaSettings;
 use super::leadership::LeaderHistory;
 use super::machine::StateMachine;
 use super::positions::Positions;
 use super::state::{decode_snapshot, GroupState};
 use super::throttle::ReplicaThrottle;
-use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
+use super::ShardEvent;
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::aborted::AbortedTxns;
-use crate::partition::in_sync::{node_of, IsrTracker};
+use crate::partition::in_sync::{node_of, peer_of, IsrTracker};
 use crate::partition::leader::{AckProgress, InflightLimits, Leader, LeaderStatus};
 use crate::partition::producers::Producers;
-use crate::partition::shared::PartitionShared;
+use crate::partition::shared::{GroupView, PartitionShared};
 use crate::partition::snapshot;
-use crate::partition::{Offsets, PartitionConfig};
+use crate::partition::{LeaderInfo, Offsets};
 use crate::MAX_REPLICATED_BATCH_BYTES;
 
 /// Read size when a new leader scans its uncommitted tail.
 const TAIL_CHUNK_BYTES: u64 = 4 << 20;
 
-/// The membership and application state as of `index`.
+/// The application state as of `index`.
 pub(crate) struct AppState {
     pub index: u64,
     pub term: u64,
-    pub members: ConfState,
     /// The highest goal version recorded in the log.
     pub goal_version: u64,
     producers: Option<Producers>,
@@ -70,7 +71,6 @@ impl AppState {
         Ok(AppState {
             index: state.index,
             term: state.term,
-            members: state.members.clone(),
             goal_version: state.goal_version,
             producers,
             deleted_before,
@@ -84,9 +84,9 @@ impl AppState {
         Some(snapshot::encode(producers, &self.aborted.all(), self.deleted_before))
     }
 
-    pub fn state(&self, payload: Bytes) -> GroupState {
+    pub fn state(&self, members: &ConfState, payload: Bytes) -> GroupState {
         let AppState { index, term, goal_version, .. } = *self;
-        GroupState { index, term, members: self.members.clone(), goal_version, payload }
+        GroupState { index, term, members: members.clone(), goal_version, payload }
     }
 
     /// Applies a committed batch to the producer state.
@@ -137,15 +137,6 @@ pub(crate) struct Unsynced {
     pub round: u64,
 }
 
-/// The last published leadership state.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct PublishedLeadership {
-    pub leader: Option<NodeId>,
-    pub epoch: i32,
-    pub serving: bool,
-    pub in_sync: Vec<NodeId>,
-}
-
 /// The time and timeouts for one iteration.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
@@ -164,10 +155,7 @@ pub(crate) struct Replica {
     pub raft: RaftGroup,
     pub log: LogReader,
     pub shared: Arc<PartitionShared>,
-    pub config: PartitionConfig,
-    pub preferred: Option<NodeId>,
-    /// The target membership.
-    pub goal: Option<ReplicaGoal>,
+    pub settings: Arc<ReplicaSettings>,
     pub app: Rc<RefCell<AppState>>,
     pub machine: Option<Box<dyn StateMachine>>,
     pub leader: Option<Leader>,
@@ -180,7 +168,6 @@ pub(crate) struct Replica {
     pub positions: Positions,
     /// The deadline for campaigning without waiting for an election timeout.
     pub eager_until_ms: i64,
-    pub published: PublishedLeadership,
     pub limits: InflightLimits,
     /// The log is incomplete and still catching up.
     pub lost_log: bool,
@@ -190,7 +177,7 @@ pub(crate) struct Replica {
 impl Replica {
     pub fn leader_status(&self, now: Moment) -> LeaderStatus {
         let status = self.raft.status();
-        let members = &self.app.borrow().members;
+        let members = self.raft.members();
         let sole_member = members.voters.len() + members.learners.len() <= 1;
         LeaderStatus {
             established: status.established,
@@ -208,6 +195,26 @@ impl Replica {
         let all_applied = self.app.borrow().index >= self.raft.status().last_index;
         let settled = self.has_target_members() && self.unsynced.is_empty();
         all_applied && settled && self.raft.is_idle()
+    }
+
+    /// Returns whether the members match the goal and the log records its version.
+    pub fn has_target_members(&self) -> bool {
+        self.settings.goal.as_ref().is_none_or(|goal| {
+            self.app.borrow().goal_version == goal.version && self.has_members(&goal.nodes)
+        })
+    }
+
+    pub fn has_members(&self, nodes: &[NodeId]) -> bool {
+        let members = self.raft.members();
+        members.learners.is_empty()
+            && members.voters.len() == nodes.len()
+            && nodes.iter().all(|&node| members.voters.contains(&peer_of(node)))
+    }
+
+    /// Opens or closes the send window of each throttled follower.
+    pub fn apply_throttle(&mut self, now_ms: i64) {
+        let in_sync = self.in_sync.as_ref().map_or(&[][..], IsrTracker::nodes);
+        self.throttle_state.apply(self.group, &mut self.raft, in_sync, now_ms);
     }
 
     /// Replaces the log and state with a snapshot.
@@ -236,7 +243,6 @@ impl Replica {
         if let Some(machine) = &mut self.machine {
             machine.restore(&state.payload)?;
         }
-        self.shared.set_members(state.members);
         Ok(())
     }
 
@@ -292,7 +298,7 @@ impl Replica {
             Some(machine) => machine.snapshot(),
             None => app.payload().unwrap_or_default(),
         };
-        app.state(payload)
+        app.state(self.raft.members(), payload)
     }
 
     /// Creates or drops the leader state to match the Raft role, and returns Raft's status.
@@ -328,7 +334,7 @@ impl Replica {
                 }
             };
             self.leader = Some(Leader::new(epoch, self.log.end_offset(), producers, self.limits));
-            let voters = self.app.borrow().members.voters.len();
+            let voters = self.raft.members().voters.len();
             self.in_sync = Some(IsrTracker::new(
                 local_id,
                 voters,
@@ -362,7 +368,7 @@ impl Replica {
 
     /// Updates the positions and asserts their order.
     pub fn advance_positions(&mut self, status: &Status) {
-        let acknowledged = match self.config.write_caching && status.established {
+        let acknowledged = match self.settings.config.write_caching && status.established {
             true => self.raft.cached_commit(),
             false => status.commit,
         };
@@ -381,7 +387,7 @@ impl Replica {
             Ok(status.term),
             "a deposed leader must not reply"
         );
-        let (raft, log, caching) = (&self.raft, &self.log, self.config.write_caching);
+        let (raft, log, caching) = (&self.raft, &self.log, self.settings.config.write_caching);
         let written = if caching { raft.cached_index() } else { persisted };
         let replicas_at = |end_offset: i64| {
             raft.peers()
@@ -391,7 +397,7 @@ impl Replica {
                 })
                 .count()
         };
-        let voters = self.app.borrow().members.voters.len();
+        let voters = self.raft.members().voters.len();
         let progress = AckProgress {
             committed: log.end_offset_at(acknowledged),
             written: log.end_offset_at(written.min(last)),
@@ -399,7 +405,7 @@ impl Replica {
             majority: voters / 2 + 1,
             replicas_at: &replicas_at,
         };
-        leader.acknowledge(&self.config, &progress);
+        leader.acknowledge(&self.settings.config, &progress);
         leader.confirm_rejections(acknowledged);
         let app = self.app.borrow();
         let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
@@ -408,8 +414,39 @@ impl Replica {
         leader.acknowledge_deletions(matched.min().unwrap_or(0).min(app.index), app.log_start(log));
     }
 
-    /// Returns the offsets to publish to other threads.
-    pub fn offsets(&self, status: &Status) -> Offsets {
+    /// Derives and publishes everything that other threads see of this replica. Returns an event
+    /// if its view of the leadership changed.
+    pub fn publish(&self, status: &Status, local_id: NodeId) -> Option<ShardEvent> {
+        let epoch = i32::try_from(status.term).unwrap_or(i32::MAX);
+        let serving = status.established && self.leader.is_some();
+        self.shared.publish_offsets(self.offsets(epoch, serving));
+        let leader = status.leader.map(node_of).filter(|&leader| leader != local_id || serving);
+        let in_sync = self.in_sync.as_ref().map_or(&[][..], IsrTracker::nodes);
+        let members = self.raft.members();
+        let goal =
+            self.settings.goal.as_ref().filter(|_| status.established && self.has_target_members());
+        let reached_goal = goal.map(|goal| goal.version);
+        let old = self.shared.view();
+        let changed = (old.leader, old.epoch, old.serving, &old.in_sync[..])
+            != (leader, epoch, serving, in_sync);
+        if changed || old.members != *members || old.reached_goal != reached_goal {
+            let (in_sync, members) = (in_sync.to_vec(), members.clone());
+            self.shared.publish_view(GroupView {
+                leader,
+                epoch,
+                serving,
+                in_sync,
+                members,
+                reached_goal,
+            });
+        }
+        changed.then(|| {
+            let info = leader.map(|leader| LeaderInfo { leader, epoch, in_sync: in_sync.to_vec() });
+            ShardEvent::Leadership { group: self.group, info, serving, epoch }
+        })
+    }
+
+    fn offsets(&self, epoch: i32, is_leader: bool) -> Offsets {
         let (log, app) = (&self.log, self.app.borrow());
         let log_start = app.log_start(log);
         // An unreadable batch must not move the offsets back, or consumers would start over.
@@ -436,8 +473,8 @@ impl Replica {
             high_watermark,
             last_stable: last_stable.max(log_start),
             log_end: log.end_offset(),
-            epoch: i32::try_from(status.term).unwrap_or(i32::MAX),
-            is_leader: status.established && self.leader.is_some(),
+            epoch,
+            is_leader,
         }
     }
 }

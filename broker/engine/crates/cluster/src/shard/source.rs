@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use headrace_log::LogReader;
-use headrace_raft::{EntrySource, Snapshot, SourceError, StoredEntry};
+use headrace_raft::{ConfState, EntrySource, Snapshot, SourceError, StoredEntry};
 
 use super::replica::AppState;
 use super::state::{encode_snapshot, GroupState};
@@ -51,12 +51,12 @@ impl EntrySource for LogSource {
         self.log.end_offset_at(index)
     }
 
-    fn snapshot(&self) -> Result<Snapshot, SourceError> {
+    fn snapshot(&self, members: &ConfState) -> Result<Snapshot, SourceError> {
         let start = self.log.start();
         let app = self.app.borrow();
         let state = match app.payload() {
             // The state may be ahead of the log start. The receiver skips entries up to its index.
-            Some(payload) => app.state(payload),
+            Some(payload) => app.state(members, payload),
             None => GroupState::decode(start.app.clone())
                 .map_err(|_| SourceError::corrupt("the snapshot at the log start is corrupt"))?,
         };

@@ -35,7 +35,7 @@ impl Shard {
         }
         let is_exempt = |replica: &super::Replica| {
             let is_marker = BatchHeader::parse(batch).is_ok_and(|header| header.is_control());
-            let essential = replica.config.internal || is_marker;
+            let essential = replica.settings.config.internal || is_marker;
             replica.machine.is_some() || (self.free_space == FreeSpace::Low && essential)
         };
         match self.replicas.get(&group) {

@@ -8,9 +8,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use headrace_raft::{Body, Payload, PeerId, RaftMessage, Role};
+use headrace_raft::{Body, Payload, PeerId, RaftGroup, RaftMessage, Role};
 
-use super::replica::Replica;
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::node_of;
 
@@ -172,38 +171,40 @@ impl ReplicaThrottle {
             self.throttle.spend(group, node_of(*peer), is_learner, bytes.sum());
         }
     }
-}
 
-impl Replica {
     /// Opens or closes the send window of each throttled follower.
-    pub(super) fn apply_throttle(&mut self, now_ms: i64) {
-        let throttle = self.throttle_state.throttle.clone();
-        let learners = self.app.borrow().members.learners.clone();
+    pub fn apply(
+        &mut self,
+        group: ReplicaGroupId,
+        raft: &mut RaftGroup,
+        in_sync: &[NodeId],
+        now_ms: i64,
+    ) {
+        let (throttle, learners) = (&self.throttle, &raft.members().learners);
         let is_on = throttle.is_on.load(Ordering::Relaxed)
             || (!learners.is_empty() && throttle.limits_reassignments.load(Ordering::Relaxed));
-        if !is_on && self.throttle_state.throttled_peers.is_empty() {
+        if !is_on && self.throttled_peers.is_empty() {
             return;
         }
-        let status = self.raft.status();
-        let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
-        let majority = self.app.borrow().members.voters.len() / 2 + 1;
+        let (status, learners) = (raft.status(), learners.clone());
+        let majority = raft.members().voters.len() / 2 + 1;
         let can_throttle = status.role == Role::Leader && in_sync.len() >= majority;
         let lags = |peer: &PeerId| can_throttle && !in_sync.contains(&node_of(*peer));
-        let peers: Vec<PeerId> = self.raft.peers().map(|p| p.peer).collect();
+        let peers: Vec<PeerId> = raft.peers().map(|p| p.peer).collect();
         let allowed = peers.into_iter().map(|peer| {
             let (follower, is_learner) = (node_of(peer), learners.contains(&peer));
-            let allowed = || throttle.allows(self.group, follower, is_learner, now_ms);
+            let allowed = || throttle.allows(group, follower, is_learner, now_ms);
             (peer, lags(&peer).then(allowed).flatten())
         });
         for (peer, allowed) in allowed.collect::<Vec<_>>() {
             match allowed {
                 // Allow one in-flight message, so that each is charged before the next is sent.
                 Some(more) => {
-                    self.raft.set_window(peer, usize::from(more));
-                    self.throttle_state.throttled_peers.insert(peer, learners.contains(&peer));
+                    raft.set_window(peer, usize::from(more));
+                    self.throttled_peers.insert(peer, learners.contains(&peer));
                 }
-                None if self.throttle_state.throttled_peers.remove(&peer).is_some() => {
-                    self.raft.set_window(peer, usize::MAX);
+                None if self.throttled_peers.remove(&peer).is_some() => {
+                    raft.set_window(peer, usize::MAX);
                 }
                 None => {}
             }
