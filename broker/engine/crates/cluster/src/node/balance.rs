@@ -19,8 +19,7 @@ use crate::controller::balance::{
 use crate::controller::command::Reassignment;
 use crate::controller::lists::PartitionUsage;
 use crate::controller::{internal_topics, ControllerCommand};
-use crate::image::{Image, NodeId, Partition, ReplicaGroupId, CONTROLLER_GROUP};
-use crate::rpc::hello::Purpose;
+use crate::image::{Image, NodeId, Partition, ReplicaGroupId};
 use crate::rpc::messages::{NodeUsage, ReplicaUsage, Request, Response};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -52,13 +51,13 @@ pub(super) async fn local_usage(inner: &Arc<Inner>) -> NodeUsage {
     NodeUsage {
         disk_bytes,
         free_bytes,
-        replicas: inner.handles().into_iter().map(replica).collect(),
+        replicas: inner.replicas.handles().into_iter().map(replica).collect(),
     }
 }
 
 /// Returns the usage of each live node, omitting nodes that do not respond.
 pub(super) async fn node_usages(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId, NodeUsage> {
-    let local_id = inner.identity().node_id;
+    let local_id = inner.node_id();
     let mut requests = tokio::task::JoinSet::new();
     for id in image.nodes().map(|node| node.id).filter(|&id| inner.is_alive(id)) {
         let inner = inner.clone();
@@ -66,10 +65,7 @@ pub(super) async fn node_usages(inner: &Arc<Inner>, image: &Image) -> BTreeMap<N
             if Some(id) == local_id {
                 return Some((id, local_usage(&inner).await));
             }
-            let (address, hello) = (inner.node_address(id)?, inner.hello(Purpose::Requests));
-            let response =
-                inner.client.request(&address, &hello, &Request::Usage, REQUEST_TIMEOUT).await;
-            match response {
+            match inner.request(id, &Request::Usage, REQUEST_TIMEOUT).await? {
                 Ok(Response::Usage(load)) => Some((id, *load)),
                 _ => None,
             }
@@ -173,22 +169,17 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     let (mut usage, mut stability) = (ClusterUsage::default(), Stability::default());
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
         let image = inner.view.image();
-        if leader.is_none() || leader != inner.identity().node_id || image.feature_level() < 2 {
+        if !inner.is_controller() || image.feature_level() < 2 {
             (usage, stability) = (ClusterUsage::default(), Stability::default());
             continue;
         }
         expire_permit(&inner, &image).await;
         let drained = image.nodes().filter(|n| n.decommissioning && image.replica_count(n.id) == 0);
         // The controller leader must transfer leadership before it can be removed.
-        if let Some(drained) = drained.map(|n| n.id).find(|&id| Some(id) != leader) {
-            match controller::request(
-                &inner,
-                ControllerCommand::UnregisterNode { node_id: drained },
-            )
-            .await
-            {
+        if let Some(drained) = drained.map(|n| n.id).find(|&id| Some(id) != inner.node_id()) {
+            let command = ControllerCommand::UnregisterNode { node_id: drained };
+            match controller::request(&inner, command).await {
                 Ok(_) => tracing::info!(node = drained, "node decommissioned"),
                 Err(error) => {
                     tracing::debug!(%error, node = drained, "cannot unregister node; retrying")
@@ -262,7 +253,9 @@ async fn start_reassignments(
     usage: &ClusterUsage,
     rebalance: bool,
 ) {
-    let changes = next_changes(inner, image, usage, rebalance);
+    let changes = with_inputs(inner, image, usage, true, |inputs| {
+        plan(inputs, remaining_budget(image), rebalance)
+    });
     if changes.is_empty() {
         return;
     }
@@ -279,10 +272,6 @@ fn can_receive(inner: &Inner, image: &Image, id: NodeId) -> bool {
     in_service && inner.is_alive(id) && inner.degraded_reason_of(id).is_none()
 }
 
-fn has_leader(inner: &Inner, group: ReplicaGroupId) -> bool {
-    inner.leaders.get(group).is_some_and(|info| inner.is_alive(info.leader))
-}
-
 /// Calls `planner` with this node's view of the cluster.
 fn with_inputs<T>(
     inner: &Inner,
@@ -292,7 +281,7 @@ fn with_inputs<T>(
     planner: impl FnOnce(&BalanceInputs<'_>) -> T,
 ) -> T {
     let (can_receive, has_leader) =
-        (|id| can_receive(inner, image, id), |group| has_leader(inner, group));
+        (|id| can_receive(inner, image, id), |group| inner.has_live_leader(group));
     let (can_receive, has_leader) = (&can_receive, &has_leader);
     let (usage, disks) = (&usage.by_group, &usage.disks);
     planner(&BalanceInputs { image, sizes: usage, disks, can_receive, has_leader, preserve_manual })
@@ -307,17 +296,6 @@ pub(super) fn plan_reassignments(
 ) -> Vec<Reassignment> {
     let image = &inner.view.image();
     with_inputs(inner, image, usage, false, |inputs| plan_for(inputs, goal, budget))
-}
-
-fn next_changes(
-    inner: &Inner,
-    image: &Image,
-    usage: &ClusterUsage,
-    rebalance: bool,
-) -> Vec<Reassignment> {
-    with_inputs(inner, image, usage, true, |inputs| {
-        plan(inputs, remaining_budget(image), rebalance)
-    })
 }
 
 /// Returns how many more reassignments may start.

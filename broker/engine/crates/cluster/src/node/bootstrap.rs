@@ -12,8 +12,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use super::controller;
 use super::inner::Inner;
+use super::{controller, shard_threads};
 use crate::controller::command::NodeRegistration;
 use crate::controller::{ControllerCommand, ControllerReply, FEATURE_LEVEL_MAX};
 use crate::error::{ControllerError, StartError};
@@ -52,7 +52,7 @@ pub(crate) async fn bootstrap_or_join(inner: &Arc<Inner>) {
         }
     };
     for attempts in 0.. {
-        if inner.identity().node_id.is_some() {
+        if inner.node_id().is_some() {
             return;
         }
         let others = discover_seeds(inner).await;
@@ -74,7 +74,7 @@ pub(crate) async fn bootstrap_or_join(inner: &Arc<Inner>) {
         if let Err(reason) = outcome {
             log_once(reason, true);
         }
-        if inner.identity().node_id.is_none() {
+        if inner.node_id().is_none() {
             tokio::time::sleep(RETRY_INTERVAL).await;
         }
     }
@@ -82,13 +82,13 @@ pub(crate) async fn bootstrap_or_join(inner: &Arc<Inner>) {
 
 /// Returns this node's discovery response.
 pub(crate) fn discovery_info(inner: &Inner) -> DiscoveryInfo {
-    let identity = inner.identity();
+    let identity = inner.data_dir.identity();
     DiscoveryInfo {
         node_uuid: identity.node_uuid,
         node_id: identity.node_id,
         configured_id: inner.config.node_id,
         cluster_uuid: identity.cluster_uuid,
-        initial_members: inner.initial_members(),
+        initial_members: inner.data_dir.initial_members(),
         seeds: inner.config.seeds.clone(),
         empty_seed_starts_cluster: inner.config.empty_seed_starts_cluster,
         caller_decommissioned: false,
@@ -196,7 +196,7 @@ fn plan_joint_bootstrap(
 }
 
 async fn bootstrap(inner: &Arc<Inner>, initial_members: Vec<InitialMember>) -> Result<(), String> {
-    let identity = inner.identity();
+    let identity = inner.data_dir.identity();
     let local = initial_members.iter().find(|f| f.node_uuid == identity.node_uuid);
     let node_id = local.ok_or("this node is not an initial member")?.node_id;
     tracing::info!(node_id, founders = initial_members.len(), "bootstrapping a new cluster");
@@ -222,12 +222,12 @@ async fn join(inner: &Arc<Inner>, seed: &HostPort) -> Result<(), String> {
         Response::Failed { reason } => {
             // The controller rejected the request, so retrying will not help.
             let reason = format!("cannot join the cluster: {reason}");
-            inner.fail(StartError::Config { setting: "node_id", reason: reason.clone() });
+            inner.health.fail(StartError::Config { setting: "node_id", reason: reason.clone() });
             return Err(reason);
         }
         other => return Err(format!("unexpected response from seed {seed}: {other:?}")),
     };
-    let identity = inner.identity().joined(joined.cluster_uuid, joined.node_id);
+    let identity = inner.data_dir.identity().joined(joined.cluster_uuid, joined.node_id);
     let mut identity = identity.map_err(|e| e.to_string())?;
     identity.initial_members = joined.initial_members;
     if let Some(previous_id) =
@@ -259,10 +259,10 @@ async fn request_join(
 async fn activate(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> {
     let (threads, inner) = (&inner.env.threads, inner.clone());
     let activated = threads.spawn_blocking(move || {
-        let activated = inner.set_identity(identity).map_err(StartError::from);
-        activated.and_then(|()| inner.start_shards()).map_err(|error| {
+        let activated = inner.data_dir.set_identity(identity).map_err(StartError::from);
+        activated.and_then(|()| shard_threads::start(&inner)).map_err(|error| {
             let text = error.to_string();
-            inner.fail(error);
+            inner.health.fail(error);
             text
         })
     });
@@ -278,12 +278,12 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
             tokio::time::sleep(SEED_POLL_INTERVAL).await;
             continue;
         }
-        let local_cluster = inner.identity().cluster_uuid;
+        let local_cluster = inner.data_dir.identity().cluster_uuid;
         let others = discover_seeds(&inner).await;
         let responses = || others.iter().filter_map(|(_, peer)| peer.as_ref());
         if responses().any(|peer| peer.cluster_uuid == local_cluster && peer.caller_decommissioned)
         {
-            inner.fail(IdentityError::Decommissioned.into());
+            inner.health.fail(IdentityError::Decommissioned.into());
             return;
         }
         let members = responses().filter(|peer| peer.cluster_uuid == local_cluster);
@@ -295,14 +295,14 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
                 continue;
             };
             if let Some(id) = peer.node_id.filter(|&id| !inner.is_alive(id)) {
-                inner.record_address(id, seed.clone());
+                inner.addresses.record(id, seed.clone());
             }
         }
         let seed_clusters: Vec<_> =
             others.into_iter().filter_map(|(_, peer)| peer?.cluster_uuid).collect();
         if let (Some(found), Some(&expected)) = (local_cluster, seed_clusters.first()) {
             if seed_clusters.iter().all(|&seed_clusters| seed_clusters != found) {
-                inner.fail(IdentityError::OtherCluster { found, expected }.into());
+                inner.health.fail(IdentityError::OtherCluster { found, expected }.into());
                 return;
             }
         }
@@ -311,7 +311,7 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
 }
 
 pub(crate) fn registration(inner: &Inner) -> NodeRegistration {
-    let identity = inner.identity();
+    let identity = inner.data_dir.identity();
     let config = &inner.config;
     NodeRegistration {
         node_uuid: identity.node_uuid,
@@ -325,7 +325,7 @@ pub(crate) fn registration(inner: &Inner) -> NodeRegistration {
         feature_level_max: FEATURE_LEVEL_MAX,
         config_hash: config.config_hash.clone(),
         started_at_ms: inner.started_at_ms,
-        shards: inner.shards().len() as u64,
+        shards: inner.shards.all().len() as u64,
     }
 }
 
@@ -350,8 +350,8 @@ pub(crate) async fn handle_join(
     inner: &Arc<Inner>,
     mut registration: NodeRegistration,
 ) -> Response {
-    let initial_members = inner.initial_members();
-    let Some(cluster_uuid) = inner.identity().cluster_uuid else {
+    let initial_members = inner.data_dir.initial_members();
+    let Some(cluster_uuid) = inner.data_dir.identity().cluster_uuid else {
         return Response::NotLeader { leader: None };
     };
     if let Some((id, holder)) = conflicting_owner(inner, &initial_members, &registration) {

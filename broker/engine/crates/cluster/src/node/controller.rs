@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_wire::records::BatchBuilder;
-use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::controller_machine::Outcome;
@@ -16,7 +15,6 @@ use crate::error::{ControllerError, PartitionError};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::{Acks, AppendOptions, Progress};
 use crate::rpc::client::RequestError;
-use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
@@ -43,7 +41,7 @@ pub(crate) async fn request(
 ) -> Result<ControllerReply, ControllerError> {
     let deadline = Instant::now() + TIMEOUT;
     loop {
-        if inner.is_stopping() {
+        if inner.lifecycle.is_stopping() {
             return Err(ControllerError::ShuttingDown);
         }
         match attempt(inner, &command).await {
@@ -61,21 +59,19 @@ pub(crate) async fn request(
 }
 
 async fn attempt(inner: &Arc<Inner>, command: &ControllerCommand) -> Result<Outcome, AttemptError> {
-    let local_id = inner.identity().node_id.ok_or(AttemptError::Retry)?;
+    let local_id = inner.node_id().ok_or(AttemptError::Retry)?;
     let leader = inner.leaders.get(CONTROLLER_GROUP).ok_or(AttemptError::Retry)?.leader;
     if leader == local_id {
         return propose(inner, command.clone()).await;
     }
-    let address = inner.node_address(leader).ok_or(AttemptError::Retry)?;
-    let hello = inner.hello(Purpose::Requests);
     let request = Request::Controller(Box::new(command.clone()));
     let response = tokio::select! {
-        response = inner.client.request(&address, &hello, &request, TIMEOUT) => response,
+        response = inner.request(leader, &request, TIMEOUT) => response,
         () = superseded(inner, leader) => {
             return Err(AttemptError::Final(ControllerError::TimedOut));
         }
     };
-    match response {
+    match response.ok_or(AttemptError::Retry)? {
         Ok(Response::Applied { index, reply }) => Ok((index, reply)),
         Ok(Response::NotLeader { .. }) | Err(RequestError::NotSent(_)) => Err(AttemptError::Retry),
         Ok(Response::Failed { .. }) | Err(RequestError::Unknown(_)) => {
@@ -112,7 +108,7 @@ async fn wait_applied(
 
 /// Proposes a command as the controller's leader.
 async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outcome, AttemptError> {
-    let handle = inner.partition(CONTROLLER_GROUP).ok_or(AttemptError::Retry)?;
+    let handle = inner.replicas.get(CONTROLLER_GROUP).ok_or(AttemptError::Retry)?;
     let command = fill_in_inputs(inner, command);
     if let ControllerCommand::UnregisterNode { node_id } = command {
         let image = inner.view.image();
@@ -201,13 +197,10 @@ pub(crate) async fn transfer(
 ) -> Result<NodeId, PartitionError> {
     let no_leader = PartitionError::NotLeader { leader: None };
     let leader = inner.leaders.get(group).ok_or(no_leader.clone())?.leader;
-    if inner.identity().node_id == Some(leader) {
+    if inner.node_id() == Some(leader) {
         return transfer_local(inner, group, to).await;
     }
-    let address = inner.node_address(leader).ok_or(no_leader)?;
-    let hello = inner.hello(Purpose::Requests);
-    let request = Request::Transfer { group, to };
-    match inner.client.request(&address, &hello, &request, TIMEOUT).await {
+    match inner.request(leader, &Request::Transfer { group, to }, TIMEOUT).await.ok_or(no_leader)? {
         Ok(Response::Transferring { to }) => Ok(to),
         Ok(Response::NotLeader { leader }) => Err(PartitionError::NotLeader { leader }),
         Ok(Response::Failed { .. }) => Err(PartitionError::NotEnoughReplicas),
@@ -221,10 +214,7 @@ pub(crate) async fn transfer_local(
     group: ReplicaGroupId,
     to: Option<NodeId>,
 ) -> Result<NodeId, PartitionError> {
-    let shard = inner.shard(group).ok_or(PartitionError::ShuttingDown)?;
-    let (reply, response) = oneshot::channel();
-    shard.try_send(Input::Transfer { group, to, reply })?;
-    response.await.unwrap_or(Err(PartitionError::ShuttingDown))
+    inner.shards.call(group, |reply| Input::Transfer { group, to, reply }).await?
 }
 
 /// Queries a group's leader for replication progress.
@@ -234,12 +224,10 @@ pub(crate) async fn progress(
 ) -> Result<Progress, PartitionError> {
     let no_leader = PartitionError::NotLeader { leader: None };
     let leader = inner.leaders.get(group).ok_or(no_leader.clone())?.leader;
-    if inner.identity().node_id == Some(leader) {
+    if inner.node_id() == Some(leader) {
         return local_progress(inner, group).await;
     }
-    let address = inner.node_address(leader).ok_or(no_leader)?;
-    let hello = inner.hello(Purpose::Requests);
-    match inner.client.request(&address, &hello, &Request::Progress { group }, TIMEOUT).await {
+    match inner.request(leader, &Request::Progress { group }, TIMEOUT).await.ok_or(no_leader)? {
         Ok(Response::Progress(progress)) => Ok(progress),
         Ok(Response::NotLeader { leader }) => Err(PartitionError::NotLeader { leader }),
         Ok(_) | Err(_) => Err(PartitionError::TimedOut),
@@ -251,8 +239,5 @@ pub(crate) async fn local_progress(
     inner: &Arc<Inner>,
     group: ReplicaGroupId,
 ) -> Result<Progress, PartitionError> {
-    let shard = inner.shard(group).ok_or(PartitionError::ShuttingDown)?;
-    let (reply, response) = oneshot::channel();
-    shard.try_send(Input::Progress { group, reply })?;
-    response.await.unwrap_or(Err(PartitionError::ShuttingDown))
+    inner.shards.call(group, |reply| Input::Progress { group, reply }).await?
 }

@@ -1,17 +1,26 @@
 //! [`Node`], the crate's public interface to the local cluster member.
 
+mod addresses;
 mod balance;
 mod bootstrap;
 mod controller;
 mod controller_machine;
+mod data_dir;
+mod draining;
+mod health;
 mod inner;
 mod leaders;
+mod lifecycle;
 mod liveness;
 mod properties;
 mod reassign;
 mod reconcile;
 mod recovery;
 mod repair;
+mod replicas;
+mod rpc_host;
+mod shard_threads;
+mod shards;
 mod space;
 mod successor;
 mod tasks;
@@ -92,13 +101,14 @@ impl Node {
         let handle = runtime.handle();
         let _context = handle.enter();
         let (inner, listener) = Inner::open(config, env, handle.clone())?;
+        shard_threads::start(&inner)?;
         tasks::start(&inner, listener);
         Ok(Node { inner, _rpc_runtime: Arc::new(runtime) })
     }
 
     /// Returns `None` until the node has joined or bootstrapped a cluster.
     pub fn identity(&self) -> Option<Identity> {
-        let identity = self.inner.identity();
+        let identity = self.inner.data_dir.identity();
         Some(Identity {
             cluster_uuid: identity.cluster_uuid?,
             node_id: identity.node_id?,
@@ -108,7 +118,7 @@ impl Node {
 
     /// This node's ID, once it has one.
     pub fn node_id(&self) -> Option<NodeId> {
-        self.inner.identity().node_id
+        self.inner.node_id()
     }
 
     pub fn data_dir(&self) -> &std::path::Path {
@@ -136,7 +146,7 @@ impl Node {
         let deadline = Instant::now() + timeout;
         loop {
             let Some(reason) = self.inner.not_ready_reason() else { return Ok(()) };
-            if Instant::now() >= deadline || self.inner.failure().is_some() {
+            if Instant::now() >= deadline || self.inner.health.failure().is_some() {
                 return Err(NotReady(reason));
             }
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -146,7 +156,7 @@ impl Node {
     /// Returns a permanent failure detected after startup, such as a cluster or node ID mismatch.
     /// The caller should stop the node.
     pub fn failure(&self) -> Option<Arc<StartError>> {
-        self.inner.failure()
+        self.inner.health.failure()
     }
 
     /// Returns whether the node is registered, a controller is known and no journal has failed.
@@ -163,17 +173,17 @@ impl Node {
     /// Returns the longest time since any shard finished an iteration. Shards iterate on every
     /// tick, so a large value means that one is stuck.
     pub fn stalled_ms(&self) -> i64 {
-        self.inner.stalled_ms()
+        self.inner.shards.stalled_ms(self.inner.monotonic_ms())
     }
 
     /// Returns the reason this node is degraded, if it is.
     pub fn local_degraded_reason(&self) -> Option<String> {
-        self.inner.degraded_reason()
+        self.inner.health.degraded_reason()
     }
 
     /// Returns the failure that requires a restart, if any.
     pub fn fatal_error(&self) -> Option<String> {
-        self.inner.fatal_error()
+        self.inner.health.fatal_error()
     }
 
     /// Returns the current metadata snapshot. Cheap.
@@ -234,7 +244,7 @@ impl Node {
 
     /// Returns the replica of `group` on this node.
     pub fn partition(&self, group: ReplicaGroupId) -> Option<PartitionHandle> {
-        self.inner.partition(group)
+        self.inner.replicas.get(group)
     }
 
     /// Submits a command to the controller and waits until it is also applied on this node.
@@ -329,7 +339,7 @@ impl Node {
             leader: handle.leader(),
             fenced: handle.fenced(),
         };
-        self.inner.handles().into_iter().map(status).collect()
+        self.inner.replicas.handles().into_iter().map(status).collect()
     }
 
     /// Returns the usage of each live node, omitting nodes that do not respond.
@@ -369,7 +379,8 @@ impl Node {
 
     /// Stops accepting leadership and transfers existing leaderships, waiting up to ten seconds.
     pub async fn drain_leadership(&self) {
-        self.inner.start_draining();
+        self.inner.draining.start_local();
+        self.inner.announce_draining();
         let deadline = Instant::now() + DRAIN_TIMEOUT;
         while Instant::now() < deadline && self.inner.has_transferable_leadership() {
             tokio::time::sleep(POLL_INTERVAL).await;
@@ -381,16 +392,14 @@ impl Node {
     /// Stops all tasks and closes the logs. Idempotent. For a graceful shutdown, call
     /// [`Node::drain_leadership`] first.
     pub async fn shutdown(&self) {
-        self.inner.stop_tasks();
-        for thread in self.inner.take_shards() {
+        self.inner.lifecycle.stop_tasks();
+        self.inner.links.close();
+        for thread in self.inner.shards.take() {
             let (reply, done) = oneshot::channel();
-            let stop = Input::Stop { reply };
-            let mut stop = Some(stop);
-            while let Some(input) = stop.take() {
-                if let Err((PartitionError::Overloaded, input)) = thread.sender.offer(input) {
-                    tokio::time::sleep(POLL_INTERVAL).await;
-                    stop = Some(*input);
-                }
+            let mut stop = Input::Stop { reply };
+            while let Err((PartitionError::Overloaded, returned)) = thread.sender.offer(stop) {
+                stop = *returned;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
             if tokio::time::timeout(CLOSE_TIMEOUT, done).await.is_err() {
                 tracing::error!(
@@ -398,6 +407,6 @@ impl Node {
                 );
             }
         }
-        self.inner.unlock();
+        self.inner.data_dir.unlock();
     }
 }

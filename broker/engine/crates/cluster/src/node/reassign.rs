@@ -33,7 +33,7 @@ fn finished(inner: &Inner) -> Vec<(ReplicaGroupId, ReplicaGoal)> {
         .filter_map(|partition| {
             let group = partition.group;
             // Only the leader publishes the reached version.
-            let done = inner.partition(group)?.reached_goal() == Some(partition.target_version);
+            let done = inner.replicas.get(group)?.reached_goal() == Some(partition.target_version);
             done.then(|| (group, partition.goal()))
         })
         .collect()

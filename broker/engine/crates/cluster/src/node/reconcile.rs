@@ -4,19 +4,19 @@
 //! pass retries any missed or failed step.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headrace_log::LogConfig;
 use headrace_raft::ConfState;
-use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::controller_machine::ControllerMachine;
-use super::inner::{HostedReplica, Inner};
-use super::throttle;
+use super::inner::Inner;
+use super::replicas::HostedReplica;
+use super::{throttle, topic_metrics};
 use crate::controller::health;
+use crate::error::PartitionError;
 use crate::identity::InitialMember;
 use crate::image::{
     ClusterConfig, Image, NodeId, Partition, ReplicaGroupId, TimestampType, Topic, CONTROLLER_GROUP,
@@ -120,7 +120,7 @@ pub(super) async fn reopen(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<
     if group == CONTROLLER_GROUP {
         return open_controller(inner).await;
     }
-    let local_id = inner.identity().node_id.ok_or("the node has no id")?;
+    let local_id = inner.node_id().ok_or("the node has no id")?;
     let desired = desired_replicas(&inner.view.image(), local_id).remove(&group);
     let desired = desired.ok_or("this node has no replica of the partition")?;
     open(inner, prepare(local_id, group, &desired)).await
@@ -128,7 +128,7 @@ pub(super) async fn reopen(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<
 
 /// Opens the local controller replica.
 pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
-    let members = inner.initial_members();
+    let members = inner.data_dir.initial_members();
     let settings = ReplicaSettings {
         preferred: None,
         log: LogConfig {
@@ -146,7 +146,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         },
         goal: None,
     };
-    let local_id = inner.identity().node_id.ok_or("the node has no id")?;
+    let local_id = inner.node_id().ok_or("the node has no id")?;
     let replica = NewReplica {
         group: CONTROLLER_GROUP,
         name: health::CONTROLLER_NAME.into(),
@@ -186,7 +186,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     let mut converged: Option<Converged> = None;
     loop {
         // Order matters: an image read after registration is up to date.
-        let (registered, image) = (inner.registered.load(Ordering::Acquire), inner.view.image());
+        let (registered, image) = (inner.lifecycle.is_registered(), inner.view.image());
         if !converged.as_ref().is_some_and(|last| last.is_current(&image, registered)) {
             let unchanged = reconcile(&inner, &image, registered).await;
             let checked_at = Instant::now();
@@ -194,8 +194,14 @@ pub(crate) async fn run(inner: Arc<Inner>) {
                 unchanged.then(|| Converged { image: image.clone(), registered, checked_at });
         }
         inner.broadcast_draining();
-        inner.broadcast_housekeeping(image.local_config());
-        if let Some(local_id) = inner.identity().node_id {
+        let config = image.local_config();
+        // If a queue is full, the next pass sends it again.
+        inner.shards.broadcast(|| Input::Housekeeping {
+            cleaner_backoff_ms: config.log_cleaner_backoff_ms,
+            retention_check_ms: config.log_retention_check_interval_ms,
+            leader_balancing: inner.config.leader_balancing && config.auto_leader_rebalance,
+        });
+        if let Some(local_id) = inner.node_id() {
             inner.throttle.set(throttle::rates(&image, local_id, &inner.leaders));
         }
         // The channel cannot close while `inner` is alive.
@@ -206,7 +212,7 @@ pub(crate) async fn run(inner: Arc<Inner>) {
 
 /// Runs one pass. Returns whether there was nothing to do.
 async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool {
-    let Some(local_id) = inner.identity().node_id else { return false };
+    let Some(local_id) = inner.node_id() else { return false };
     let desired = desired_replicas(image, local_id);
     let (missing, changed, obsolete) = compare(inner, image, local_id, &desired, registered);
     let converged = missing.is_empty() && changed.is_empty() && obsolete.is_empty();
@@ -242,7 +248,7 @@ fn compare(
     desired: &BTreeMap<ReplicaGroupId, DesiredReplica>,
     registered: bool,
 ) -> Differences {
-    let hosted = inner.hosted.read().unwrap_or_else(|e| e.into_inner());
+    let hosted = inner.replicas.hosted();
     let missing = desired.keys().copied().filter(|group| !hosted.contains_key(group)).collect();
     let changed = |(group, hosted): (&ReplicaGroupId, &HostedReplica)| {
         desired.get(group).filter(|w| w.settings != hosted.settings).map(|_| *group)
@@ -259,7 +265,7 @@ fn compare(
         let elsewhere = |p: &Partition| !p.replicas.contains(&local_id);
         registered && image.group(group).is_some_and(|(_, _, p)| elsewhere(p))
     };
-    let stored = inner.stored.lock().unwrap_or_else(|e| e.into_inner());
+    let stored = inner.replicas.stored();
     let local = hosted.keys().chain(stored.iter()).copied();
     let mut obsolete: Vec<(ReplicaGroupId, bool)> = local
         .map(|group| (group, moved(group)))
@@ -288,49 +294,32 @@ fn prepare(local_id: NodeId, group: ReplicaGroupId, desired: &DesiredReplica) ->
 }
 
 async fn open(inner: &Inner, replica: NewReplica) -> Result<(), String> {
-    let (group, settings) = (replica.group, replica.settings.clone());
-    let shard = inner.shard(group).ok_or("the shards are stopped")?;
-    let (reply, opened) = oneshot::channel();
-    let input = Input::Open { replica: Box::new(replica), reply };
-    shard.try_send(input).map_err(|e| e.to_string())?;
-    let shared = match opened.await {
-        Ok(Ok(shared)) => shared,
-        Ok(Err(error)) => return Err(error.to_string()),
-        Err(_) => return Err("the shard is stopped".into()),
-    };
-    let handle = PartitionHandle::new(shared, shard);
-    inner.stored.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
-    let mut hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner());
-    hosted.insert(group, HostedReplica { handle, settings });
+    let (group, settings, replica) = (replica.group, replica.settings.clone(), Box::new(replica));
+    let to_text = |error: PartitionError| error.to_string();
+    let shard = inner.shards.owner(group).map_err(to_text)?;
+    let opened = inner.shards.call(group, |reply| Input::Open { replica, reply }).await;
+    let handle = PartitionHandle::new(opened.map_err(to_text)?.map_err(to_text)?, shard);
+    inner.replicas.insert(HostedReplica { handle, settings });
     Ok(())
 }
 
 fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {
-    let Some(shard) = inner.shard(group) else { return };
-    if shard.try_send(Input::Configure { group, settings: desired.settings.clone() }).is_ok() {
-        let mut hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner());
-        if let Some(hosted) = hosted.get_mut(&group) {
-            hosted.settings = desired.settings.clone();
-        }
+    let input = Input::Configure { group, settings: desired.settings.clone() };
+    if inner.shards.send(group, input).is_ok() {
+        inner.replicas.set_settings(group, desired.settings.clone());
     }
 }
 
 async fn remove(inner: &Inner, group: ReplicaGroupId, moved: bool) {
-    let Some(shard) = inner.shard(group) else { return };
-    let (reply, removed) = oneshot::channel();
-    if shard.try_send(Input::Remove { group, moved, reply }).is_err() {
-        return;
-    }
-    match removed.await {
+    match inner.shards.call(group, |reply| Input::Remove { group, moved, reply }).await {
         Ok(Ok(())) => {
-            let hosted = inner.hosted.write().unwrap_or_else(|e| e.into_inner()).remove(&group);
-            super::topic_metrics::collect(inner, hosted.map(|replica| replica.handle).as_slice());
-            inner.stored.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
+            topic_metrics::collect(inner, inner.replicas.remove(group).as_slice());
             inner.leaders.remove(group);
         }
         Ok(Err(error)) => {
             tracing::warn!(partition = %inner.name_of(group), %error, "cannot remove a partition");
         }
+        // The queue is full or the shard has stopped.
         Err(_) => {}
     }
 }

@@ -5,14 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_raft::ConfState;
-use tokio::sync::oneshot;
 
 use super::inner::Inner;
 use super::reconcile;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
-use crate::partition::in_sync::peer_of;
 use crate::partition::RecoverableLog;
-use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
@@ -27,7 +24,7 @@ pub(super) async fn inspect_log(
     group: ReplicaGroupId,
     node: NodeId,
 ) -> Result<Option<RecoverableLog>, String> {
-    if inner.identity().node_id == Some(node) {
+    if inner.node_id() == Some(node) {
         return inspect_local_log(inner, group).await;
     }
     match send_request(inner, node, Request::InspectLog { group }).await? {
@@ -45,9 +42,7 @@ async fn send_request(
     if !inner.is_alive(node) {
         return Err("the node is down".into());
     }
-    let address = inner.node_address(node).ok_or("unknown node address")?;
-    let hello = inner.hello(Purpose::Requests);
-    let response = inner.client.request(&address, &hello, &request, TIMEOUT).await;
+    let response = inner.request(node, &request, TIMEOUT).await.ok_or("unknown node address")?;
     response.map_err(|error| error.to_string())
 }
 
@@ -55,10 +50,8 @@ pub(super) async fn inspect_local_log(
     inner: &Arc<Inner>,
     group: ReplicaGroupId,
 ) -> Result<Option<RecoverableLog>, String> {
-    let (reply, survey) = oneshot::channel();
-    let shard = inner.shard(group).ok_or("the shards are stopped")?;
-    shard.try_send(Input::InspectLog { group, reply }).map_err(|e| e.to_string())?;
-    let Some(survey) = survey.await.map_err(|_| "the shard is stopped")? else { return Ok(None) };
+    let survey = inner.shards.call(group, |reply| Input::InspectLog { group, reply }).await;
+    let Some(survey) = survey.map_err(|e| e.to_string())? else { return Ok(None) };
     let scanned = inner.env.threads.spawn_blocking(move || survey.run()).await;
     let remaining = scanned.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
     Ok((remaining.end_index > 0).then(|| RecoverableLog::from(remaining)))
@@ -72,7 +65,7 @@ pub(super) async fn force_single_member(
     node: NodeId,
     above_term: u64,
 ) -> Result<(), String> {
-    if inner.identity().node_id == Some(node) {
+    if inner.node_id() == Some(node) {
         return force_single_member_local(inner, group, above_term).await;
     }
     match send_request(inner, node, Request::ForceSingleMember { group, above_term }).await? {
@@ -88,11 +81,8 @@ pub(super) async fn force_single_member_local(
     above_term: u64,
 ) -> Result<(), String> {
     let initial_members = wait_for_sole_assignment(inner, group).await?;
-    let (reply, done) = oneshot::channel();
-    let shard = inner.shard(group).ok_or("the shards are stopped")?;
-    let input = Input::ForceSingleMember { group, initial_members, above_term, reply };
-    shard.try_send(input).map_err(|e| e.to_string())?;
-    done.await.map_err(|_| "the shard is stopped")?.map_err(|e| e.to_string())?;
+    let input = |reply| Input::ForceSingleMember { group, initial_members, above_term, reply };
+    inner.shards.call(group, input).await.and_then(|forced| forced).map_err(|e| e.to_string())?;
     reconcile::reopen(inner, group).await
 }
 
@@ -103,9 +93,9 @@ async fn wait_for_sole_assignment(
     group: ReplicaGroupId,
 ) -> Result<ConfState, String> {
     if group == CONTROLLER_GROUP {
-        return Ok(reconcile::initial_conf_state(&inner.initial_members()));
+        return Ok(reconcile::initial_conf_state(&inner.data_dir.initial_members()));
     }
-    let local_id = inner.identity().node_id.ok_or("the node has no id")?;
+    let local_id = inner.node_id().ok_or("the node has no id")?;
     let assigned = async {
         let mut changes = inner.view.changes();
         loop {
@@ -114,8 +104,7 @@ async fn wait_for_sole_assignment(
             if let Some((_, _, partition)) =
                 image.group(group).filter(|p| p.2.target() == [local_id])
             {
-                let voters = partition.initial_voters().iter().map(|&node| peer_of(node)).collect();
-                return ConfState { voters, learners: Vec::new() };
+                return reconcile::voters(partition.initial_voters().iter().copied());
             }
             // The channel cannot close while `inner` is alive.
             let _ = changes.changed().await;

@@ -21,7 +21,7 @@ const HEADER_BYTES: usize = 20;
 
 /// Tries each replica in turn for all of `gaps` and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
-    let Some(local_id) = inner.identity().node_id else { return };
+    let Some(local_id) = inner.node_id() else { return };
     let partition = inner.name_of(group);
     let mut removed_everywhere = true;
     for node in replica_nodes(&inner, group).into_iter().filter(|&node| node != local_id) {
@@ -45,10 +45,8 @@ pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Ra
 fn deliver(inner: &Inner, group: ReplicaGroupId, entries: Vec<LogEntry>) {
     let partition = inner.name_of(group);
     tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
-    if let Some(shard) = inner.shard(group) {
-        // If the queue is full, the shard requests the entries again later.
-        let _ = shard.try_send(Input::Entries { group, entries });
-    }
+    // If the queue is full, the shard requests the entries again later.
+    let _ = inner.shards.send(group, Input::Entries { group, entries });
 }
 
 fn replica_nodes(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
@@ -94,7 +92,7 @@ async fn fetch_from(
 
 /// Returns the committed entries in `range` that fit in one response.
 pub(super) async fn serve(inner: &Inner, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
-    let Some(handle) = inner.partition(group) else { return Bytes::new() };
+    let Some(handle) = inner.replicas.get(group) else { return Bytes::new() };
     let read = inner.env.threads.spawn_blocking(move || handle.committed_entries(range, MAX_BYTES));
     encode(&read.await.unwrap_or_default())
 }

@@ -30,16 +30,39 @@ pub(super) async fn watch(inner: Arc<Inner>) {
             inner.metrics.record_disk_space(space, reserve);
             if new_level != level {
                 (level, delivered) = (new_level, false);
-                inner.set_free_space(new_level, space.usable, reserve);
+                report(&inner, new_level, space.usable, reserve);
             }
         }
         // Resend if a queue was full, and while space is low so that newly started shards get it.
         if !delivered || level != FreeSpace::Sufficient {
-            delivered =
-                inner.shards().iter().all(|shard| shard.try_send(Input::FreeSpace(level)).is_ok());
+            delivered = inner.shards.broadcast(|| Input::FreeSpace(level));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Reports a change in free space. A node that is low on space gives up leadership if it can.
+fn report(inner: &Inner, space: FreeSpace, usable: u64, reserve: u64) {
+    let dir = inner.config.data_dir.display();
+    let impact = match space {
+        FreeSpace::Sufficient => None,
+        FreeSpace::Low => Some("produce requests are rejected"),
+        FreeSpace::Critical => {
+            Some("produce requests are rejected and replication to this node is paused")
+        }
+    };
+    let text = impact.map(|impact| {
+        format!(
+            "the disk of {dir} is nearly full ({usable} bytes free, {reserve} reserved); \
+             {impact} until space is freed"
+        )
+    });
+    match &text {
+        Some(text) => tracing::error!("{text}"),
+        None => tracing::info!(usable, reserve, "disk space recovered"),
+    }
+    inner.health.set_disk_full(text);
+    inner.announce_draining();
 }
 
 /// Returns the configured reserve, or a fraction of the volume plus one journal file per shard.

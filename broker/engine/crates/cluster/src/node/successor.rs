@@ -6,28 +6,20 @@ use std::time::Duration;
 
 use super::controller;
 use super::inner::Inner;
+use super::voters::successor;
 use crate::controller::command::Reassignment;
 use crate::controller::{ControllerCommand, ControllerReply};
-use crate::image::{Image, NodeId, NodeInfo, CONTROLLER_GROUP};
+use crate::image::{Image, NodeId};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of concurrent reassignments to one node.
 const MAX_REASSIGNMENTS: usize = 64;
 
-/// Returns the newest node that registered after `node` at the same address.
-pub(super) fn successor<'a>(image: &'a Image, node: &NodeInfo) -> Option<&'a Arc<NodeInfo>> {
-    let later = |n: &&Arc<NodeInfo>| {
-        n.id != node.id && n.rpc == node.rpc && n.started_at_ms > node.started_at_ms
-    };
-    image.nodes().filter(later).max_by_key(|n| n.started_at_ms)
-}
-
 /// Runs until the node stops. Acts only on the controller leader.
 pub(crate) async fn run(inner: Arc<Inner>) {
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
-        if leader.is_none() || leader != inner.identity().node_id {
+        if !inner.is_controller() {
             continue;
         }
         let image = inner.view.image();
@@ -45,9 +37,7 @@ async fn replace_node(inner: &Arc<Inner>, image: &Image, old: NodeId, new: NodeI
         0 => ControllerCommand::UnregisterNode { node_id: old },
         _ => {
             // Leaderless partitions cannot be reassigned; they may have lost all of their data.
-            let has_leader =
-                |group| inner.leaders.get(group).is_some_and(|i| inner.is_alive(i.leader));
-            let changes = reassignments(image, old, new, has_leader);
+            let changes = reassignments(image, old, new, |group| inner.has_live_leader(group));
             if changes.is_empty() {
                 return;
             }

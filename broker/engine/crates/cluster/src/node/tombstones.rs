@@ -20,8 +20,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
     loop {
         tokio::time::sleep(MIN_INTERVAL).await;
         for replica in outdated(&inner) {
-            let leader = inner.leaders.get(replica.group());
-            if !leader.is_some_and(|info| inner.is_alive(info.leader)) {
+            if !inner.has_live_leader(replica.group()) {
                 continue;
             }
             if let Ok(progress) = controller::progress(&inner, replica.group()).await {
@@ -34,7 +33,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
 }
 
 fn outdated(inner: &Inner) -> Vec<PartitionHandle> {
-    let hosted = inner.hosted.read().unwrap_or_else(|e| e.into_inner());
+    let hosted = inner.replicas.hosted();
     hosted
         .values()
         .filter(|replica| replica.settings.log.compaction.is_some())

@@ -22,7 +22,7 @@ pub(super) fn collect(inner: &Inner, handles: &[PartitionHandle]) {
 /// Returns the records appended as leader since startup, by topic. Followers report zero, so that
 /// Prometheus sees the first increase after an election.
 pub(super) fn appended_records(inner: &Inner) -> BTreeMap<String, u64> {
-    collect(inner, &inner.handles());
+    collect(inner, &inner.replicas.handles());
     let mut counters = inner.metrics.topic_records.lock().unwrap_or_else(PoisonError::into_inner);
     let (image, mut by_name) = (inner.view.image(), BTreeMap::new());
     counters.retain(|id, count| {
@@ -36,7 +36,7 @@ pub(super) fn appended_records(inner: &Inner) -> BTreeMap<String, u64> {
 /// Returns the log size of the locally led partitions, by topic.
 fn sizes<'i>(inner: &Inner, image: &'i Image) -> BTreeMap<&'i str, u64> {
     let mut topics: BTreeMap<&str, u64> = BTreeMap::new();
-    let handles = inner.handles();
+    let handles = inner.replicas.handles();
     for handle in handles.iter().filter(|handle| handle.offsets().is_leader) {
         let Some((topic, _, _)) = image.group(handle.group()) else { continue };
         *topics.entry(&topic.name).or_default() += handle.size_bytes();

@@ -13,7 +13,6 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::inner::Inner;
-use super::successor::successor;
 use crate::identity::InitialMember;
 use crate::image::{HostPort, Image, NodeId, NodeInfo, CONTROLLER_GROUP};
 use crate::partition::in_sync::{node_of, peer_of};
@@ -27,6 +26,14 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// How long to wait for a node's removal from the group when unregistering it.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+
+/// Returns the newest node that registered after `node` at the same address.
+pub(super) fn successor<'a>(image: &'a Image, node: &NodeInfo) -> Option<&'a Arc<NodeInfo>> {
+    let later = |n: &&Arc<NodeInfo>| {
+        n.id != node.id && n.rpc == node.rpc && n.started_at_ms > node.started_at_ms
+    };
+    image.nodes().filter(later).max_by_key(|n| n.started_at_ms)
+}
 
 /// The controller leader's inputs for choosing the next membership change.
 struct VoterPlanner<'a> {
@@ -144,31 +151,27 @@ impl VoterPlanner<'_> {
 
 /// Takes the next membership step. This node has been controller leader since `since`.
 pub(crate) fn reconcile(inner: &Inner, image: &Image, since: Instant) {
-    let Some(handle) = inner.partition(CONTROLLER_GROUP) else { return };
-    let (Some(local_id), Some(shard)) = (inner.identity().node_id, inner.shard(CONTROLLER_GROUP))
-    else {
-        return;
-    };
+    let Some(handle) = inner.replicas.get(CONTROLLER_GROUP) else { return };
+    let Some(local_id) = inner.node_id() else { return };
     let planner = VoterPlanner {
         image,
-        initial_members: &inner.initial_members(),
+        initial_members: &inner.data_dir.initial_members(),
         seeds: &inner.config.seeds,
         members: &handle.members(),
         local_id,
         alive: &|id| inner.is_alive(id),
         settled: since.elapsed() >= SETTLE_TIME,
     };
-    // A rejected step is retried on the next poll.
-    let _ = match planner.next() {
+    let group = CONTROLLER_GROUP;
+    let input = match planner.next() {
         None => return,
-        Some(Step::Change(change)) => {
-            shard.try_send(Input::Membership { group: CONTROLLER_GROUP, change })
-        }
+        Some(Step::Change(change)) => Input::Membership { group, change },
         Some(Step::TransferLeadership(to)) => {
-            let reply = oneshot::channel().0;
-            shard.try_send(Input::Transfer { group: CONTROLLER_GROUP, to: Some(to), reply })
+            Input::Transfer { group, to: Some(to), reply: oneshot::channel().0 }
         }
     };
+    // A rejected step is retried on the next poll.
+    let _ = inner.shards.send(group, input);
 }
 
 /// Removes a node from the controller group, and returns whether it succeeded. Runs on the leader
@@ -176,17 +179,15 @@ pub(crate) fn reconcile(inner: &Inner, image: &Image, since: Instant) {
 pub(crate) async fn remove_member(inner: &Inner, node: NodeId) -> bool {
     let deadline = Instant::now() + REMOVAL_TIMEOUT;
     while Instant::now() < deadline {
-        let Some(handle) = inner.partition(CONTROLLER_GROUP) else { return false };
+        let Some(handle) = inner.replicas.get(CONTROLLER_GROUP) else { return false };
         if !handle.offsets().is_leader {
             return false;
         }
         if !handle.members().contains(peer_of(node)) {
             return true;
         }
-        if let Some(shard) = inner.shard(CONTROLLER_GROUP) {
-            let change = Membership::Remove(peer_of(node));
-            let _ = shard.try_send(Input::Membership { group: CONTROLLER_GROUP, change });
-        }
+        let (group, change) = (CONTROLLER_GROUP, Membership::Remove(peer_of(node)));
+        let _ = inner.shards.send(group, Input::Membership { group, change });
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     false

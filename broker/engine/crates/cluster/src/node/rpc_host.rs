@@ -1,0 +1,256 @@
+//! The node's side of the RPC layer: admits peers, and handles their messages and requests.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use headrace_raft::RaftMessage;
+use uuid::Uuid;
+
+use super::inner::Inner;
+use super::{balance, bootstrap, controller, recovery, repair};
+use crate::error::PartitionError;
+use crate::image::{HostPort, NodeId, ReplicaGroupId};
+use crate::rpc::gossip::Gossip;
+use crate::rpc::hello::{Hello, Purpose};
+use crate::rpc::link::LinkHost;
+use crate::rpc::messages::{DiscoveryInfo, Request, Response};
+use crate::rpc::server::ServerHost;
+use crate::shard::Input;
+
+/// Backoff when a shard's queue is full.
+const SHARD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
+const SHARD_RETRIES: usize = 5_000;
+
+impl LinkHost for Inner {
+    fn hello(&self) -> Hello {
+        Inner::hello(self, Purpose::Link)
+    }
+
+    fn address(&self, node: NodeId) -> Option<HostPort> {
+        self.node_address(node)
+    }
+
+    fn unreachable(&self, node: NodeId, reason: io::ErrorKind) {
+        // The peer may have moved, so fall back to its registered address.
+        self.addresses.forget(node);
+        if reason == io::ErrorKind::ConnectionRefused {
+            self.liveness.record_refused(node);
+        }
+        // Best effort: Raft eventually detects this on its own.
+        self.shards.broadcast(|| Input::Unreachable { node });
+    }
+}
+
+impl ServerHost for Inner {
+    fn admit(&self, caller: &Hello) -> io::Result<Hello> {
+        let identity = self.data_dir.identity();
+        if let (Some(local), Some(remote)) = (identity.cluster_uuid, caller.cluster_uuid) {
+            if local != remote {
+                let node = &caller.rpc;
+                tracing::warn!(%node, cluster = %remote, "rejected a node of another cluster");
+                return Err(permission_denied(format!(
+                    "this node ({}) belongs to cluster {local}, but the caller belongs to {remote}",
+                    self.config.rpc_advertised
+                )));
+            }
+        }
+        if let (Purpose::Link, Some(id)) = (caller.purpose, caller.node_id) {
+            self.admit_link(caller, id)?;
+            self.addresses.record(id, caller.rpc.clone());
+            self.record_contact(id);
+        }
+        Ok(self.hello(caller.purpose))
+    }
+
+    fn peer_addresses(&self) -> Vec<HostPort> {
+        let image = self.view.image();
+        let initial = self
+            .data_dir
+            .initial_members()
+            .into_iter()
+            .filter(|f| !image.is_decommissioned(f.node_uuid));
+        let members = image.nodes().map(|node| node.rpc.clone()).chain(initial.map(|f| f.rpc));
+        let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
+        addresses.remove(&self.config.rpc_advertised);
+        addresses.into_iter().collect()
+    }
+
+    fn is_removed(&self, caller: &Hello) -> bool {
+        self.view.image().is_decommissioned(caller.node_uuid)
+    }
+
+    fn authorize(&self, caller: &Hello, request: &Request) -> bool {
+        match request {
+            // This is also how a removed node learns that it was removed.
+            Request::Discover => true,
+            Request::Join(registration) => registration.node_uuid == caller.node_uuid,
+            _ => self.is_member(caller),
+        }
+    }
+
+    async fn raft(&self, from: NodeId, messages: Vec<(ReplicaGroupId, RaftMessage)>, bytes: usize) {
+        self.record_contact(from);
+        let shards = self.shards.all();
+        if shards.is_empty() {
+            return;
+        }
+        let mut parts: Vec<Vec<(ReplicaGroupId, RaftMessage)>> = vec![Vec::new(); shards.len()];
+        for (group, message) in messages {
+            parts[(group % shards.len() as u64) as usize].push((group, message));
+        }
+        for (shard, messages) in shards.iter().zip(parts) {
+            if messages.is_empty() {
+                continue;
+            }
+            let mut input = Box::new(Input::Peer { from, messages, bytes });
+            for _ in 0..SHARD_RETRIES {
+                match shard.offer(*input) {
+                    // Backpressure: the link is not read while the queue is full.
+                    Err((PartitionError::Overloaded, returned)) => input = returned,
+                    Ok(()) | Err(_) => break,
+                }
+                tokio::time::sleep(SHARD_RETRY_INTERVAL).await;
+            }
+        }
+    }
+
+    fn shard_heartbeat(&self, from: NodeId, shard: u64, shards: u64) {
+        self.record_contact(from);
+        // A shard whose queue is full gets the next heartbeat instead.
+        self.shards.broadcast(|| Input::ShardHeartbeat { from, shard, shards });
+    }
+
+    fn gossip(&self, from: NodeId, gossip: Gossip) {
+        self.record_contact(from);
+        self.record_peer_time(from, gossip.now_ms);
+        if self.draining.set_peer(from, gossip.draining) {
+            self.broadcast_draining();
+        }
+        self.health.set_peer_degraded(from, gossip.degraded_reason);
+        let claims = gossip.complete.then_some(&gossip.leaders[..]);
+        self.leaders.expire_unclaimed(from, claims, self.monotonic_ms());
+        for (group, info) in gossip.leaders {
+            match info.in_sync.is_empty() {
+                true => self.leaders.withdraw(group, from, info.epoch),
+                false => self.leaders.update(group, info),
+            }
+        }
+    }
+
+    async fn entries(self: Arc<Self>, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
+        repair::serve(&self, group, range).await
+    }
+
+    async fn request(self: Arc<Self>, caller: Hello, request: Request) -> Response {
+        match request {
+            // Handled separately, because the response has its own frame kind.
+            Request::Entries { .. } => {
+                Response::Failed { reason: "unexpected request".to_string() }
+            }
+            Request::Discover => {
+                let caller_decommissioned = self.view.image().is_decommissioned(caller.node_uuid);
+                Response::Discovery(Box::new(DiscoveryInfo {
+                    caller_decommissioned,
+                    ..bootstrap::discovery_info(&self)
+                }))
+            }
+            Request::Usage => Response::Usage(Box::new(balance::local_usage(&self).await)),
+            Request::Join(registration) => bootstrap::handle_join(&self, *registration).await,
+            Request::Controller(command) => controller::serve(&self, *command).await,
+            Request::Progress { group } => {
+                let progress = controller::local_progress(&self, group).await;
+                progress.map_or_else(partition_error, Response::Progress)
+            }
+            Request::InspectLog { group } => {
+                let log = recovery::inspect_local_log(&self, group).await;
+                log.map_or_else(|reason| Response::Failed { reason }, Response::RecoverableLog)
+            }
+            Request::ForceSingleMember { group, above_term } => {
+                let forced = recovery::force_single_member_local(&self, group, above_term).await;
+                forced
+                    .map_or_else(|reason| Response::Failed { reason }, |()| Response::SingleMember)
+            }
+            Request::Transfer { group, to } => {
+                let target = controller::transfer_local(&self, group, to).await;
+                target.map_or_else(partition_error, |to| Response::Transferring { to })
+            }
+        }
+    }
+
+    async fn forwarded(self: Arc<Self>, caller: &Hello, body: Bytes) -> Result<Bytes, String> {
+        let local = self.data_dir.identity().cluster_uuid;
+        if local.is_none() || caller.cluster_uuid != local || !self.is_member(caller) {
+            return Err("only cluster members can forward requests".to_string());
+        }
+        match self.forward_handler.get() {
+            Some(handler) => handler(body).await,
+            None => Err("this node is not ready for forwarded requests".to_string()),
+        }
+    }
+
+    fn record_received(&self, bytes: usize) {
+        self.metrics.rpc_received_bytes.inc_by(bytes as u64);
+    }
+}
+
+fn partition_error(error: PartitionError) -> Response {
+    match error {
+        PartitionError::NotLeader { leader } => Response::NotLeader { leader },
+        error => Response::Failed { reason: error.to_string() },
+    }
+}
+
+/// Creates a non-retriable error.
+fn permission_denied(reason: String) -> io::Error {
+    io::Error::new(io::ErrorKind::PermissionDenied, reason)
+}
+
+impl Inner {
+    /// Returns the UUID of the data directory that a node ID is bound to.
+    fn uuid_of(&self, id: NodeId) -> Option<Uuid> {
+        let registered = self.view.image().node(id).map(|node| node.uuid);
+        registered.or_else(|| {
+            self.data_dir.initial_members().iter().find(|f| f.node_id == id).map(|f| f.node_uuid)
+        })
+    }
+
+    fn is_member(&self, caller: &Hello) -> bool {
+        let bound = caller.node_id.and_then(|id| self.uuid_of(id));
+        bound == Some(caller.node_uuid) && !self.is_removed(caller)
+    }
+
+    /// Checks that the claimed node ID is bound to the caller's data directory.
+    fn admit_link(&self, caller: &Hello, id: NodeId) -> io::Result<()> {
+        if self.is_removed(caller) {
+            return Err(permission_denied(format!("node {id} was decommissioned")));
+        }
+        match self.uuid_of(id) {
+            Some(uuid) if uuid == caller.node_uuid => Ok(()),
+            Some(uuid) => {
+                let directory = caller.node_uuid;
+                tracing::warn!(node = id, folder = %directory, known = %uuid, "peer link rejected");
+                Err(permission_denied(format!(
+                    "node id {id} belongs to data directory {uuid}, not {directory}; \
+                     its data was copied or replaced, so empty the directory and restart that \
+                     node"
+                )))
+            }
+            // The peer has just registered and the local metadata is behind.
+            None if caller.cluster_uuid.is_some()
+                && caller.cluster_uuid == self.data_dir.identity().cluster_uuid =>
+            {
+                Ok(())
+            }
+            // Membership cannot be checked until this node has finished bootstrapping.
+            None if self.data_dir.identity().cluster_uuid.is_none() => {
+                let reason = format!("cannot verify node {id} before joining a cluster");
+                Err(io::Error::new(io::ErrorKind::NotConnected, reason))
+            }
+            None => Err(permission_denied(format!("unknown node {id}"))),
+        }
+    }
+}

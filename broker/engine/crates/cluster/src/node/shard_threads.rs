@@ -1,0 +1,114 @@
+//! Starts a node's shards and routes their output.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headrace_log::StoreConfig;
+
+use super::inner::Inner;
+use super::repair;
+use crate::config::NodeConfig;
+use crate::error::StartError;
+use crate::image::NodeId;
+use crate::rpc::frame::kind;
+use crate::rpc::heartbeat;
+use crate::runtime::{start_shard, ShardOutput};
+use crate::shard::{ShardConfig, ShardEvent};
+
+/// More ticks per heartbeat make timeouts more precise.
+const TICKS_PER_HEARTBEAT: u64 = 3;
+/// The number of entries after which the controller log is snapshotted and truncated.
+const MACHINE_LOG_ENTRIES: u64 = 1_000;
+/// Interval between replica state checkpoints, which bounds log replay after a crash.
+const STATES_INTERVAL_MS: i64 = 10_000;
+/// Idle time after which a replica group quiesces.
+const IDLE_MS: i64 = 2_000;
+/// A quiescent group wakes after this long as a safety net. With thousands of partitions, these
+/// wakeups are most of an idle node's work.
+const MAX_QUIESCENCE_MS: i64 = 300_000;
+
+/// Starts the shards' threads, unless the node has no ID yet.
+pub(super) fn start(inner: &Arc<Inner>) -> Result<(), StartError> {
+    let Some(node) = inner.node_id() else { return Ok(()) };
+    let NodeConfig { shards, journal_bytes, tail_cache_bytes, .. } = inner.config;
+    let count = inner.data_dir.shard_count(shards)?;
+    for index in 0..count {
+        let config = shard_config(inner, node, inner.data_dir.create_shard_dir(index)?);
+        let store = StoreConfig { journal_bytes, tail_cache_bytes };
+        let (metrics, output) = (inner.metrics.clone(), Arc::new(Output(Arc::downgrade(inner))));
+        let (thread, report, groups) =
+            start_shard(&inner.env, index, config, store, metrics, output)?;
+        tracing::info!(shard = index, groups = groups.len(), ?report, "shard opened");
+        inner.replicas.stored().extend(groups);
+        inner.shards.add(thread, count);
+    }
+    Ok(())
+}
+
+fn shard_config(inner: &Inner, node: NodeId, dir: PathBuf) -> ShardConfig {
+    let config = &inner.config;
+    let tick_ms = (config.heartbeat_ms / TICKS_PER_HEARTBEAT).max(1);
+    let election_ticks = (config.election_timeout_ms / tick_ms) as usize;
+    ShardConfig {
+        node,
+        dir,
+        seed: inner.data_dir.initial_members().first().map_or(0, |f| f.node_uuid.as_u64_pair().0),
+        tick_ms,
+        election_ticks,
+        heartbeat_ticks: TICKS_PER_HEARTBEAT as usize,
+        replica_lag_ms: config.replica_lag_ms,
+        leader_balancing: config.leader_balancing,
+        max_inflight_appends: config.max_inflight_appends,
+        max_inflight_bytes: config.max_inflight_bytes,
+        machine_log_entries: MACHINE_LOG_ENTRIES,
+        idle_ms: IDLE_MS,
+        max_quiescence_ms: MAX_QUIESCENCE_MS,
+        states_interval_ms: STATES_INTERVAL_MS,
+        throttle: inner.throttle.clone(),
+    }
+}
+
+/// Routes shard output to the node. Weak, so that shard threads do not keep the node alive.
+struct Output(std::sync::Weak<Inner>);
+
+impl ShardOutput for Output {
+    fn frame(&self, to: NodeId, parts: Vec<Bytes>) {
+        if let Some(inner) = self.0.upgrade() {
+            inner.links.send(to, kind::RAFT, parts);
+        }
+    }
+
+    fn shard_heartbeat(&self, to: NodeId, shard: usize) {
+        if let Some(inner) = self.0.upgrade() {
+            let shards = inner.shards.all().len();
+            inner.links.send(
+                to,
+                kind::SHARD_HEARTBEAT,
+                heartbeat::encode(shard as u64, shards as u64),
+            );
+        }
+    }
+
+    fn clock_is_confirmed(&self, now_ms: i64) -> bool {
+        self.0.upgrade().is_some_and(|inner| inner.clock_is_confirmed(now_ms))
+    }
+
+    fn event(&self, event: ShardEvent) {
+        let Some(inner) = self.0.upgrade() else { return };
+        match event {
+            ShardEvent::Leadership { group, info, serving, epoch } => {
+                let Some(local_id) = inner.node_id() else { return };
+                if inner.leaders.update_local(local_id, group, info, serving, epoch) {
+                    inner.gossip_wakeup.notify_one();
+                }
+            }
+            // The shard has logged it; the handle shows it.
+            ShardEvent::Fenced { group, .. } => inner.leaders.remove(group),
+            ShardEvent::RepairNeeded { group, gaps } => {
+                inner.rt.spawn(repair::fetch(inner.clone(), group, gaps));
+            }
+            ShardEvent::StoreFailed { reason } => inner.health.record_store_failure(reason),
+        }
+    }
+}
