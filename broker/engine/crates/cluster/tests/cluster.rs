@@ -2,10 +2,14 @@
 
 mod common;
 
+use std::io::ErrorKind;
+use std::path::Path;
 use std::sync::Arc;
 
 use common::{batch, free_port, idempotent_batch, local, read_values, Cluster};
-use headrace_cluster::{Acks, AppendOptions, Isolation, PartitionError, ReplicaGroupId};
+use headrace_cluster::{
+    Acks, AppendOptions, Isolation, Node, NodeConfig, PartitionError, ReplicaGroupId,
+};
 use headrace_env::sim::SimDisk;
 use headrace_env::{Clock, Env};
 use headrace_wire::records::BatchBuilder;
@@ -260,4 +264,22 @@ async fn a_node_whose_journal_failed_is_not_ready() {
     }
     assert!(!metrics.contains("headrace_fenced_replicas_total 0"), "{metrics}");
     cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn only_a_permission_error_is_ignored_when_syncing_the_parent_directory() {
+    let cluster = Cluster::new(1, true);
+    let start = |data_dir: &str, parent: &str, kind| {
+        let disk = SimDisk::new();
+        disk.fail_dir_sync(Path::new(parent), kind);
+        let config = NodeConfig { data_dir: data_dir.into(), ..cluster.config(0) };
+        Node::start(config, Env { disk: Arc::new(disk), ..headrace_env::real() })
+    };
+    for (data_dir, parent) in [("/srv/a/data", "/srv/a"), ("/srv/a/data", "/srv"), ("data", ".")] {
+        let error = start(data_dir, parent, ErrorKind::Other).expect_err("not durable").to_string();
+        assert!(error.contains(&format!("cannot sync {parent}:")), "{error}");
+    }
+    let node = start("/srv/a/data", "/srv/a", ErrorKind::PermissionDenied).expect("starts");
+    node.wait_ready(common::WAIT).await.expect("gets ready");
+    node.shutdown().await;
 }

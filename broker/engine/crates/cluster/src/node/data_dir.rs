@@ -91,9 +91,16 @@ fn lock(disk: &dyn Disk, dir: &Path) -> Result<Arc<dyn DiskFile>, StartError> {
     let unusable = io_error("use the data directory", dir);
     disk.create_dir_all(dir).map_err(&unusable)?;
     if !disk.exists(&dir.join(identity::FILE_NAME)) {
-        // A new directory survives a power loss only once its parent is synced. A parent that the
-        // node cannot open was not created by it.
-        dir.ancestors().skip(1).for_each(|parent| drop(disk.sync_dir(parent)));
+        // A new directory survives a power loss only once its parent is synced.
+        for parent in dir.ancestors().skip(1) {
+            // The last ancestor of a relative path is empty.
+            let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
+            match disk.sync_dir(parent) {
+                // The node did not create a directory that it may not open.
+                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+                synced => synced.map_err(io_error("sync", parent))?,
+            }
+        }
     }
     let path = dir.join(LOCK_FILE);
     disk.lock_exclusive(&path).map_err(|error| match error.kind() {

@@ -60,6 +60,7 @@ struct State {
     capacity_bytes: Option<u64>,
     fail_sync_in: Option<u64>,
     fail_write_in: Option<u64>,
+    failing_dirs: BTreeMap<PathBuf, io::ErrorKind>,
     power_off_in: Option<u64>,
     failure_seed: u64,
     stats: SimDiskStats,
@@ -146,6 +147,11 @@ impl SimDisk {
         self.state().fail_sync_in = Some(nth);
     }
 
+    /// Fails every sync of the directory `dir` with `kind`.
+    pub fn fail_dir_sync(&self, dir: &Path, kind: io::ErrorKind) {
+        self.state().failing_dirs.insert(dir.to_path_buf(), kind);
+    }
+
     /// Fails every write after the next `nth`.
     pub fn fail_write_after(&self, nth: u64) {
         self.state().fail_write_in = Some(nth);
@@ -169,9 +175,7 @@ impl SimDisk {
 
     /// Clears scheduled sync and write failures, but not a power loss.
     pub fn heal(&self) {
-        let mut state = self.state();
-        state.fail_sync_in = None;
-        state.fail_write_in = None;
+        self.state().heal();
     }
 
     /// Limits the total size of all files; `None` removes the limit.
@@ -197,9 +201,14 @@ impl State {
     fn end_process(&mut self) {
         self.generation += 1;
         self.locked.clear();
+        self.power_off_in = None;
+        self.heal();
+    }
+
+    fn heal(&mut self) {
         self.fail_sync_in = None;
         self.fail_write_in = None;
-        self.power_off_in = None;
+        self.failing_dirs.clear();
     }
 
     fn used_bytes(&self) -> u64 {
@@ -413,6 +422,9 @@ impl Disk for SimDisk {
         state.check_power()?;
         if due(&mut state.fail_sync_in) {
             return Err(io::Error::other("simulated sync failure"));
+        }
+        if let Some(&kind) = state.failing_dirs.get(dir) {
+            return Err(kind.into());
         }
         for change in state.unsynced_names.remove(dir).unwrap_or_default() {
             apply(&mut state.durable_names, change);
