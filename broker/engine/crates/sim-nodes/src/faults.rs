@@ -10,8 +10,19 @@ use crate::system::{between, now_ms, one_in, pick, random, sample};
 
 const HOUR_MS: i64 = 3_600_000;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
+/// Declares `Fault` and `ALL` from one list. Its order determines which faults a seed enables.
+macro_rules! faults {
+    ($($(#[$doc:meta])* $kind:ident,)*) => {
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum Fault {
+            $($(#[$doc])* $kind,)*
+        }
+
+        const ALL: &[Fault] = &[$(Fault::$kind),*];
+    };
+}
+
+faults! {
     /// Drops packets from one node to another.
     CutOneWay,
     /// Separates two nodes that both still reach the others.
@@ -32,27 +43,6 @@ pub enum Fault {
     SlowDisk,
     DiskError,
 }
-
-const ALL: [Fault; 15] = {
-    use Fault::*;
-    [
-        CutOneWay,
-        CutPair,
-        Isolate,
-        CutClient,
-        StallConnections,
-        Pause,
-        ClockJump,
-        Restart,
-        Kill,
-        PowerLoss,
-        PowerLossEverywhere,
-        LoseJournal,
-        FullDisk,
-        SlowDisk,
-        DiskError,
-    ]
-};
 
 /// Ends a fault.
 enum Repair {
@@ -80,7 +70,7 @@ pub struct Faults {
 impl Faults {
     pub fn new(nodes: usize, clients: Vec<Host>) -> Faults {
         Faults {
-            enabled: sample(ALL.to_vec(), pick(&[1, 2, 3, 3, 4, 6, 15])),
+            enabled: sample(ALL.to_vec(), pick(&[1, 2, 3, 3, 4, 6, ALL.len() as u64])),
             injected: 0,
             clients,
             unlucky_node: random().below(nodes as u64) as Host,
