@@ -1,6 +1,7 @@
 //! Three real nodes: election, topics, appends, failover, restart.
 
 mod common;
+mod shards;
 
 use std::io::ErrorKind;
 use std::path::Path;

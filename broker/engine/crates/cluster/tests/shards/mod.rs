@@ -1,0 +1,277 @@
+//! Shards on simulated disks, stepped by hand so that a test decides when messages arrive.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headrace_cluster::shard::{Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
+use headrace_cluster::{
+    Acks, AppendOptions, Appended, NodeId, Offsets, PartitionConfig, PartitionError, ReplicaGroupId,
+};
+use headrace_env::sim::SimEnv;
+use headrace_env::OpenMode;
+use headrace_log::{LogConfig, StoreConfig};
+use headrace_raft::{decode_message, Body, ConfState, FrameDecoder, RaftMessage};
+use tokio::sync::oneshot::{self, error::TryRecvError};
+
+use crate::common::{batch, idempotent_batch};
+
+const GROUP: ReplicaGroupId = 1;
+const TICK_MS: u32 = 10;
+
+type Response = oneshot::Receiver<Result<Appended, PartitionError>>;
+
+/// Three replicas of one partition. Node 0 is elected first.
+struct Shards {
+    nodes: Vec<(SimEnv, Shard)>,
+    /// A node that receives nothing. Its messages collect in `held`.
+    holding: Option<usize>,
+    held: Vec<(usize, RaftMessage)>,
+}
+
+fn open(sim: &SimEnv, node: usize) -> Shard {
+    let config = ShardConfig {
+        node: node as NodeId,
+        dir: PathBuf::from("/data/shard-0"),
+        seed: 1,
+        tick_ms: TICK_MS.into(),
+        election_ticks: 20,
+        heartbeat_ticks: 2,
+        replica_lag_ms: 500,
+        leader_balancing: false,
+        max_inflight_appends: 4,
+        max_inflight_bytes: 1 << 20,
+        machine_log_entries: 1_000,
+        idle_ms: i64::MAX,
+        max_quiescence_ms: 300_000,
+        states_interval_ms: 10_000,
+        throttle: Arc::default(),
+    };
+    let store = StoreConfig { journal_bytes: 128 << 10, tail_cache_bytes: 0 };
+    let (mut shard, _) = Shard::open(&sim.env, config, 0, store, Arc::default()).expect("opens");
+    shard.open_now(replica(node), sim.env.clock.moment()).expect("opens");
+    shard
+}
+
+fn replica(node: usize) -> NewReplica {
+    let config = PartitionConfig {
+        log_append_time: false,
+        min_insync_replicas: 1,
+        producer_expiration_ms: i64::MAX,
+        write_caching: true,
+        internal: false,
+    };
+    let settings =
+        ReplicaSettings { preferred: None, log: LogConfig::default(), config, goal: None };
+    NewReplica {
+        group: GROUP,
+        name: "test".into(),
+        topic_id: uuid::Uuid::from_u128(1),
+        partition: 0,
+        members: ConfState { voters: vec![1, 2, 3], learners: Vec::new() },
+        settings: Arc::new(settings),
+        machine: None,
+        broadcast_commit: false,
+        campaign: node == 0,
+        joining: false,
+        sole_member: false,
+        provisional: false,
+    }
+}
+
+impl Shards {
+    fn new() -> Shards {
+        let sims = (0..3).map(|node| (SimEnv::new(node as u64), node));
+        let nodes = sims.map(|(sim, node)| (sim.clone(), open(&sim, node))).collect();
+        let mut shards = Shards { nodes, holding: None, held: Vec::new() };
+        shards.tick(&[0, 1, 2], 5);
+        assert!(shards.offsets(0).is_leader);
+        shards
+    }
+
+    fn offsets(&self, node: usize) -> Offsets {
+        self.nodes[node].1.shared(GROUP).expect("not fenced").offsets()
+    }
+
+    fn handle(&mut self, node: usize, input: Input) {
+        let (sim, shard) = &mut self.nodes[node];
+        shard.handle(input, sim.env.clock.moment());
+    }
+
+    fn deliver(&mut self, from: usize, to: usize, message: RaftMessage) {
+        let messages = vec![(GROUP, message)];
+        self.handle(to, Input::Peer { from: from as NodeId, messages, bytes: 0 });
+    }
+
+    fn append(&mut self, node: usize, batch: Bytes) -> Response {
+        let (reply, response) = oneshot::channel();
+        let options = AppendOptions::new(Acks::All);
+        self.handle(node, Input::Append { group: GROUP, batch, options, reply });
+        response
+    }
+
+    /// Advances all clocks by `ticks`. Only the `running` nodes notice.
+    fn tick(&mut self, running: &[usize], ticks: usize) {
+        for _ in 0..ticks {
+            for (node, (sim, shard)) in self.nodes.iter_mut().enumerate() {
+                sim.clock.advance_ms(TICK_MS);
+                if running.contains(&node) {
+                    shard.tick(sim.env.clock.moment());
+                }
+            }
+            self.settle();
+        }
+    }
+
+    /// Completes journal rounds and delivers messages until all shards are idle.
+    fn settle(&mut self) {
+        while (0..3).filter(|&node| self.iterate(node)).count() > 0 {}
+    }
+
+    /// Runs one iteration and returns whether it did anything.
+    fn iterate(&mut self, node: usize) -> bool {
+        let output = self.nodes[node].1.run_iteration();
+        let busy = output.has_more_work || output.round.is_some() || !output.frames.is_empty();
+        if let Some(round) = output.round {
+            let result = round.write_and_sync().map_err(|e| e.to_string());
+            self.handle(node, Input::RoundDone { seq: round.seq(), result });
+        }
+        if let Some(mut job) = output.checkpoint {
+            job.run();
+            self.handle(node, Input::CheckpointDone(job));
+        }
+        for (to, parts) in output.frames {
+            let mut frame = FrameDecoder::new(parts.concat().into());
+            while frame.remaining() > 0 {
+                let (_, message) = decode_message(&mut frame).expect("valid");
+                match self.holding == Some(to as usize) {
+                    true => self.held.push((node, message)),
+                    false => self.deliver(node, to as usize, message),
+                }
+            }
+        }
+        busy
+    }
+}
+
+#[test]
+fn responses_queued_during_a_pause_do_not_confirm_a_deposed_leader() {
+    let mut shards = Shards::new();
+    shards.append(0, idempotent_batch(7, 0, 0));
+    shards.settle();
+    // Node 0 sends heartbeats, then pauses before it reads the responses.
+    shards.holding = Some(0);
+    shards.tick(&[0], 2);
+    let responses = std::mem::take(&mut shards.held);
+    assert!(responses.iter().any(|(_, m)| matches!(m.body, Body::HeartbeatResponse { .. })));
+    shards.tick(&[1, 2], 100);
+    let leader = (1..3).find(|&node| shards.offsets(node).is_leader).expect("elected");
+    let mut second = shards.append(leader, idempotent_batch(7, 0, 1));
+    shards.settle();
+    second.try_recv().expect("completed").expect("appended");
+
+    responses.into_iter().for_each(|(from, message)| shards.deliver(from, 0, message));
+    let mut third = shards.append(0, idempotent_batch(7, 0, 2));
+    shards.holding = None;
+    shards.tick(&[0, 1, 2], 5);
+    let response = third.try_recv();
+    assert!(matches!(response, Ok(Err(PartitionError::NotLeader { .. }))), "{response:?}");
+}
+
+#[test]
+fn fatal_producer_errors_share_a_barrier_and_count_as_in_flight() {
+    let mut shards = Shards::new();
+    shards.append(0, idempotent_batch(7, 0, 0));
+    shards.settle();
+    let last_index = |shards: &Shards| shards.nodes[0].1.status(GROUP).expect("open").last_index;
+    let before = last_index(&shards);
+    let mut responses = [5, 6, 7, 8, 9].map(|n| shards.append(0, idempotent_batch(7, 0, n)));
+    assert_eq!(responses[4].try_recv(), Ok(Err(PartitionError::Overloaded)));
+    shards.iterate(0);
+    assert_eq!(responses[0].try_recv(), Err(TryRecvError::Empty));
+    shards.settle();
+    for response in &mut responses[..4] {
+        assert_eq!(response.try_recv(), Ok(Err(PartitionError::OutOfOrderSequence)));
+    }
+    assert_eq!((last_index(&shards), shards.offsets(0).log_end), (before + 1, 1));
+}
+
+#[test]
+fn unreadable_batch_does_not_move_the_high_watermark_back() {
+    let mut shards = Shards::new();
+    for _ in 0..3 {
+        shards.append(0, batch("committed"));
+    }
+    shards.settle();
+    // With uncommitted batches after it, the end of the last committed one is read from the disk.
+    shards.holding = Some(0);
+    shards.append(0, batch("uncommitted"));
+    shards.settle();
+    let before = shards.offsets(0);
+    assert_eq!((before.high_watermark, before.last_stable, before.log_end), (3, 3, 4));
+
+    let (disk, dir) = (&shards.nodes[0].0.env.disk, Path::new("/data/shard-0/groups"));
+    let dir = dir.join(format!("{GROUP:016x}"));
+    let names = disk.list(&dir).expect("exists");
+    let segment = names.iter().find(|name| name.ends_with(".log")).expect("has a segment");
+    let file = disk.open(&dir.join(segment), OpenMode::ReadWrite).expect("opens");
+    file.write_all_at(&vec![0xff; file.len().expect("known") as usize], 0).expect("overwritten");
+    shards.tick(&[0], 4);
+    assert_eq!(shards.offsets(0), before);
+}
+
+#[test]
+fn restarts_at_the_same_wall_clock_time_have_different_incarnations() {
+    let mut shards = Shards::new();
+    shards.holding = Some(0);
+    let mut incarnation_after_power_loss = || {
+        let sim = shards.nodes[1].0.clone();
+        sim.disk.crash(sim.random.as_ref());
+        // A host without a real-time clock starts at the same time after every boot.
+        sim.clock.set_wall_ms(1_000);
+        shards.nodes[1].1 = open(&sim, 1);
+        shards.held.clear();
+        shards.tick(&[0], 2);
+        shards.held.iter().find_map(|(_, message)| match message.body {
+            Body::Doubt { incarnation } => Some(incarnation),
+            _ => None,
+        })
+    };
+    let (first, second) = (incarnation_after_power_loss(), incarnation_after_power_loss());
+    assert_ne!(first.expect("in doubt"), second.expect("still in doubt"));
+}
+
+/// Panics at the first entry of a term.
+struct Panicking;
+
+impl headrace_cluster::shard::StateMachine for Panicking {
+    fn apply(&mut self, _: u64, _: &Bytes) {}
+
+    fn skip(&mut self, _: u64) {
+        panic!("violated");
+    }
+
+    fn snapshot(&self) -> Bytes {
+        Bytes::new()
+    }
+
+    fn restore(&mut self, _: &Bytes) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn lost_leadership(&mut self) {}
+}
+
+#[test]
+fn panic_fences_only_its_replica() {
+    let mut shards = Shards::new();
+    let members = ConfState { voters: vec![1], learners: Vec::new() };
+    let machine = Some(Box::new(Panicking) as _);
+    let replica = Box::new(NewReplica { group: 2, members, machine, ..replica(0) });
+    shards.handle(0, Input::Open { replica, reply: oneshot::channel().0 });
+    shards.settle();
+    assert_eq!(shards.nodes[0].1.fenced(2), Some("internal error: violated"));
+    let mut response = shards.append(0, batch("x"));
+    shards.settle();
+    response.try_recv().expect("completed").expect("appended");
+}
