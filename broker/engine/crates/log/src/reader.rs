@@ -210,25 +210,6 @@ impl LogReader {
         next.or_else(|| segment.with(|b| (b.next_index == index + 1).then_some(b.next_offset)))
     }
 
-    /// The index of the batch that holds `offset`.
-    pub fn index_of_offset(&self, offset: i64) -> Option<u64> {
-        let segments = self.with(|s| {
-            let inside = offset >= s.start.offset && offset < s.end_offset;
-            inside.then(|| s.segments_from_offset(offset))
-        })?;
-        for segment in segments {
-            let (mut index, mut walker) =
-                segment.walk(|mark| mark.offset <= offset, SEEK_CHUNK_BYTES);
-            while let Some(entry) = walker.next().ok()? {
-                if entry.header.next_offset() > offset {
-                    return Some(index);
-                }
-                index += 1;
-            }
-        }
-        None
-    }
-
     /// Entries `low..high`: at least one, then as many as fit into `max_bytes`.
     ///
     /// # Errors

@@ -340,10 +340,6 @@ impl Store {
         self.staged_bytes + self.round_bytes
     }
 
-    pub fn has_staged(&self) -> bool {
-        !self.staged.is_empty()
-    }
-
     /// Collects all staged changes into one round. Returns `None` if nothing is staged or the
     /// journal is full and waiting for a checkpoint.
     ///

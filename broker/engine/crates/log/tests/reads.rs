@@ -144,7 +144,6 @@ proptest! {
             prop_assert_eq!(log.term_at(entry.index), Some(entry.term));
             prop_assert_eq!(log.end_offset_at(entry.index), h.next_offset());
             if !h.is_raft_only() {
-                prop_assert_eq!(log.index_of_offset(h.last_offset()), Some(entry.index));
                 let hit = log.offset_for_timestamp(h.max_timestamp_ms, 0, log.end_offset());
                 let hit = hit.unwrap().unwrap();
                 prop_assert_eq!(hit.timestamp_ms, h.max_timestamp_ms);

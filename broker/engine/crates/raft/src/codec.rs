@@ -75,6 +75,13 @@ impl FrameWriter {
         self.chunks.push(data.clone());
     }
 
+    pub fn put_members(&mut self, members: &ConfState) {
+        for list in [&members.voters, &members.learners] {
+            self.put_varint(list.len() as u64);
+            list.iter().for_each(|&peer| self.put_varint(peer));
+        }
+    }
+
     fn flush(&mut self) {
         if !self.tail.is_empty() {
             self.shared += self.tail.len();
@@ -145,6 +152,10 @@ impl FrameDecoder {
             return Err(DecodeError::Truncated);
         }
         Ok(self.data.split_to(usize::try_from(len).map_err(|_| DecodeError::Number)?))
+    }
+
+    pub fn members(&mut self) -> Result<ConfState, DecodeError> {
+        Ok(ConfState { voters: peers(self)?, learners: peers(self)? })
     }
 
     fn flag(&mut self) -> Result<bool, DecodeError> {
@@ -218,10 +229,7 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
         Body::HeartbeatResponse { commit } => head(kind::HEARTBEAT_RESPONSE, &[*commit]),
         Body::Snapshot { index, log_term, members, data } => {
             head(kind::SNAPSHOT, &[*index, *log_term]);
-            for list in [&members.voters, &members.learners] {
-                out.put_varint(list.len() as u64);
-                list.iter().for_each(|&peer| out.put_varint(peer));
-            }
+            out.put_members(members);
             out.put_bytes(data);
         }
         Body::TimeoutNow => head(kind::TIMEOUT_NOW, &[]),
@@ -289,7 +297,7 @@ pub fn decode_message(input: &mut FrameDecoder) -> Result<(u64, RaftMessage), De
         kind::SNAPSHOT => Body::Snapshot {
             index: input.number()?,
             log_term: input.number()?,
-            members: ConfState { voters: peers(input)?, learners: peers(input)? },
+            members: input.members()?,
             data: input.bytes()?,
         },
         kind::TIMEOUT_NOW => Body::TimeoutNow,

@@ -163,23 +163,10 @@ impl Leader {
         status: &LeaderStatus,
         reply: AppendReply,
     ) {
-        if let Err((error, reply)) = self.try_append(batch, options, config, status, reply) {
-            // The caller may have stopped waiting.
-            let _ = reply.send(Err(error));
-        }
-    }
-
-    fn try_append(
-        &mut self,
-        batch: Bytes,
-        options: AppendOptions,
-        config: &PartitionConfig,
-        status: &LeaderStatus,
-        reply: AppendReply,
-    ) -> Result<(), (PartitionError, AppendReply)> {
         let header = match self.admit(&batch, options, config, status) {
             Ok(header) => header,
-            Err(error) => return Err((error, reply)),
+            // The caller may have stopped waiting.
+            Err(error) => return drop(reply.send(Err(error))),
         };
         let appended = Appended {
             base_offset: self.next_offset,
@@ -198,13 +185,13 @@ impl Leader {
                     appended,
                     reply,
                 });
-                return Ok(());
+                return;
             }
             Ok(ProducerCheck::Fatal(error)) if !status.sole_voter => {
                 self.rejections.push_back(Rejection { barrier: None, error, reply });
-                return Ok(());
+                return;
             }
-            Ok(ProducerCheck::Fatal(error)) | Err(error) => return Err((error, reply)),
+            Ok(ProducerCheck::Fatal(error)) | Err(error) => return drop(reply.send(Err(error))),
         }
         let stamped = self.stamp(batch, config, status.now.wall_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
@@ -218,7 +205,6 @@ impl Leader {
         let (end_offset, bytes) = (self.next_offset, stamped.len());
         self.queued.push(stamped);
         self.queued_waiters.push(Waiter { end_offset, bytes, acks: options.acks, appended, reply });
-        Ok(())
     }
 
     /// Checks the batch's sequence number, producer epoch and transaction state.

@@ -214,7 +214,6 @@ impl Driver {
         let mut next_tick = Instant::now() + self.tick;
         let mut next_maintain = Instant::now() + MAINTENANCE_INTERVAL;
         let mut has_more_work = false;
-        let mut stop = None;
         loop {
             let first = match has_more_work {
                 true => self.receiver.try_recv(),
@@ -222,7 +221,7 @@ impl Driver {
             };
             let moment = self.env.clock.moment();
             self.iteration_started_ms.store(moment.monotonic_ms, Ordering::Relaxed);
-            self.handle_inputs(first, moment, &mut stop);
+            let stop = self.handle_inputs(first, moment);
             let now = Instant::now();
             if now >= next_tick {
                 self.shard.tick(moment);
@@ -237,7 +236,7 @@ impl Driver {
                 }
             }
             has_more_work = self.run_iteration();
-            if let Some(reply) = stop.take() {
+            if let Some(reply) = stop {
                 self.stop().await;
                 // The store's files are closed by now, so the node can be started again.
                 let _ = reply.send(());
@@ -246,30 +245,19 @@ impl Driver {
         }
     }
 
+    /// Handles `first` and the inputs queued behind it. Returns the reply to a stop request.
     fn handle_inputs(
         &mut self,
-        first: Option<Input>,
+        mut first: Option<Input>,
         now: Moment,
-        stop: &mut Option<oneshot::Sender<()>>,
-    ) {
-        let mut next = first;
+    ) -> Option<oneshot::Sender<()>> {
         for _ in 0..MAX_INPUTS {
-            match next {
-                Some(Input::Stop { reply }) => {
-                    *stop = Some(reply);
-                    return;
-                }
-                Some(input) => self.shard.handle(input, now),
-                None => return,
-            }
-            next = self.receiver.try_recv();
-        }
-        if let Some(input) = next {
-            match input {
-                Input::Stop { reply } => *stop = Some(reply),
+            match first.take().or_else(|| self.receiver.try_recv())? {
+                Input::Stop { reply } => return Some(reply),
                 input => self.shard.handle(input, now),
             }
         }
+        None
     }
 
     fn run_iteration(&mut self) -> bool {

@@ -95,6 +95,19 @@ impl PartitionHandle {
         self.shared.appended_records.swap(0, Ordering::Relaxed)
     }
 
+    /// Queues a request for the shard immediately, and returns a future of its reply.
+    fn call<T: Send + 'static>(
+        &self,
+        input: impl FnOnce(ReplicaGroupId, oneshot::Sender<Result<T, PartitionError>>) -> Input,
+    ) -> impl Future<Output = Result<T, PartitionError>> + Send + 'static {
+        let (reply, response) = oneshot::channel();
+        let queued = self.shard.try_send(input(self.shared.group, reply));
+        async move {
+            queued?;
+            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
+        }
+    }
+
     /// Appends one v2 batch whose CRC the caller has verified.
     ///
     /// The append is queued before this returns, so sequential calls keep their order. The future
@@ -104,13 +117,7 @@ impl PartitionHandle {
         batch: Bytes,
         options: AppendOptions,
     ) -> impl Future<Output = Result<Appended, PartitionError>> + Send + 'static {
-        let (reply, response) = oneshot::channel();
-        let group = self.shared.group;
-        let queued = self.shard.try_send(Input::Append { group, batch, options, reply });
-        async move {
-            queued?;
-            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
-        }
+        self.call(move |group, reply| Input::Append { group, batch, options, reply })
     }
 
     /// Reads up to `max_bytes` of committed batches on the leader, and always at least one if
@@ -270,12 +277,7 @@ impl PartitionHandle {
     pub fn producers(
         &self,
     ) -> impl Future<Output = Result<Vec<ProducerInfo>, PartitionError>> + Send + 'static {
-        let (reply, response) = oneshot::channel();
-        let queued = self.shard.try_send(Input::Producers { group: self.shared.group, reply });
-        async move {
-            queued?;
-            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
-        }
+        self.call(move |group, reply| Input::Producers { group, reply })
     }
 
     /// Starts verification for a coordinator's transactional append. Returns the guard, or `None`
@@ -288,14 +290,7 @@ impl PartitionHandle {
         producer_id: i64,
         producer_epoch: i16,
     ) -> impl Future<Output = Result<Option<u64>, PartitionError>> + Send + 'static {
-        let (reply, response) = oneshot::channel();
-        let group = self.shared.group;
-        let input = Input::Verify { group, producer_id, producer_epoch, reply };
-        let queued = self.shard.try_send(input);
-        async move {
-            queued?;
-            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
-        }
+        self.call(move |group, reply| Input::Verify { group, producer_id, producer_epoch, reply })
     }
 
     /// Deletes the records below `before_offset`, or all committed records for -1. Leader only.
@@ -307,13 +302,7 @@ impl PartitionHandle {
         &self,
         before_offset: i64,
     ) -> impl Future<Output = Result<i64, PartitionError>> + Send + 'static {
-        let (reply, response) = oneshot::channel();
-        let group = self.shared.group;
-        let queued = self.shard.try_send(Input::DeleteRecords { group, before_offset, reply });
-        async move {
-            queued?;
-            response.await.unwrap_or(Err(PartitionError::ShuttingDown))
-        }
+        self.call(move |group, reply| Input::DeleteRecords { group, before_offset, reply })
     }
 
     /// Returns the log's size in bytes.

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use headrace_log::{HardState, LogEntry};
 use headrace_raft::{ConfState, Membership, PeerId};
 
+use super::replica::scan_after;
 use super::{catching_panics, Shard};
 use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
@@ -14,8 +15,6 @@ use crate::partition::in_sync::peer_of;
 /// Exceeds any term that unreachable members could plausibly have reached, so that a returning
 /// replica with an old log loses every election.
 const TERMS_AHEAD: u64 = 1_000;
-/// Read size when scanning the log.
-const CHUNK_BYTES: u64 = 4 << 20;
 
 impl Shard {
     /// Makes this replica the only member of its group and commits its whole log. Unreadable
@@ -92,18 +91,12 @@ impl Shard {
         let members = [state.members.voters, state.members.learners].concat();
         let mut peers: BTreeMap<_, _> = members.into_iter().map(|peer| (peer, true)).collect();
         let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
-        let (mut index, end) = (state.index.max(log.start().index) + 1, log.last_index() + 1);
-        while index < end {
-            let entries = log.entries(index, end, CHUNK_BYTES).map_err(|e| e.to_string())?;
-            if entries.is_empty() {
-                return Err(format!("entry {index} cannot be read"));
+        scan_after(&log, state.index, |batch| {
+            if let Some(change) = Membership::from_batch(batch) {
+                peers.insert(change.peer(), !matches!(change, Membership::Remove(_)));
             }
-            index += entries.len() as u64;
-            let changes = entries.iter().filter_map(|entry| Membership::from_batch(&entry.batch));
-            peers.extend(
-                changes.map(|change| (change.peer(), !matches!(change, Membership::Remove(_)))),
-            );
-        }
+            Ok(())
+        })?;
         peers.remove(&peer_of(self.config.node));
         Ok(peers)
     }

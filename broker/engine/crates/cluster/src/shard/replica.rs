@@ -31,8 +31,8 @@ use crate::partition::snapshot;
 use crate::partition::{LeaderInfo, Offsets};
 use crate::MAX_REPLICATED_BATCH_BYTES;
 
-/// Read size when a new leader scans its uncommitted tail.
-const TAIL_CHUNK_BYTES: u64 = 4 << 20;
+/// Read size when scanning a log.
+const SCAN_BYTES: u64 = 4 << 20;
 
 /// The application state as of `index`.
 pub(crate) struct AppState {
@@ -350,19 +350,10 @@ impl Replica {
     fn producers_at_end(&self, wall_ms: i64) -> Result<Producers, String> {
         let (log, app) = (&self.log, self.app.borrow());
         let mut producers = app.producers.clone().unwrap_or_default();
-        let (mut index, end) = (app.index.max(log.first_index() - 1) + 1, log.last_index() + 1);
-        while index < end {
-            let entries = log.entries(index, end, TAIL_CHUNK_BYTES).map_err(|e| e.to_string())?;
-            if entries.is_empty() {
-                return Err(format!("entry {index} cannot be read"));
-            }
-            index += entries.len() as u64;
-            for entry in entries {
-                let header = BatchHeader::parse(&entry.batch).map_err(|e| e.to_string())?;
-                let applied = producers.apply(&header, &entry.batch, wall_ms);
-                applied.map_err(|e| e.to_string())?;
-            }
-        }
+        scan_after(log, app.index, |batch| {
+            let header = BatchHeader::parse(batch).map_err(|e| e.to_string())?;
+            producers.apply(&header, batch, wall_ms).map(drop).map_err(|e| e.to_string())
+        })?;
         Ok(producers)
     }
 
@@ -477,6 +468,24 @@ impl Replica {
             is_leader,
         }
     }
+}
+
+/// Visits the batch of each entry after `index` that the log still holds.
+pub(super) fn scan_after(
+    log: &LogReader,
+    index: u64,
+    mut visit: impl FnMut(&Bytes) -> Result<(), String>,
+) -> Result<(), String> {
+    let (mut index, end) = (log.first_index().max(index + 1), log.last_index() + 1);
+    while index < end {
+        let entries = log.entries(index, end, SCAN_BYTES).map_err(|e| e.to_string())?;
+        if entries.is_empty() {
+            return Err(format!("entry {index} cannot be read"));
+        }
+        index += entries.len() as u64;
+        entries.iter().try_for_each(|entry| visit(&entry.batch))?;
+    }
+    Ok(())
 }
 
 /// Converts Raft's hard state to the log's type.

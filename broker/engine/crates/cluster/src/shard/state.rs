@@ -27,7 +27,6 @@ const FILE_HEADER_BYTES: usize = 16;
 const FILE_NAME: &str = "states";
 const BACKUP_NAME: &str = "states.before";
 const TEMPORARY_NAME: &str = "states.new";
-const MAX_MEMBERS: u64 = 1024;
 /// Larger files are treated as corrupt.
 const MAX_FILE_BYTES: u64 = 1 << 30;
 
@@ -52,10 +51,7 @@ impl GroupState {
         out.put_u8(STATE_FORMAT);
         out.put_varint(self.index);
         out.put_varint(self.term);
-        for list in [&self.members.voters, &self.members.learners] {
-            out.put_varint(list.len() as u64);
-            list.iter().for_each(|&peer| out.put_varint(peer));
-        }
+        out.put_members(&self.members);
         out.put_varint(self.goal_version);
         out.put_bytes(&self.payload);
     }
@@ -76,21 +72,13 @@ impl GroupState {
         }
         let index = input.number()?;
         let term = input.number()?;
-        let members = ConfState { voters: peers(input)?, learners: peers(input)? };
+        let members = input.members()?;
         let goal_version = match format {
             FIRST_STATE_FORMAT => 0,
             _ => input.number()?,
         };
         Ok(GroupState { index, term, members, goal_version, payload: input.bytes()? })
     }
-}
-
-fn peers(input: &mut FrameDecoder) -> Result<Vec<u64>, DecodeError> {
-    let count = input.varint()?;
-    if count > MAX_MEMBERS {
-        return Err(DecodeError::Number);
-    }
-    (0..count).map(|_| input.number()).collect()
 }
 
 /// Encodes a Raft snapshot: the receiver's log start offset, then the state.
