@@ -2,10 +2,8 @@
 
 use std::sync::Arc;
 
-use crate::topics::{no_topics, Topics};
+use crate::topics::{NoTopics, Topics};
 
-/// The supported assignors, with Kafka's default first.
-const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 /// The maximum length of a group ID, member ID prefix, protocol name or instance ID. Records store
 /// them with 16-bit lengths, and an instance ID gets a UUID appended.
 pub const MAX_NAME_BYTES: usize = 16 * 1024;
@@ -13,6 +11,9 @@ pub const MAX_NAME_BYTES: usize = 16 * 1024;
 /// How long a new member may wait for its first rebalance (as in Apache Kafka). Clients cannot
 /// heartbeat while their JoinGroup is pending.
 pub const NEW_MEMBER_JOIN_TIMEOUT_MS: i64 = 5 * 60 * 1000;
+
+/// The consumer group assignors, with Kafka's default first.
+const ASSIGNORS: [&str; 2] = ["uniform", "range"];
 
 /// Operator settings and a cluster metadata snapshot.
 #[derive(Clone, Debug)]
@@ -113,12 +114,16 @@ impl Default for Config {
             offsets_retention_ms: 7 * 24 * 60 * 60 * 1000,
             offsets_retention_check_interval_ms: 600_000,
             consumer: ConsumerConfig::default(),
-            topics: no_topics(),
+            topics: Arc::new(NoTopics),
         }
     }
 }
 
 impl Config {
+    pub(crate) fn allows_session_timeout(&self, timeout_ms: i32) -> bool {
+        (self.min_session_timeout_ms..=self.max_session_timeout_ms).contains(&timeout_ms)
+    }
+
     /// Returns the offset metadata limit, capped by the record's 16-bit length field.
     pub(crate) fn metadata_limit_bytes(&self) -> usize {
         self.offset_metadata_max_bytes.min(i16::MAX as usize)

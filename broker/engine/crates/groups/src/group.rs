@@ -16,15 +16,17 @@ use bytes::Bytes;
 use headrace_wire::ErrorCode;
 
 use crate::consumer::{ConsumerGroup, ConsumerState};
-use crate::member::Member;
+use crate::member::{most_voted, Member, CONSUMER};
+use crate::modern::QueuedRequest;
 use crate::offsets::Offsets;
-use crate::records::{subscribed_topics, GroupValue};
-use crate::streams;
+use crate::records::{group_key, subscribed_topics, GroupValue, Record};
+use crate::streams::{StreamsGroup, StreamsState};
 
 /// The lifecycle state of a classic group. The names match Apache Kafka's.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum GroupState {
     /// No members, but possibly offsets.
+    #[default]
     Empty,
     /// Waiting for members to join.
     PreparingRebalance,
@@ -61,7 +63,7 @@ pub(crate) struct JoinPhase {
 }
 
 /// A classic, consumer or streams group and its offsets.
-#[derive(Clone, Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct Group {
     pub(crate) id: String,
     pub(crate) state: GroupState,
@@ -87,32 +89,14 @@ pub(crate) struct Group {
     /// Set for a consumer group (KIP-848). The classic fields above then have their initial values.
     pub(crate) consumer: Option<Box<ConsumerGroup>>,
     /// Set for a streams group, like `consumer`.
-    pub(crate) streams: Option<Box<streams::StreamsGroup>>,
+    pub(crate) streams: Option<Box<StreamsGroup>>,
     /// The deadline of this group's earliest coordinator timer.
     pub(crate) scheduled_ms: Option<i64>,
 }
 
 impl Group {
     pub(crate) fn new(id: &str, now_ms: i64) -> Self {
-        Group {
-            id: id.to_owned(),
-            state: GroupState::Empty,
-            state_since_ms: now_ms,
-            generation: 0,
-            protocol_type: None,
-            protocol: None,
-            leader: None,
-            members: BTreeMap::new(),
-            instances: BTreeMap::new(),
-            pending: BTreeMap::new(),
-            joining: None,
-            sync_deadline_ms: None,
-            assigning: false,
-            offsets: Offsets::default(),
-            consumer: None,
-            streams: None,
-            scheduled_ms: None,
-        }
+        Group { id: id.to_owned(), state_since_ms: now_ms, ..Group::default() }
     }
 
     pub(crate) fn is(&self, state: GroupState) -> bool {
@@ -121,26 +105,26 @@ impl Group {
 
     /// Returns whether the group has no members and no membership write in flight.
     pub(crate) fn has_no_members(&self) -> bool {
-        let no_consumers =
-            |hosted: &ConsumerGroup| hosted.state.members.is_empty() && !hosted.is_writing();
-        let no_streams = |hosted: &streams::StreamsGroup| {
-            hosted.state.members.is_empty() && !hosted.is_writing()
-        };
         self.is(GroupState::Empty)
-            && self.consumer.as_deref().is_none_or(no_consumers)
-            && self.streams.as_deref().is_none_or(no_streams)
+            && self.consumer.as_deref().is_none_or(ConsumerGroup::is_idle)
+            && self.streams.as_deref().is_none_or(StreamsGroup::is_idle)
     }
 
     /// Returns the durable streams group state, if any.
-    pub(crate) fn streams_state(&self) -> Option<&streams::StreamsState> {
-        let durable = self.streams.as_ref()?.durable();
-        (!durable.has_no_records()).then_some(durable)
+    pub(crate) fn streams_state(&self) -> Option<&StreamsState> {
+        self.streams.as_ref()?.durable()
     }
 
     /// Returns the durable consumer group state, if any.
     pub(crate) fn consumer_state(&self) -> Option<&ConsumerState> {
-        let durable = self.consumer.as_ref()?.durable();
-        (!durable.has_no_records()).then_some(durable)
+        self.consumer.as_ref()?.durable()
+    }
+
+    /// Drains the requests queued behind the group's write.
+    pub(crate) fn take_waiting(&mut self) -> Vec<QueuedRequest> {
+        let consumers = self.consumer.iter_mut().flat_map(|hosted| hosted.waiting.drain(..));
+        let streams = self.streams.iter_mut().flat_map(|hosted| hosted.waiting.drain(..));
+        consumers.chain(streams).collect()
     }
 
     /// Returns whether the group has no state that a client could have observed.
@@ -171,11 +155,28 @@ impl Group {
                 Some(_) => Ok(()),
             };
         }
-        if self.members.contains_key(member_id) {
-            Ok(())
-        } else {
-            Err(ErrorCode::UnknownMemberId)
+        self.members.contains_key(member_id).then_some(()).ok_or(ErrorCode::UnknownMemberId)
+    }
+
+    /// Like [`Group::check_member`], but also requires a live group in this generation.
+    pub(crate) fn check_generation(
+        &self,
+        member_id: &str,
+        instance_id: Option<&str>,
+        generation: i32,
+    ) -> Result<(), ErrorCode> {
+        if self.is(GroupState::Dead) {
+            return Err(ErrorCode::CoordinatorNotAvailable);
         }
+        self.check_member(member_id, instance_id)?;
+        (generation == self.generation).then_some(()).ok_or(ErrorCode::IllegalGeneration)
+    }
+
+    pub(crate) fn insert_member(&mut self, member: Member) {
+        if let Some(instance_id) = &member.instance_id {
+            self.instances.insert(instance_id.clone(), member.id.clone());
+        }
+        self.members.insert(member.id.clone(), member);
     }
 
     /// Returns whether these protocols are compatible with the current members.
@@ -199,23 +200,11 @@ impl Group {
         common
     }
 
-    /// Selects the common protocol that most members prefer. Ties are broken by name for
-    /// determinism.
+    /// Selects the common protocol that most members prefer.
     pub(crate) fn select_protocol(&self) -> Option<String> {
         let common = self.common_protocols();
-        let mut votes: BTreeMap<&str, usize> = BTreeMap::new();
-        for member in self.members.values() {
-            if let Some(name) = member.vote(&common) {
-                *votes.entry(name).or_default() += 1;
-            }
-        }
-        let mut best: Option<(&str, usize)> = None;
-        for (name, count) in votes {
-            if best.is_none_or(|(_, best_count)| count > best_count) {
-                best = Some((name, count));
-            }
-        }
-        best.map(|(name, _)| name.to_owned())
+        let votes = self.members.values().filter_map(|member| member.vote(&common));
+        most_voted(votes).map(str::to_owned)
     }
 
     /// Returns the longest rebalance timeout of any member.
@@ -239,7 +228,7 @@ impl Group {
     /// Returns the subscribed topics, or `None` unless every member has a valid consumer
     /// subscription.
     pub(crate) fn subscribed(&self) -> Option<Vec<String>> {
-        if self.protocol_type.as_deref() != Some("consumer") {
+        if self.protocol_type.as_deref() != Some(CONSUMER) {
             return None;
         }
         let protocol = self.protocol.as_deref()?;
@@ -250,8 +239,8 @@ impl Group {
         Some(topics)
     }
 
-    /// Builds the group's record value. `assignments` overrides the current assignments.
-    pub(crate) fn to_value(&self, assignments: Option<&BTreeMap<String, Bytes>>) -> GroupValue {
+    /// Builds the group's record. `assignments` overrides the current assignments.
+    pub(crate) fn record(&self, assignments: Option<&BTreeMap<String, Bytes>>) -> Record {
         let protocol = self.protocol.as_deref();
         let members = self.members.values().map(|member| {
             let assignment = match assignments {
@@ -260,14 +249,15 @@ impl Group {
             };
             member.to_value(protocol, assignment)
         });
-        GroupValue {
+        let value = GroupValue {
             protocol_type: self.protocol_type.clone().unwrap_or_default(),
             generation: self.generation,
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
             state_timestamp_ms: self.state_since_ms,
             members: members.collect(),
-        }
+        };
+        Record { key: group_key(&self.id), value: Some(value.encode()) }
     }
 
     pub(crate) fn next_deadline_ms(&self) -> Option<i64> {

@@ -1,8 +1,8 @@
 //! `__consumer_offsets` record keys.
 
-use crate::consumer::records::{parse_key as parse_consumers_key, Entry as ConsumersEntry};
+use crate::record::Entry;
 use crate::records::{Decoder, RecordError, GROUP_KEY_VERSION};
-use crate::streams::records::{parse_key as parse_streams_key, Entry as StreamsEntry};
+use crate::{consumer, streams};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Key {
@@ -11,9 +11,9 @@ pub enum Key {
     /// A group's members and generation (key version 2).
     Group { group: String },
     /// A consumer group record (key versions 3 to 8 and 16).
-    Consumers(ConsumersEntry),
+    Consumers(Entry),
     /// A streams group record (key versions 17 and 19 to 23).
-    Streams(StreamsEntry),
+    Streams(Entry),
     /// Any other key version.
     Other(i16),
 }
@@ -29,12 +29,10 @@ pub fn parse_key(data: &[u8]) -> Result<Key, RecordError> {
             Ok(Key::Offset { group: input.text()?, topic: input.text()?, partition: input.i32()? })
         }
         GROUP_KEY_VERSION => Ok(Key::Group { group: input.text()? }),
-        other => {
-            if let Some(entry) = parse_consumers_key(other, input.rest)? {
-                return Ok(Key::Consumers(entry));
-            }
-            let entry = parse_streams_key(other, input.rest)?;
-            Ok(entry.map_or(Key::Other(other), Key::Streams))
-        }
+        kind => match (consumer::key_has_name(kind), streams::key_has_name(kind)) {
+            (Some(has_name), _) => Entry::parse(kind, input.rest, has_name).map(Key::Consumers),
+            (_, Some(has_name)) => Entry::parse(kind, input.rest, has_name).map(Key::Streams),
+            (None, None) => Ok(Key::Other(kind)),
+        },
     }
 }

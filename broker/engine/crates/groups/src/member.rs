@@ -1,9 +1,35 @@
 //! Classic group members.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
 use bytes::Bytes;
+use headrace_wire::messages::JoinGroupRequest;
+use headrace_wire::ErrorCode;
 
 use crate::api::Token;
 use crate::records::MemberValue;
+
+/// The protocol type of Kafka consumers, which is also the name of the KIP-848 group type.
+pub(crate) const CONSUMER: &str = "consumer";
+/// The first version in which a new dynamic member must rejoin with its assigned ID (KIP-394).
+pub(crate) const MEMBER_ID_REQUIRED_FROM: i16 = 4;
+
+/// The error code and member ID for a rejected JoinGroup.
+pub(crate) type JoinRejection = (ErrorCode, String);
+
+/// Copies the protocol names and metadata out of the request's network buffer.
+pub(crate) fn copy_protocols(request: &JoinGroupRequest) -> Vec<(String, Bytes)> {
+    let protocols = request.protocols.iter();
+    protocols.map(|p| (p.name.to_string(), Bytes::copy_from_slice(&p.metadata))).collect()
+}
+
+/// Returns the name with the most votes. Ties are broken by name for determinism.
+pub(crate) fn most_voted<'a>(votes: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let mut counts: BTreeMap<&str, usize> = BTreeMap::new();
+    votes.for_each(|name| *counts.entry(name).or_default() += 1);
+    counts.into_iter().min_by_key(|(_, count)| Reverse(*count)).map(|(name, _)| name)
+}
 
 /// A parked JoinGroup or SyncGroup request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -50,10 +76,6 @@ impl Member {
 
     pub(crate) fn renew_session(&mut self, now_ms: i64) {
         self.deadline_ms = now_ms.saturating_add(i64::from(self.session_timeout_ms));
-    }
-
-    pub(crate) fn has_protocols(&self, protocols: &[(String, Bytes)]) -> bool {
-        self.protocols == protocols
     }
 
     /// Returns the metadata for `protocol`, or empty bytes if the member does not support it.

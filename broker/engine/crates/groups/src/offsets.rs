@@ -1,7 +1,8 @@
 //! A group's committed and in-flight offsets.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use crate::record::tombstone;
 use crate::records::{offset_key, OffsetValue, Record};
 
 pub(crate) type TopicPartition = (String, i32);
@@ -100,15 +101,9 @@ impl Offsets {
     }
 
     /// Returns every partition with a committed offset or an in-flight write.
-    pub(crate) fn topic_partitions(&self) -> Vec<TopicPartition> {
-        let mut topic_partitions: Vec<TopicPartition> =
-            self.iter().map(|(topic, partition, _)| (topic.to_owned(), partition)).collect();
-        let uncommitted = self
-            .writing
-            .keys()
-            .filter(|topic_partition| self.get(&topic_partition.0, topic_partition.1).is_none());
-        topic_partitions.extend(uncommitted.cloned());
-        topic_partitions
+    pub(crate) fn topic_partitions(&self) -> BTreeSet<TopicPartition> {
+        let committed = self.iter().map(|(topic, partition, _)| (topic.to_owned(), partition));
+        committed.chain(self.writing.keys().cloned()).collect()
     }
 
     /// Returns the partitions that match `predicate` and have no write in flight.
@@ -125,9 +120,6 @@ impl Offsets {
 }
 
 pub(crate) fn tombstones(group: &str, topic_partitions: &[TopicPartition]) -> Vec<Record> {
-    let records = topic_partitions.iter().map(|(topic, partition)| Record {
-        key: offset_key(group, topic, *partition),
-        value: None,
-    });
-    records.collect()
+    let keys = topic_partitions.iter().map(|(topic, index)| offset_key(group, topic, *index));
+    keys.map(tombstone).collect()
 }

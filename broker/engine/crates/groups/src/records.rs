@@ -76,8 +76,13 @@ pub fn offset_key(group: &str, topic: &str, partition: i32) -> Bytes {
 }
 
 pub fn group_key(group: &str) -> Bytes {
-    let mut out = Encoder::new(GROUP_KEY_VERSION, false);
-    out.text(group);
+    key(GROUP_KEY_VERSION, &[group])
+}
+
+/// Encodes the key of a group record of any type: the group ID, then at most one other name.
+pub(crate) fn key(kind: i16, names: &[&str]) -> Bytes {
+    let mut out = Encoder::new(kind, false);
+    names.iter().for_each(|name| out.text(name));
     out.bytes.freeze()
 }
 
@@ -218,10 +223,10 @@ impl Encoder {
         self.bytes.put_slice(text.as_bytes());
     }
 
+    /// Only group values have nullable strings, and they are never written as flexible.
     fn nullable_text(&mut self, text: Option<&str>) {
         match text {
             Some(text) => self.text(text),
-            None if self.flexible => self.varint(0),
             None => self.bytes.put_i16(-1),
         }
     }

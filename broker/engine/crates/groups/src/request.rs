@@ -1,5 +1,7 @@
 //! Request routing keys and error responses.
 
+use std::iter::repeat;
+
 use headrace_wire::messages::describe_groups::DescribedGroup;
 use headrace_wire::messages::offset_fetch::OffsetFetchResponseGroup;
 use headrace_wire::messages::{
@@ -8,12 +10,11 @@ use headrace_wire::messages::{
 use headrace_wire::ErrorCode;
 
 use crate::api::{Request, Response};
-use crate::consumer::Rejection;
+use crate::rejection::Rejection;
 use crate::responses::{
-    commit_error, delete_result, heartbeat, join_error, leave_error, offset_delete_error,
-    sync_error, txn_commit_response,
+    commit_response, consumer_heartbeat_error, delete_result, heartbeat, join_error, leave_error,
+    offset_delete_error, streams_heartbeat_error, sync_error, txn_commit_response,
 };
-use crate::streams;
 
 impl Request {
     /// Returns the group ID, or `None` for [`Request::List`] and [`Request::EndTransaction`].
@@ -41,9 +42,7 @@ impl Request {
     /// Returns the rejection if this request would create a group whose ID a share group has.
     pub fn share_group_conflict(&self, version: i16) -> Option<Response> {
         let code = ErrorCode::GroupIdNotFound;
-        let message = |group_type| {
-            format!("Group {} is not a {group_type} group.", self.group().unwrap_or_default())
-        };
+        let group = self.group()?;
         Some(match self {
             Request::Join(request) if request.member_id.is_empty() => {
                 self.error_response(version, ErrorCode::InconsistentGroupProtocol)
@@ -55,15 +54,10 @@ impl Request {
                 self.error_response(version, code)
             }
             Request::ConsumerHeartbeat(request) if request.member_epoch == 0 => {
-                Response::ConsumerHeartbeat(ConsumerGroupHeartbeatResponse {
-                    error_code: code.code(),
-                    error_message: Some(message("consumer").into()),
-                    ..Default::default()
-                })
+                consumer_heartbeat_error(Rejection::wrong_group_type(group, "consumer"))
             }
             Request::StreamsHeartbeat(request) if request.member_epoch == 0 => {
-                let rejection = Rejection::new(code, message("streams"));
-                Response::StreamsHeartbeat(streams::error_response(rejection), Vec::new())
+                streams_heartbeat_error(Rejection::wrong_group_type(group, "streams"))
             }
             _ => return None,
         })
@@ -72,11 +66,11 @@ impl Request {
     /// Builds the response that rejects this request with `code`.
     pub fn error_response(&self, version: i16, code: ErrorCode) -> Response {
         match self {
-            Request::Join(request) => Response::Join(join_error(&request.member_id, version, code)),
+            Request::Join(request) => join_error(&request.member_id, version, code),
             Request::Sync(_) => Response::Sync(sync_error(code)),
             Request::Heartbeat(_) => Response::Heartbeat(heartbeat(code)),
             Request::Leave(_) => Response::Leave(leave_error(code)),
-            Request::OffsetCommit(request) => Response::OffsetCommit(commit_error(request, code)),
+            Request::OffsetCommit(request) => commit_response(request, repeat(code)),
             Request::OffsetFetch(request) | Request::StableOffsetFetch(request) => {
                 Response::OffsetFetch(OffsetFetchResponseGroup {
                     group_id: request.group_id.clone(),
@@ -84,9 +78,7 @@ impl Request {
                     ..Default::default()
                 })
             }
-            Request::TxnOffsetCommit(commit) => {
-                Response::TxnOffsetCommit(txn_commit_response(&commit.request, |_| code))
-            }
+            Request::TxnOffsetCommit(commit) => txn_commit_response(&commit.request, repeat(code)),
             Request::EndTransaction { .. } => Response::TransactionEnded(code),
             Request::List { .. } => Response::List(Vec::new()),
             Request::Describe(group) => Response::Describe(DescribedGroup {
@@ -110,8 +102,7 @@ impl Request {
                 })
             }
             Request::StreamsHeartbeat(_) => {
-                let rejection = Rejection::new(code, code.text());
-                Response::StreamsHeartbeat(streams::error_response(rejection), Vec::new())
+                streams_heartbeat_error(Rejection(code, code.text().into()))
             }
             Request::DescribeStreams(group) => {
                 Response::DescribeStreams(streams_group_describe::DescribedGroup {

@@ -1,4 +1,4 @@
-//! Builders for responses that carry only error codes.
+//! Builders for responses that carry only errors.
 
 use headrace_wire::messages::delete_groups::DeletableGroupResult;
 use headrace_wire::messages::leave_group::{MemberIdentity, MemberResponse};
@@ -12,21 +12,43 @@ use headrace_wire::messages::txn_offset_commit::{
     TxnOffsetCommitResponsePartition, TxnOffsetCommitResponseTopic,
 };
 use headrace_wire::messages::{
-    HeartbeatResponse, JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse,
-    OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse,
-    SyncGroupResponse, TxnOffsetCommitRequest, TxnOffsetCommitResponse,
+    ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupRequest,
+    LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
+    OffsetDeleteResponse, StreamsGroupHeartbeatResponse, SyncGroupResponse, TxnOffsetCommitRequest,
+    TxnOffsetCommitResponse,
 };
 use headrace_wire::{ErrorCode, Str};
 
+use crate::api::Response;
+use crate::rejection::Rejection;
+
+pub(crate) fn consumer_heartbeat_error(Rejection(code, message): Rejection) -> Response {
+    Response::ConsumerHeartbeat(ConsumerGroupHeartbeatResponse {
+        error_code: code.code(),
+        error_message: Some(message.into()),
+        ..Default::default()
+    })
+}
+
+pub(crate) fn streams_heartbeat_error(Rejection(code, message): Rejection) -> Response {
+    let response = StreamsGroupHeartbeatResponse {
+        error_code: code.code(),
+        error_message: Some(message.into()),
+        status: Some(Vec::new()),
+        ..Default::default()
+    };
+    Response::StreamsHeartbeat(response, Vec::new())
+}
+
 /// Builds a JoinGroup error response. The protocol name is not nullable before version 7.
-pub(crate) fn join_error(member_id: &str, version: i16, code: ErrorCode) -> JoinGroupResponse {
-    JoinGroupResponse {
+pub(crate) fn join_error(member_id: &str, version: i16, code: ErrorCode) -> Response {
+    Response::Join(JoinGroupResponse {
         error_code: code.code(),
         generation_id: -1,
         protocol_name: (version < 7).then(|| Str::from("")),
         member_id: member_id.into(),
         ..Default::default()
-    }
+    })
 }
 
 pub(crate) fn sync_error(code: ErrorCode) -> SyncGroupResponse {
@@ -45,33 +67,21 @@ pub(crate) fn delete_result(group: &str, code: ErrorCode) -> DeletableGroupResul
     DeletableGroupResult { group_id: group.into(), error_code: code.code() }
 }
 
-/// Builds a response with the same error code for every partition.
-pub(crate) fn commit_error(request: &OffsetCommitRequest, code: ErrorCode) -> OffsetCommitResponse {
-    commit_response(request, |_| code)
-}
-
-/// Builds an OffsetCommit response. `code` receives the partition's position across all topics.
+/// Builds an OffsetCommit response from one code per partition, in request order.
 pub(crate) fn commit_response(
     request: &OffsetCommitRequest,
-    mut code: impl FnMut(usize) -> ErrorCode,
-) -> OffsetCommitResponse {
-    let mut position = 0;
-    let topics = request.topics.iter().map(|topic| OffsetCommitResponseTopic {
-        name: topic.name.clone(),
-        topic_id: topic.topic_id,
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|partition| {
-                position += 1;
-                OffsetCommitResponsePartition {
-                    partition_index: partition.partition_index,
-                    error_code: code(position - 1).code(),
-                }
-            })
-            .collect(),
+    mut codes: impl Iterator<Item = ErrorCode>,
+) -> Response {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut codes);
+        let partitions = partitions.map(|(partition, code)| OffsetCommitResponsePartition {
+            partition_index: partition.partition_index,
+            error_code: code.code(),
+        });
+        let (name, topic_id) = (topic.name.clone(), topic.topic_id);
+        OffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
     });
-    OffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+    Response::OffsetCommit(OffsetCommitResponse { topics: topics.collect(), ..Default::default() })
 }
 
 pub(crate) fn offset_delete_error(code: ErrorCode) -> OffsetDeleteResponse {
@@ -122,25 +132,19 @@ pub(crate) fn leave_response(
     LeaveGroupResponse { members: members.collect(), ..Default::default() }
 }
 
-/// Builds a TxnOffsetCommit response. `code` receives the partition's position across all topics.
+/// Builds a TxnOffsetCommit response from one code per partition, in request order.
 pub(crate) fn txn_commit_response(
     request: &TxnOffsetCommitRequest,
-    mut code: impl FnMut(usize) -> ErrorCode,
-) -> TxnOffsetCommitResponse {
-    let mut position = 0;
-    let topics = request.topics.iter().map(|topic| TxnOffsetCommitResponseTopic {
-        name: topic.name.clone(),
-        partitions: topic
-            .partitions
-            .iter()
-            .map(|partition| {
-                position += 1;
-                TxnOffsetCommitResponsePartition {
-                    partition_index: partition.partition_index,
-                    error_code: code(position - 1).code(),
-                }
-            })
-            .collect(),
+    mut codes: impl Iterator<Item = ErrorCode>,
+) -> Response {
+    let topics = request.topics.iter().map(|topic| {
+        let partitions = topic.partitions.iter().zip(&mut codes);
+        let partitions = partitions.map(|(partition, code)| TxnOffsetCommitResponsePartition {
+            partition_index: partition.partition_index,
+            error_code: code.code(),
+        });
+        TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
     });
-    TxnOffsetCommitResponse { topics: topics.collect(), ..Default::default() }
+    let topics = topics.collect();
+    Response::TxnOffsetCommit(TxnOffsetCommitResponse { topics, ..Default::default() })
 }

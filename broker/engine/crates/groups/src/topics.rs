@@ -1,7 +1,6 @@
 //! The coordinator's view of cluster metadata: topics and per-group configuration.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use uuid::Uuid;
 
@@ -73,7 +72,7 @@ pub(crate) fn hash(names: BTreeSet<&str>, topics: &dyn Topics) -> i64 {
 
 /// The empty metadata used until the coordinator is configured.
 #[derive(Debug)]
-struct NoTopics;
+pub(crate) struct NoTopics;
 
 impl Topics for NoTopics {
     fn find(&self, _name: &str) -> Option<AssignableTopic> {
@@ -85,8 +84,4 @@ impl Topics for NoTopics {
     }
 
     fn for_each_name(&self, _visit: &mut dyn FnMut(&str)) {}
-}
-
-pub(crate) fn no_topics() -> Arc<dyn Topics> {
-    Arc::new(NoTopics)
 }

@@ -12,33 +12,28 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Message, Str};
 
-use super::heartbeat::{check_instance, unknown_instance};
-use super::member::{
-    without_epochs, ClassicMetadata, Member, MemberState, PartitionEpochs, Partitions,
-};
-use super::timers::rebalance_timeout_ms;
-use super::{ConsumerGroup, ConsumerState, GroupContext};
+use super::member::{holds, without_epochs, ClassicMetadata, Member, Partitions};
+use super::{ConsumerGroup, ConsumerState};
 use crate::api::GroupRequestContext;
 use crate::config::MAX_NAME_BYTES;
+use crate::member::{copy_protocols, JoinRejection, CONSUMER, MEMBER_ID_REQUIRED_FROM};
+use crate::modern::{GroupContext, MemberState};
 use crate::topics::Topics;
 
-/// The only protocol type that consumer groups support.
-pub(crate) const CONSUMER: &str = "consumer";
-/// The first version in which a new dynamic member must rejoin with its assigned ID (KIP-394).
-const MEMBER_ID_REQUIRED_FROM: i16 = 4;
-
-/// The error code and member ID for a rejected JoinGroup.
-pub(super) type JoinRejection = (ErrorCode, String);
-
-/// Decodes a consumer's metadata into its version and subscription.
-pub(crate) fn decode_subscription(metadata: &[u8]) -> Option<(i16, ConsumerProtocolSubscription)> {
-    let (version, body) = metadata.split_first_chunk()?;
-    let version = i16::from_be_bytes(*version);
+/// Decodes a message of the embedded consumer protocol and returns it with its version.
+fn decode_embedded<M: Message>(blob: &[u8]) -> Option<(i16, M)> {
+    let (version, body) = blob.split_first_chunk()?;
     // Newer versions only append fields.
-    let supported_version = version.min(ConsumerProtocolSubscription::MAX_VERSION);
+    let version = i16::from_be_bytes(*version).min(M::MAX_VERSION);
     let mut reader = headrace_wire::Reader::new(Bytes::copy_from_slice(body));
-    let subscription = ConsumerProtocolSubscription::decode(&mut reader, supported_version).ok()?;
-    Some((supported_version, subscription))
+    Some((version, M::decode(&mut reader, version).ok()?))
+}
+
+/// Decodes the metadata of a consumer's preferred protocol.
+pub(crate) fn decode_subscription(
+    protocols: &[(String, Bytes)],
+) -> Option<(i16, ConsumerProtocolSubscription)> {
+    decode_embedded(&protocols.first()?.1)
 }
 
 /// Decodes an assignment made by a classic group leader.
@@ -46,10 +41,7 @@ pub(crate) fn decode_assignment(blob: &[u8], topics: &dyn Topics) -> Option<Part
     if blob.is_empty() {
         return Some(Partitions::new());
     }
-    let (version, body) = blob.split_first_chunk()?;
-    let version = i16::from_be_bytes(*version).min(ConsumerProtocolAssignment::MAX_VERSION);
-    let mut reader = headrace_wire::Reader::new(Bytes::copy_from_slice(body));
-    let assignment = ConsumerProtocolAssignment::decode(&mut reader, version).ok()?;
+    let (_, assignment) = decode_embedded::<ConsumerProtocolAssignment>(blob)?;
     let partitions = assignment.assigned_partitions.into_iter().filter_map(|topic| {
         let metadata = topics.find(&topic.topic)?;
         Some((metadata.id, topic.partitions.into_iter().collect()))
@@ -57,16 +49,12 @@ pub(crate) fn decode_assignment(blob: &[u8], topics: &dyn Topics) -> Option<Part
     Some(partitions.collect())
 }
 
-/// Encodes an assignment in the version of the member's subscription.
-pub(crate) fn encode_assignment(
-    member: &Member,
-    held: &PartitionEpochs,
-    topics: &dyn Topics,
-) -> Bytes {
-    let first = member.subscription.classic.as_ref().and_then(|c| c.protocols.first());
-    let version =
-        first.and_then(|(_, metadata)| decode_subscription(metadata)).map_or(0, |(v, _)| v);
-    let assigned = without_epochs(held).into_iter().filter_map(|(id, partitions)| {
+/// Encodes a member's assignment in the version of its subscription.
+pub(crate) fn encode_assignment(member: &Member, topics: &dyn Topics) -> Bytes {
+    let classic = member.profile.classic.as_ref();
+    let version = classic.and_then(|c| decode_subscription(&c.protocols)).map_or(0, |(v, _)| v);
+    let held = without_epochs(&member.current.assigned);
+    let assigned = held.into_iter().filter_map(|(id, partitions)| {
         let topic = Str::from(topics.name(id)?);
         Some(TopicPartition { topic, partitions: partitions.into_iter().collect() })
     });
@@ -93,8 +81,7 @@ impl ConsumerState {
             return Ok((member_id.to_owned(), Arc::clone(member)));
         };
         let (id, member) = self.static_member(instance_id).ok_or(ErrorCode::UnknownMemberId)?;
-        check_instance(id, member_id, instance_id).map_err(|rejection| rejection.code)?;
-        Ok((id.clone(), Arc::clone(member)))
+        (id == member_id).then_some((id, member)).ok_or(ErrorCode::FencedInstanceId)
     }
 
     /// Like `resolve`, but also requires a classic member in this generation.
@@ -123,22 +110,17 @@ impl ConsumerState {
                 .any(|(name, _)| protocols.iter().any(|(offered, _)| offered == name))
         };
         let others = self.members.iter().filter(|(id, _)| *id != joiner);
-        let mut others = others.filter_map(|(_, member)| member.subscription.classic.as_ref());
+        let mut others = others.filter_map(|(_, member)| member.profile.classic.as_ref());
         protocol_type == CONSUMER && !protocols.is_empty() && others.all(is_compatible)
     }
 
     /// Returns whether a classic member must rejoin to make progress.
     fn must_rejoin(&self, id: &str, member: &Member) -> bool {
         let is_blocked = || {
-            let owns = |topic, partition: &i32| {
-                let assigned = member.current.assigned.get(topic);
-                assigned.is_some_and(|assigned| assigned.contains_key(partition))
-            };
-            let target = self.target(id);
-            let mut missing = target.iter().flat_map(|(topic, partitions)| {
-                partitions.iter().filter(move |p| !owns(topic, p)).map(move |p| (*topic, *p))
-            });
-            missing.any(|(topic, partition)| self.is_held(topic, partition))
+            self.target(id).iter().any(|(topic, partitions)| {
+                let is_missing = |p: &&i32| !holds(&member.current.assigned, *topic, **p);
+                partitions.iter().filter(is_missing).any(|p| self.is_held(*topic, *p))
+            })
         };
         member.current.epoch < self.epoch
             || match member.current.state {
@@ -157,14 +139,10 @@ impl ConsumerGroup {
         request: &JoinGroupRequest,
     ) -> Result<JoinGroupResponse, JoinRejection> {
         let reject = |code| (code, request.member_id.to_string());
-        let bounds = ctx.config.min_session_timeout_ms..=ctx.config.max_session_timeout_ms;
-        if !bounds.contains(&request.session_timeout_ms) {
+        if !ctx.config.allows_session_timeout(request.session_timeout_ms) {
             return Err(reject(ErrorCode::InvalidSessionTimeout));
         }
-        let protocols = request.protocols.iter().map(|protocol| {
-            (protocol.name.to_string(), Bytes::copy_from_slice(&protocol.metadata))
-        });
-        let protocols: Vec<(String, Bytes)> = protocols.collect();
+        let protocols = copy_protocols(request);
         let names = request.protocols.iter().map(|protocol| &protocol.name);
         let mut names = names.chain(&request.group_instance_id).chain([&request.member_id]);
         if names.any(|name| name.len() > MAX_NAME_BYTES) {
@@ -176,10 +154,9 @@ impl ConsumerGroup {
             true => format!("{}-{}", instance.unwrap_or(&caller.client_id), caller.uuid),
             false => request.member_id.to_string(),
         };
-        self.check_capacity(ctx, &request.member_id).map_err(|r| (r.code, String::new()))?;
-        let first = protocols.first().and_then(|(_, metadata)| decode_subscription(metadata));
+        self.check_capacity(ctx, &request.member_id).map_err(|r| (r.0, String::new()))?;
         let supported = self.state.supports(&request.protocol_type, &protocols, &id);
-        let Some((_, requested)) = first.filter(|_| supported) else {
+        let Some((_, requested)) = decode_subscription(&protocols).filter(|_| supported) else {
             return Err(reject(ErrorCode::InconsistentGroupProtocol));
         };
         if is_new && instance.is_none() && caller.version >= MEMBER_ID_REQUIRED_FROM {
@@ -187,7 +164,7 @@ impl ConsumerGroup {
         }
         let previous = self.joining_member(&id, instance, is_new).map_err(reject)?;
         let mut member = previous.clone();
-        let subscription = &mut member.subscription;
+        let subscription = &mut member.profile;
         subscription.instance_id =
             instance.map(str::to_owned).or_else(|| subscription.instance_id.take());
         subscription.rack_id =
@@ -199,8 +176,7 @@ impl ConsumerGroup {
         subscription.client_host.clone_from(&caller.client_host);
         let session_timeout_ms = request.session_timeout_ms;
         subscription.classic = Some(ClassicMetadata { session_timeout_ms, protocols });
-        let (old, new) = (&previous.subscription, &member.subscription);
-        let resubscribed = old.topics != new.topics || old.regex != new.regex;
+        let resubscribed = !previous.profile.has_same_topics(&member.profile);
         self.put(&id, member);
         let owned = requested.owned_partitions.iter().filter_map(|topic| {
             let topic_metadata = ctx.topics.find(&topic.topic)?;
@@ -220,47 +196,37 @@ impl ConsumerGroup {
         let Some(instance) = instance else {
             return Ok(self.state.members.get(id).map(|m| (**m).clone()).unwrap_or_default());
         };
-        let existing = self.state.static_member(instance);
-        match existing.map(|(owner_id, member)| (owner_id.clone(), Arc::clone(member))) {
+        match self.state.static_member(instance) {
             None if is_new => Ok(Member::default()),
-            None => Err(unknown_instance(instance).code),
             Some((owner_id, member)) if is_new => Ok(self.take_over(&owner_id, id, &member)),
-            Some((owner_id, member)) => {
-                check_instance(&owner_id, id, instance).map_err(|rejection| rejection.code)?;
-                Ok((*member).clone())
-            }
+            _ => self.state.resolve(id, Some(instance)).map(|(_, member)| (*member).clone()),
         }
     }
 
     fn complete_classic_join(&mut self, ctx: GroupContext, id: String) -> JoinGroupResponse {
-        self.renew_session(ctx, &id);
-        self.update_revocation_timer(ctx.now_ms, &id);
+        self.renew_timers(ctx, &id);
         let Some(member) = self.state.members.get(&id) else { return JoinGroupResponse::default() };
-        let timeout_ms = rebalance_timeout_ms(member);
-        let classic = member.subscription.classic.as_ref();
-        let protocol = classic.and_then(|classic| classic.protocols.first());
         let response = JoinGroupResponse {
             generation_id: member.current.epoch,
             protocol_type: Some(Str::from(CONSUMER)),
-            protocol_name: protocol.map(|(name, _)| Str::from(name)),
+            protocol_name: member.profile.first_protocol().map(|(name, _)| Str::from(name)),
             member_id: Str::from(&id),
             ..Default::default()
         };
         let timers = self.timers.entry(id).or_default();
         timers.join_ms = None;
-        timers.sync_ms = Some(ctx.now_ms.saturating_add(timeout_ms));
+        timers.sync_ms = Some(member.rebalance_deadline_ms(ctx.now_ms));
         response
     }
 
     /// Gives a classic member the rebalance timeout to rejoin.
     fn await_join(&mut self, now_ms: i64, id: &str, member: &Member) {
-        let deadline_ms = now_ms.saturating_add(rebalance_timeout_ms(member));
         let timers = self.timers.entry(id.to_owned()).or_default();
-        timers.join_ms.get_or_insert(deadline_ms);
+        timers.join_ms.get_or_insert(member.rebalance_deadline_ms(now_ms));
     }
 
     /// Starts the rejoin timers of classic members after an upgrade in mid-rebalance.
-    pub(super) fn await_joins(&mut self, now_ms: i64) {
+    pub(crate) fn await_joins(&mut self, now_ms: i64) {
         for (id, member) in self.state.members.clone() {
             if member.is_classic() {
                 self.await_join(now_ms, &id, &member);
@@ -276,8 +242,7 @@ impl ConsumerGroup {
         let instance = request.group_instance_id.as_deref();
         let generation = request.generation_id;
         let (id, member) = self.state.classic_member(&request.member_id, instance, generation)?;
-        let classic = member.subscription.classic.as_ref();
-        let protocol = classic.and_then(|c| c.protocols.first()).map(|(name, _)| name.as_str());
+        let protocol = member.profile.first_protocol().map(|(name, _)| name.as_str());
         let differs = |requested: &Option<Str>, expected: Option<&str>| {
             requested.as_deref().is_some_and(|requested| Some(requested) != expected)
         };
@@ -299,7 +264,7 @@ impl ConsumerGroup {
         Ok(SyncGroupResponse {
             protocol_type: Some(Str::from(CONSUMER)),
             protocol_name: protocol.map(Str::from),
-            assignment: encode_assignment(&member, &member.current.assigned, ctx.topics),
+            assignment: encode_assignment(&member, ctx.topics),
             ..Default::default()
         })
     }
@@ -308,20 +273,16 @@ impl ConsumerGroup {
         &mut self,
         ctx: GroupContext,
         request: &HeartbeatRequest,
-    ) -> ErrorCode {
+    ) -> Result<(), ErrorCode> {
         let instance = request.group_instance_id.as_deref();
         let generation = request.generation_id;
-        let lookup = self.state.classic_member(&request.member_id, instance, generation);
-        let (id, member) = match lookup {
-            Ok(lookup) => lookup,
-            Err(code) => return code,
-        };
+        let (id, member) = self.state.classic_member(&request.member_id, instance, generation)?;
         self.renew_session(ctx, &id);
         if !self.state.must_rejoin(&id, &member) {
-            return ErrorCode::None;
+            return Ok(());
         }
         self.await_join(ctx.now_ms, &id, &member);
-        ErrorCode::RebalanceInProgress
+        Err(ErrorCode::RebalanceInProgress)
     }
 
     /// Returns one error code per member, in request order.
@@ -330,30 +291,20 @@ impl ConsumerGroup {
         ctx: GroupContext,
         leaving: &[MemberIdentity],
     ) -> Vec<ErrorCode> {
-        let mut removed = Vec::new();
-        let mut codes = Vec::with_capacity(leaving.len());
-        for identity in leaving {
+        let resolve = |identity: &MemberIdentity| {
             let instance = identity.group_instance_id.as_deref();
-            let member_id = match instance.filter(|_| identity.member_id.is_empty()) {
+            let id = match instance.filter(|_| identity.member_id.is_empty()) {
                 // Administrators can remove a static member by instance ID alone.
-                Some(instance) => self.state.static_member(instance).map(|(id, _)| id.clone()),
-                None => match self.state.resolve(&identity.member_id, instance) {
-                    Ok((id, member)) => member.is_classic().then_some(id),
-                    Err(code) => {
-                        codes.push(code);
-                        continue;
-                    }
-                },
+                Some(instance) => self.state.static_member(instance).map(|(id, _)| id),
+                None => {
+                    let (id, member) = self.state.resolve(&identity.member_id, instance)?;
+                    member.is_classic().then_some(id)
+                }
             };
-            codes.push(match &member_id {
-                Some(_) => ErrorCode::None,
-                None => ErrorCode::UnknownMemberId,
-            });
-            removed.extend(member_id);
-        }
-        if !removed.is_empty() {
-            self.fence(ctx, &removed);
-        }
-        codes
+            id.ok_or(ErrorCode::UnknownMemberId)
+        };
+        let ids: Vec<Result<String, ErrorCode>> = leaving.iter().map(resolve).collect();
+        self.fence(ctx, &ids.iter().flatten().cloned().collect::<Vec<_>>());
+        ids.into_iter().map(|id| id.err().unwrap_or(ErrorCode::None)).collect()
     }
 }

@@ -5,18 +5,14 @@ use headrace_wire::messages::consumer_group_describe::{
 };
 use headrace_wire::Str;
 
-use super::member::{without_epochs, Member, Partitions};
-use super::{ConsumerState, GroupContext};
-
-/// Returns 0 for the classic protocol and 1 for the consumer protocol.
-fn member_type(member: &Member) -> i8 {
-    i8::from(!member.is_classic())
-}
+use super::member::{without_epochs, Partitions};
+use super::ConsumerState;
+use crate::modern::GroupContext;
 
 impl ConsumerState {
     pub(crate) fn describe(&self, ctx: GroupContext) -> DescribedGroup {
         let members = self.members.iter().map(|(id, member)| {
-            let subscription = &member.subscription;
+            let subscription = &member.profile;
             DescribedMember {
                 member_id: id.into(),
                 instance_id: subscription.instance_id.as_ref().map(Str::from),
@@ -30,7 +26,8 @@ impl ConsumerState {
                     .map(Str::from),
                 assignment: describe_assignment(&without_epochs(&member.current.assigned), ctx),
                 target_assignment: describe_assignment(&self.target(id), ctx),
-                member_type: member_type(member),
+                // 0 is the classic protocol and 1 the consumer protocol.
+                member_type: i8::from(!member.is_classic()),
             }
         });
         DescribedGroup {

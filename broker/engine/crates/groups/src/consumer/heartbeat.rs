@@ -8,19 +8,19 @@ use headrace_wire::messages::consumer_group_heartbeat::{
 };
 use headrace_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use headrace_wire::{ErrorCode, Str};
+use uuid::Uuid;
 
-use super::member::{without_epochs, CurrentAssignment, Member, Partitions};
+use super::member::{holds, without_epochs, CurrentAssignment, Member, Partitions};
 use super::regexes::compile;
-use super::{ConsumerGroup, GroupContext, Rejection, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use super::ConsumerGroup;
 use crate::api::GroupRequestContext;
 use crate::config::{Config, MAX_NAME_BYTES};
+use crate::member::CONSUMER;
+use crate::modern::{GroupContext, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::rejection::{invalid, Rejection};
 
 /// The first version in which the client generates its member ID.
 const CLIENT_MEMBER_ID_FROM: i16 = 1;
-
-fn invalid<T>(message: &str) -> Result<T, Rejection> {
-    Err(Rejection::new(ErrorCode::InvalidRequest, message))
-}
 
 /// Performs the validation that does not depend on group state.
 pub(crate) fn check(
@@ -64,7 +64,7 @@ pub(crate) fn check(
     let supported = config.consumer.assignors.join(", ");
     let message =
         format!("ServerAssignor {assignor} is not supported. Supported assignors: {supported}.");
-    Err(Rejection::new(ErrorCode::UnsupportedAssignor, message))
+    Err(Rejection(ErrorCode::UnsupportedAssignor, message))
 }
 
 fn check_join(request: &ConsumerGroupHeartbeatRequest) -> Result<(), Rejection> {
@@ -115,15 +115,13 @@ impl ConsumerGroup {
         };
         let mut member = previous.clone();
         subscribe(&mut member, caller, request)?;
-        let (old, new) = (&previous.subscription, &member.subscription);
-        let resubscribed = old.topics != new.topics || old.regex != new.regex;
+        let resubscribed = !previous.profile.has_same_topics(&member.profile);
         self.put(&id, member);
         let filter_changed = self.update_filter(&id, caller.topic_filter.clone());
         self.update_assignment(ctx, &id, owned.as_ref(), resubscribed || filter_changed);
-        self.renew_session(ctx, &id);
-        self.update_revocation_timer(ctx.now_ms, &id);
+        self.renew_timers(ctx, &id);
         let Some(member) = self.state.members.get(&id) else {
-            return Err(unknown_member(ctx.group_id, &id));
+            return Err(Rejection::unknown_member(ctx.group_id, &id));
         };
         let is_full_request = request.rebalance_timeout_ms != -1
             && owned.is_some()
@@ -131,7 +129,8 @@ impl ConsumerGroup {
                 || request.subscribed_topic_regex.is_some());
         let send_assignment = request.member_epoch == 0
             || is_full_request
-            || !previous.current.has_same_partitions(&member.current);
+            || without_epochs(&previous.current.assigned)
+                != without_epochs(&member.current.assigned);
         Ok(ConsumerGroupHeartbeatResponse {
             member_id: Some(Str::from(&id)),
             member_epoch: member.current.epoch,
@@ -152,20 +151,20 @@ impl ConsumerGroup {
         if resubscribed {
             self.edit().drop_unused_regexes();
             // A pattern's resolved topics depend on its subscribers.
-            self.stale = true;
+            self.local.stale = true;
         }
         self.resolve_regexes(ctx.topics, ctx.now_ms);
-        let metadata_changed = std::mem::take(&mut self.stale)
+        let metadata_changed = std::mem::take(&mut self.local.stale)
             && self.state.metadata_hash != self.state.hash(ctx.topics);
         if self.state.epoch == 0 || resubscribed || metadata_changed {
             self.edit().bump_epoch(ctx.topics);
         }
-        if self.state.epoch > self.state.target_epoch {
-            Arc::make_mut(&mut self.state).compute_targets(ctx, &self.filters);
+        if self.state.needs_targets() {
+            Arc::make_mut(&mut self.state).compute_targets(ctx, &self.local.filters);
         }
-        let Some(member) = self.state.members.get(id).cloned() else { return };
-        let next = self.state.reconciled(id, &member, ctx.topics, owned, resubscribed);
-        self.put(id, next);
+        if let Some(next) = self.state.reconciled(id, ctx.topics, owned, resubscribed) {
+            self.put(id, next);
+        }
     }
 
     pub(super) fn check_capacity(&self, ctx: GroupContext, id: &str) -> Result<(), Rejection> {
@@ -174,9 +173,7 @@ impl ConsumerGroup {
         if members.len() < limit || (!id.is_empty() && members.contains_key(id)) {
             return Ok(());
         }
-        let message =
-            format!("The consumer group has reached its maximum capacity of {limit} members.");
-        Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message))
+        Err(Rejection::group_full(CONSUMER, limit))
     }
 
     fn dynamic_member(
@@ -192,7 +189,7 @@ impl ConsumerGroup {
                 Ok((**member).clone())
             }
             None if epoch == 0 => Ok(Member::default()),
-            None => Err(unknown_member(ctx.group_id, id)),
+            None => Err(Rejection::unknown_member(ctx.group_id, id)),
         }
     }
 
@@ -205,9 +202,7 @@ impl ConsumerGroup {
         epoch: i32,
         owned: Option<&Partitions>,
     ) -> Result<Member, Rejection> {
-        let existing = self.state.static_member(instance);
-        let existing = existing.map(|(owner_id, member)| (owner_id.clone(), Arc::clone(member)));
-        match existing {
+        match self.state.static_member(instance) {
             None if epoch == 0 => Ok(Member::default()),
             None => Err(unknown_instance(instance)),
             Some((owner_id, member)) if epoch == 0 => {
@@ -221,7 +216,7 @@ impl ConsumerGroup {
                     "Static member {id} with instance id {instance} cannot join the group \
                      because the instance id is owned by {owner_id} member."
                 );
-                Err(Rejection::new(ErrorCode::UnreleasedInstanceId, message))
+                Err(Rejection(ErrorCode::UnreleasedInstanceId, message))
             }
             Some((owner_id, member)) => {
                 check_instance(&owner_id, id, instance)?;
@@ -241,7 +236,7 @@ impl ConsumerGroup {
         if let Some(target) = state.targets.remove(old) {
             state.targets.insert(id.to_owned(), target);
         }
-        state.set(id, replacement.clone());
+        self.put(id, replacement.clone());
         self.drop_timers();
         replacement
     }
@@ -253,16 +248,21 @@ impl ConsumerGroup {
     ) -> Result<ConsumerGroupHeartbeatResponse, Rejection> {
         let id: &str = &request.member_id;
         let member = match request.instance_id.as_deref() {
-            None => self.state.members.get(id).ok_or_else(|| unknown_member(ctx.group_id, id))?,
+            None => self
+                .state
+                .members
+                .get(id)
+                .cloned()
+                .ok_or_else(|| Rejection::unknown_member(ctx.group_id, id))?,
             Some(instance) => {
                 let existing = self.state.static_member(instance);
                 let (owner_id, member) = existing.ok_or_else(|| unknown_instance(instance))?;
-                check_instance(owner_id, id, instance)?;
+                check_instance(&owner_id, id, instance)?;
                 member
             }
         };
         if request.member_epoch == STATIC_LEAVE_EPOCH {
-            let mut departed = (**member).clone();
+            let mut departed = (*member).clone();
             departed.current.epoch = STATIC_LEAVE_EPOCH;
             departed.current.revoking = BTreeMap::new();
             self.put(id, departed);
@@ -279,19 +279,18 @@ impl ConsumerGroup {
 
     /// Removes members. Their partitions are redistributed on the next heartbeat.
     pub(super) fn fence(&mut self, ctx: GroupContext, ids: &[String]) {
-        let state = self.edit();
-        ids.iter().for_each(|id| state.remove(id));
-        state.bump_epoch(ctx.topics);
-        self.stale = true;
-        self.drop_timers();
-    }
-
-    /// Removes members that have timed out.
-    pub(super) fn expire(&mut self, ctx: GroupContext) {
-        let expired = self.overdue(ctx.now_ms);
-        if !expired.is_empty() {
-            self.fence(ctx, &expired);
+        if ids.is_empty() {
+            return;
         }
+        let state = self.edit();
+        for id in ids {
+            state.members.remove(id);
+            state.targets.remove(id);
+        }
+        state.drop_unused_regexes();
+        state.bump_epoch(ctx.topics);
+        self.local.stale = true;
+        self.drop_timers();
     }
 }
 
@@ -300,7 +299,7 @@ fn subscribe(
     caller: &GroupRequestContext,
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), Rejection> {
-    let subscription = &mut member.subscription;
+    let subscription = &mut member.profile;
     let text = |text: &Option<Str>| text.as_ref().map(Str::to_string);
     subscription.instance_id =
         text(&request.instance_id).or_else(|| subscription.instance_id.take());
@@ -324,57 +323,32 @@ fn subscribe(
     Ok(())
 }
 
-/// Accepts the current epoch, or the previous one if the response that bumped it was lost.
 fn check_epoch(
     current: &CurrentAssignment,
     epoch: i32,
     owned: Option<&Partitions>,
 ) -> Result<(), Rejection> {
-    let current_epoch = current.epoch;
-    let comparison = match epoch {
-        0 => return Ok(()),
-        _ if epoch == current_epoch => return Ok(()),
-        _ if epoch > current_epoch => "greater",
-        _ => {
-            let response_lost = epoch == current.previous_epoch
-                && owned.is_some_and(|owned| is_subset(owned, &without_epochs(&current.assigned)));
-            if response_lost {
-                return Ok(());
-            }
-            "smaller"
-        }
+    let is_assigned = |(id, partitions): (&Uuid, &BTreeSet<i32>)| {
+        partitions.iter().all(|partition| holds(&current.assigned, *id, *partition))
     };
-    let message = format!(
-        "The consumer group member has a {comparison} member epoch ({epoch}) than the one known \
-         by the group coordinator ({current_epoch}). The member must abandon all its partitions \
-         and rejoin."
-    );
-    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
+    match current.accepts_epoch(epoch, || owned.is_some_and(|owned| owned.iter().all(is_assigned)))
+    {
+        true => Ok(()),
+        false => Err(Rejection::fenced_epoch(CONSUMER, "partitions", epoch, current.epoch)),
+    }
 }
 
-fn is_subset(subset: &Partitions, superset: &Partitions) -> bool {
-    subset.iter().all(|(id, partitions)| {
-        partitions.is_empty()
-            || superset.get(id).is_some_and(|assigned| partitions.is_subset(assigned))
-    })
+fn unknown_instance(instance: &str) -> Rejection {
+    Rejection(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
 }
 
-pub(super) fn unknown_member(group: &str, id: &str) -> Rejection {
-    let message = format!("Member {id} is not a member of group {group}.");
-    Rejection::new(ErrorCode::UnknownMemberId, message)
-}
-
-pub(super) fn unknown_instance(instance: &str) -> Rejection {
-    Rejection::new(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
-}
-
-pub(super) fn check_instance(owner_id: &str, id: &str, instance: &str) -> Result<(), Rejection> {
+fn check_instance(owner_id: &str, id: &str, instance: &str) -> Result<(), Rejection> {
     if owner_id == id {
         return Ok(());
     }
     let message =
         format!("Static member {id} with instance id {instance} was fenced by member {owner_id}.");
-    Err(Rejection::new(ErrorCode::FencedInstanceId, message))
+    Err(Rejection(ErrorCode::FencedInstanceId, message))
 }
 
 fn assignment(current: &CurrentAssignment) -> Assignment {

@@ -3,50 +3,56 @@
 //! A partition has at most one owner. A member owns a revoked partition until it acknowledges the
 //! revocation or is fenced.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use uuid::Uuid;
 
-use super::member::{Member, MemberState, PartitionEpochs, Partitions};
+use super::member::{holds, Member, PartitionEpochs, Partitions};
+use super::ConsumerState;
+use crate::modern::MemberState;
+use crate::topics::Topics;
 
-pub(crate) struct Reconciler<'a> {
-    pub(crate) target_epoch: i32,
-    pub(crate) target: &'a Partitions,
+impl ConsumerState {
+    /// Returns the member after one reconciliation step, or `None` if no step is due. `owned` is
+    /// what the member reports owning, and `resubscribed` whether its request changed its topics.
+    pub(super) fn reconciled(
+        &self,
+        id: &str,
+        topics: &dyn Topics,
+        owned: Option<&Partitions>,
+        resubscribed: bool,
+    ) -> Option<Member> {
+        let member = self.members.get(id)?;
+        let current = &member.current;
+        let is_up_to_date = current.is_reconciled(self.target_epoch);
+        if is_up_to_date && !resubscribed {
+            return None;
+        }
+        let (target, subscribed) = (&self.target(id), &self.subscribed_ids(member, topics));
+        let reconciler = Reconciler { state: self, target, subscribed, owned };
+        let is_revoking = current.state == MemberState::UnrevokedPartitions
+            && reconciler.still_owns(&current.revoking);
+        match is_up_to_date || is_revoking {
+            true => resubscribed.then(|| reconciler.drop_unsubscribed(member)),
+            false => Some(reconciler.next(member)),
+        }
+    }
+}
+
+struct Reconciler<'a> {
+    state: &'a ConsumerState,
+    target: &'a Partitions,
     /// The IDs of the member's subscribed topics.
-    pub(crate) subscribed: &'a BTreeSet<Uuid>,
+    subscribed: &'a BTreeSet<Uuid>,
     /// The partitions that the member reports owning; `None` if unchanged.
-    pub(crate) owned: Option<&'a Partitions>,
-    /// Whether this request changed the subscription.
-    pub(crate) resubscribed: bool,
-    /// Returns whether any member owns the partition.
-    pub(crate) is_held: &'a dyn Fn(Uuid, i32) -> bool,
+    owned: Option<&'a Partitions>,
 }
 
 impl Reconciler<'_> {
     /// Returns whether the member still owns any of `revoking`. Assumes so if it reports nothing.
     fn still_owns(&self, revoking: &PartitionEpochs) -> bool {
         let Some(owned) = self.owned else { return true };
-        owned.iter().any(|(id, partitions)| {
-            revoking.get(id).is_some_and(|held| partitions.iter().any(|p| held.contains_key(p)))
-        })
-    }
-
-    /// Returns the member after one reconciliation step, which may be a no-op.
-    pub(crate) fn step(&self, member: &Member) -> Member {
-        let current = &member.current;
-        match current.state {
-            MemberState::Stable if current.epoch == self.target_epoch => match self.resubscribed {
-                true => self.drop_unsubscribed(member),
-                false => member.clone(),
-            },
-            MemberState::UnrevokedPartitions if self.still_owns(&current.revoking) => {
-                match self.resubscribed {
-                    true => self.drop_unsubscribed(member),
-                    false => member.clone(),
-                }
-            }
-            _ => self.next(member),
-        }
+        owned.iter().any(|(id, partitions)| partitions.iter().any(|p| holds(revoking, *id, *p)))
     }
 
     /// Immediately revokes the partitions of unsubscribed topics.
@@ -86,37 +92,26 @@ impl Reconciler<'_> {
         }
         let mut next = member.clone();
         if !revoking.is_empty() && self.still_owns(&revoking) {
-            next.current.state = MemberState::UnrevokedPartitions;
-            next.current.assigned = kept;
-            next.current.revoking = revoking;
+            next.current.revoke(kept, revoking);
             return next;
         }
         let mut has_unreleased = false;
         for id in self.target.keys() {
-            let retained = kept.get(id).cloned().unwrap_or_default();
-            let missing = self
-                .target_partitions(*id)
-                .into_iter()
-                .flatten()
-                .filter(|p| !retained.contains_key(p));
-            for partition in missing {
+            for partition in self.target_partitions(*id).into_iter().flatten() {
+                if holds(&kept, *id, *partition) {
+                    continue;
+                }
                 // The member may take back a partition that it has just revoked.
                 let is_owner = holds(&member.current.revoking, *id, *partition)
                     || holds(&member.current.assigned, *id, *partition);
-                if (self.is_held)(*id, *partition) && !is_owner {
+                if self.state.is_held(*id, *partition) && !is_owner {
                     has_unreleased = true;
                 } else {
-                    kept.entry(*id).or_default().insert(*partition, self.target_epoch);
+                    kept.entry(*id).or_default().insert(*partition, self.state.target_epoch);
                 }
             }
         }
-        next.current.advance_epoch(self.target_epoch);
-        next.current.state = match has_unreleased {
-            true => MemberState::UnreleasedPartitions,
-            false => MemberState::Stable,
-        };
-        next.current.assigned = kept;
-        next.current.revoking = BTreeMap::new();
+        next.current.assign(self.state.target_epoch, kept, has_unreleased);
         next
     }
 
@@ -124,8 +119,4 @@ impl Reconciler<'_> {
     fn target_partitions(&self, id: Uuid) -> Option<&BTreeSet<i32>> {
         self.target.get(&id).filter(|_| self.subscribed.contains(&id))
     }
-}
-
-fn holds(held: &PartitionEpochs, id: Uuid, partition: i32) -> bool {
-    held.get(&id).is_some_and(|partitions| partitions.contains_key(&partition))
 }

@@ -1,6 +1,5 @@
 //! Converts consumer group state to and from `__consumer_offsets` records.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -10,24 +9,20 @@ use headrace_wire::messages::consumer_group_member_metadata_record::{
 };
 use headrace_wire::messages::consumer_group_target_assignment_member_record::TopicPartition;
 use headrace_wire::messages::{
-    ConsumerGroupCurrentMemberAssignmentKey, ConsumerGroupCurrentMemberAssignmentValue,
-    ConsumerGroupMemberMetadataKey, ConsumerGroupMemberMetadataValue, ConsumerGroupMetadataKey,
-    ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionKey,
-    ConsumerGroupRegularExpressionValue, ConsumerGroupTargetAssignmentMemberKey,
-    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataKey,
-    ConsumerGroupTargetAssignmentMetadataValue,
+    ConsumerGroupCurrentMemberAssignmentValue, ConsumerGroupMemberMetadataValue,
+    ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
+    ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
 };
 use headrace_wire::Str;
 
 use super::member::{
-    ClassicMetadata, CurrentAssignment, Member, MemberState, PartitionEpochs, Partitions,
-    Subscription,
+    ClassicMetadata, CurrentAssignment, PartitionEpochs, Partitions, Subscription,
 };
 use super::regexes::ResolvedRegex;
 use super::ConsumerState;
-use crate::record::{
-    decode_message, encode_prefixed, put, tombstone, Record, RecordError, VALUE_VERSION,
-};
+use crate::modern::{changed, removed, MemberState};
+use crate::record::{decode, put, tombstone, value_body, with_epochs, Entry, Record, RecordError};
+use crate::records::key;
 
 const GROUP: i16 = 3;
 /// Written by Kafka before 4.1; the value is ignored.
@@ -38,99 +33,97 @@ const TARGET: i16 = 7;
 const CURRENT: i16 = 8;
 const REGEX: i16 = 16;
 
-/// Builds the record keys of a group.
-struct Keys<'a>(&'a str);
-
-impl Keys<'_> {
-    fn group(&self) -> Bytes {
-        encode_prefixed(GROUP, &ConsumerGroupMetadataKey { group_id: self.0.into() })
-    }
-
-    fn targets(&self) -> Bytes {
-        encode_prefixed(
-            TARGETS,
-            &ConsumerGroupTargetAssignmentMetadataKey { group_id: self.0.into() },
-        )
-    }
-
-    fn member(&self, id: &str) -> Bytes {
-        let (group_id, member_id) = (self.0.into(), id.into());
-        encode_prefixed(MEMBER, &ConsumerGroupMemberMetadataKey { group_id, member_id })
-    }
-
-    fn target(&self, id: &str) -> Bytes {
-        let (group_id, member_id) = (self.0.into(), id.into());
-        encode_prefixed(TARGET, &ConsumerGroupTargetAssignmentMemberKey { group_id, member_id })
-    }
-
-    fn current(&self, id: &str) -> Bytes {
-        let (group_id, member_id) = (self.0.into(), id.into());
-        encode_prefixed(CURRENT, &ConsumerGroupCurrentMemberAssignmentKey { group_id, member_id })
-    }
-
-    fn regex(&self, regex: &str) -> Bytes {
-        let (group_id, regular_expression) = (self.0.into(), regex.into());
-        encode_prefixed(REGEX, &ConsumerGroupRegularExpressionKey { group_id, regular_expression })
+/// Returns whether a key of this type has a name after the group ID, or `None` if it is not a
+/// consumer group record type.
+pub(crate) fn key_has_name(kind: i16) -> Option<bool> {
+    match kind {
+        GROUP | PARTITIONS | TARGETS => Some(false),
+        MEMBER | TARGET | CURRENT | REGEX => Some(true),
+        _ => None,
     }
 }
 
-impl ConsumerState {
-    /// Returns whether the log has no records for this group.
-    pub(crate) fn has_no_records(&self) -> bool {
-        self.epoch == 0 && self.target_epoch == 0 && self.members.is_empty()
+pub(super) fn changes(group: &str, previous: &ConsumerState, next: &ConsumerState) -> Vec<Record> {
+    let (old_regexes, regexes) = (&previous.protocol.regexes, &next.protocol.regexes);
+    let mut records = Vec::new();
+    for id in removed(&previous.members, &next.members) {
+        records.extend([CURRENT, TARGET, MEMBER].map(|kind| tombstone(key(kind, &[group, id]))));
     }
+    for regex in removed(old_regexes, regexes) {
+        records.push(tombstone(key(REGEX, &[group, regex])));
+    }
+    for (id, subscription) in next.changed_profiles(previous) {
+        records.push(put(key(MEMBER, &[group, id]), &subscription.to_value()));
+    }
+    for (regex, resolved) in changed(old_regexes, regexes) {
+        records.push(put(key(REGEX, &[group, regex]), &resolved.to_value()));
+    }
+    let (epoch, metadata_hash) = (next.epoch, next.metadata_hash);
+    let exists = !next.has_no_records();
+    if exists && (previous.epoch, previous.metadata_hash) != (epoch, metadata_hash) {
+        let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
+        records.push(put(key(GROUP, &[group]), &value));
+    }
+    for (id, target) in changed(&previous.targets, &next.targets) {
+        records.push(put(key(TARGET, &[group, id]), &encode_target(target)));
+    }
+    if exists && previous.target_epoch != next.target_epoch {
+        let value = ConsumerGroupTargetAssignmentMetadataValue {
+            assignment_epoch: next.target_epoch,
+            assignment_timestamp: next.target_ms,
+        };
+        records.push(put(key(TARGETS, &[group]), &value));
+    }
+    for (id, current) in next.changed_assignments(previous) {
+        records.push(put(key(CURRENT, &[group, id]), &current.to_value()));
+    }
+    if !exists && !previous.has_no_records() {
+        records.extend([TARGETS, GROUP].map(|kind| tombstone(key(kind, &[group]))));
+    }
+    records
+}
 
-    /// Returns the records that transform `self` into `next`.
-    pub(crate) fn changes(&self, group: &str, next: &ConsumerState) -> Vec<Record> {
-        let keys = Keys(group);
-        let mut records = Vec::new();
-        for id in self.members.keys().filter(|id| !next.members.contains_key(*id)) {
-            records.extend([tombstone(keys.current(id)), tombstone(keys.target(id))]);
-            records.push(tombstone(keys.member(id)));
+pub(super) fn load(
+    state: &mut ConsumerState,
+    Entry { kind, name, .. }: Entry,
+    value: Option<&[u8]>,
+) -> Result<(), RecordError> {
+    match (kind, value.map(value_body).transpose()?) {
+        (GROUP, Some(body)) => {
+            let value: ConsumerGroupMetadataValue = decode(body)?;
+            (state.epoch, state.metadata_hash) = (value.epoch, value.metadata_hash);
         }
-        for regex in self.regexes.keys().filter(|regex| !next.regexes.contains_key(*regex)) {
-            records.push(tombstone(keys.regex(regex)));
+        (GROUP, None) => (state.epoch, state.metadata_hash) = (0, 0),
+        (MEMBER, Some(body)) => {
+            state.member_mut(name).profile = Subscription::from_value(decode(body)?)
         }
-        for (id, member) in &next.members {
-            let previous = self.members.get(id);
-            if previous.is_none_or(|previous| previous.subscription != member.subscription) {
-                records.push(put(keys.member(id), &member.subscription.to_value()));
-            }
+        (MEMBER, None) => drop(state.members.remove(&name)),
+        (TARGETS, Some(body)) => {
+            let value: ConsumerGroupTargetAssignmentMetadataValue = decode(body)?;
+            state.target_epoch = value.assignment_epoch;
+            state.target_ms = value.assignment_timestamp;
         }
-        for (regex, resolved) in &next.regexes {
-            if self.regexes.get(regex) != Some(resolved) {
-                records.push(put(keys.regex(regex), &resolved.to_value()));
-            }
+        (TARGETS, None) => (state.target_epoch, state.target_ms) = (0, 0),
+        (TARGET, Some(body)) => {
+            state.targets.insert(name, Arc::new(decode_target(&decode(body)?)));
         }
-        let metadata = [(self.epoch, self.metadata_hash), (next.epoch, next.metadata_hash)];
-        if metadata[0] != metadata[1] && !next.has_no_records() {
-            let (epoch, metadata_hash) = metadata[1];
-            let value = ConsumerGroupMetadataValue { epoch, metadata_hash };
-            records.push(put(keys.group(), &value));
+        (TARGET, None) => drop(state.targets.remove(&name)),
+        (CURRENT, Some(body)) => {
+            state.member_mut(name).current = CurrentAssignment::from_value(&decode(body)?);
         }
-        for (id, target) in &next.targets {
-            if self.targets.get(id) != Some(target) {
-                records.push(put(keys.target(id), &encode_target(target)));
-            }
+        (CURRENT, None) if state.members.contains_key(&name) => {
+            state.member_mut(name).current = CurrentAssignment::default();
         }
-        if self.target_epoch != next.target_epoch && !next.has_no_records() {
-            let value = ConsumerGroupTargetAssignmentMetadataValue {
-                assignment_epoch: next.target_epoch,
-                assignment_timestamp: next.target_ms,
-            };
-            records.push(put(keys.targets(), &value));
+        (REGEX, Some(body)) => {
+            let value: ConsumerGroupRegularExpressionValue = decode(body)?;
+            let topics = value.topics.iter().map(Str::to_string).collect();
+            let resolved = ResolvedRegex { topics, resolved_at_ms: value.timestamp };
+            state.protocol.regexes.insert(name, Arc::new(resolved));
         }
-        for (id, member) in &next.members {
-            let previous = self.members.get(id).map(|previous| &previous.current);
-            if previous.unwrap_or(&CurrentAssignment::default()) != &member.current {
-                records.push(put(keys.current(id), &member.current.to_value()));
-            }
-        }
-        if next.has_no_records() && !self.has_no_records() {
-            records.extend([tombstone(keys.targets()), tombstone(keys.group())]);
-        }
-        records
+        (REGEX, None) => drop(state.protocol.regexes.remove(&name)),
+        _ => {}
     }
+    Ok(())
 }
 
 impl Subscription {
@@ -226,16 +219,11 @@ fn encode_partition_epochs(held: &PartitionEpochs) -> Vec<TopicPartitions> {
     topics.collect()
 }
 
-/// Records from Kafka before 4.3 have no assignment epochs; the member epoch is a safe default.
 fn decode_partition_epochs(topics: &[TopicPartitions], member_epoch: i32) -> PartitionEpochs {
-    let mut held = PartitionEpochs::new();
-    for topic in topics {
-        let epochs = topic.assignment_epochs.iter().flatten().copied();
-        let epochs = epochs.chain(std::iter::repeat(member_epoch));
-        let partitions: BTreeMap<i32, i32> = topic.partitions.iter().copied().zip(epochs).collect();
-        held.insert(topic.topic_id, partitions);
-    }
-    held
+    let held = topics.iter().map(|t| {
+        (t.topic_id, with_epochs(&t.partitions, t.assignment_epochs.as_deref(), member_epoch))
+    });
+    held.collect()
 }
 
 fn encode_target(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValue {
@@ -248,131 +236,5 @@ fn encode_target(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValu
 
 fn decode_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Partitions {
     let topics = value.topic_partitions.iter();
-    topics.map(|t| (t.topic_id, t.partitions.iter().copied().collect::<BTreeSet<i32>>())).collect()
-}
-
-/// The parsed key of a consumer group record.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Entry {
-    pub(crate) group: String,
-    record_type: RecordType,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq)]
-enum RecordType {
-    Group,
-    Partitions,
-    Member(String),
-    Targets,
-    Target(String),
-    Current(String),
-    Regex(String),
-}
-
-/// Parses a key body. Returns `None` if `kind` is not a consumer group record type.
-pub(crate) fn parse_key(kind: i16, body: &[u8]) -> Result<Option<Entry>, RecordError> {
-    let (group, record_type) = match kind {
-        GROUP => (decode_message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Group),
-        // This key has the same layout as the group metadata key.
-        PARTITIONS => {
-            (decode_message::<ConsumerGroupMetadataKey>(body, 0)?.group_id, RecordType::Partitions)
-        }
-        MEMBER => {
-            let key = decode_message::<ConsumerGroupMemberMetadataKey>(body, 0)?;
-            (key.group_id, RecordType::Member(key.member_id.to_string()))
-        }
-        TARGETS => {
-            let key = decode_message::<ConsumerGroupTargetAssignmentMetadataKey>(body, 0)?;
-            (key.group_id, RecordType::Targets)
-        }
-        TARGET => {
-            let key = decode_message::<ConsumerGroupTargetAssignmentMemberKey>(body, 0)?;
-            (key.group_id, RecordType::Target(key.member_id.to_string()))
-        }
-        CURRENT => {
-            let key = decode_message::<ConsumerGroupCurrentMemberAssignmentKey>(body, 0)?;
-            (key.group_id, RecordType::Current(key.member_id.to_string()))
-        }
-        REGEX => {
-            let key = decode_message::<ConsumerGroupRegularExpressionKey>(body, 0)?;
-            (key.group_id, RecordType::Regex(key.regular_expression.to_string()))
-        }
-        _ => return Ok(None),
-    };
-    Ok(Some(Entry { group: group.to_string(), record_type }))
-}
-
-impl ConsumerState {
-    /// Replays a log record. After compaction, a member's records may appear in any order.
-    pub(crate) fn load(&mut self, entry: Entry, value: Option<&[u8]>) -> Result<(), RecordError> {
-        let Some(value) = value else {
-            self.apply_tombstone(entry);
-            return Ok(());
-        };
-        let (version, body) = value.split_first_chunk().ok_or(RecordError::Truncated)?;
-        let version = i16::from_be_bytes(*version);
-        if version != VALUE_VERSION {
-            return Err(RecordError::Version(version));
-        }
-        match entry.record_type {
-            RecordType::Group => {
-                let value = decode_message::<ConsumerGroupMetadataValue>(body, version)?;
-                (self.epoch, self.metadata_hash) = (value.epoch, value.metadata_hash);
-            }
-            RecordType::Partitions => {}
-            RecordType::Member(id) => {
-                let value = decode_message::<ConsumerGroupMemberMetadataValue>(body, version)?;
-                self.member(id).subscription = Subscription::from_value(value);
-            }
-            RecordType::Targets => {
-                let value =
-                    decode_message::<ConsumerGroupTargetAssignmentMetadataValue>(body, version)?;
-                self.target_epoch = value.assignment_epoch;
-                self.target_ms = value.assignment_timestamp;
-            }
-            RecordType::Target(id) => {
-                let value =
-                    decode_message::<ConsumerGroupTargetAssignmentMemberValue>(body, version)?;
-                self.targets.insert(id, Arc::new(decode_target(&value)));
-            }
-            RecordType::Current(id) => {
-                let value =
-                    decode_message::<ConsumerGroupCurrentMemberAssignmentValue>(body, version)?;
-                self.member(id).current = CurrentAssignment::from_value(&value);
-            }
-            RecordType::Regex(regex) => {
-                let value = decode_message::<ConsumerGroupRegularExpressionValue>(body, version)?;
-                let topics = value.topics.iter().map(Str::to_string).collect();
-                let resolved = ResolvedRegex { topics, resolved_at_ms: value.timestamp };
-                self.regexes.insert(regex, Arc::new(resolved));
-            }
-        }
-        Ok(())
-    }
-
-    fn apply_tombstone(&mut self, entry: Entry) {
-        match entry.record_type {
-            RecordType::Group => (self.epoch, self.metadata_hash) = (0, 0),
-            RecordType::Partitions => {}
-            RecordType::Member(id) => {
-                self.members.remove(&id);
-            }
-            RecordType::Targets => (self.target_epoch, self.target_ms) = (0, 0),
-            RecordType::Target(id) => {
-                self.targets.remove(&id);
-            }
-            RecordType::Current(id) => {
-                if self.members.contains_key(&id) {
-                    self.member(id).current = CurrentAssignment::default();
-                }
-            }
-            RecordType::Regex(regex) => {
-                self.regexes.remove(&regex);
-            }
-        }
-    }
-
-    fn member(&mut self, id: String) -> &mut Member {
-        Arc::make_mut(self.members.entry(id).or_default())
-    }
+    topics.map(|t| (t.topic_id, t.partitions.iter().copied().collect())).collect()
 }

@@ -7,7 +7,8 @@ use std::sync::Arc;
 use headrace_wire::ErrorCode;
 use regex::{Regex, RegexBuilder};
 
-use super::{ConsumerGroup, ConsumerState, Rejection};
+use super::{ConsumerGroup, ConsumerState};
+use crate::rejection::Rejection;
 use crate::topics::Topics;
 
 const MAX_PATTERN_BYTES: usize = 4 << 10;
@@ -27,11 +28,11 @@ pub(crate) fn compile(pattern: &str) -> Result<Regex, Rejection> {
         let message = format!(
             "SubscribedTopicRegex `{pattern}` is not a valid regular expression: {message}."
         );
-        Rejection::new(ErrorCode::InvalidRegularExpression, message)
+        Rejection(ErrorCode::InvalidRegularExpression, message)
     };
     if pattern.len() > MAX_PATTERN_BYTES {
         let message = format!("SubscribedTopicRegex is longer than {MAX_PATTERN_BYTES} bytes.");
-        return Err(Rejection::new(ErrorCode::InvalidRegularExpression, message));
+        return Err(Rejection(ErrorCode::InvalidRegularExpression, message));
     }
     let expression = &from_re2(pattern);
     let build = |text: &str| {
@@ -104,8 +105,8 @@ fn matching(regex: &Regex, topics: &dyn Topics) -> BTreeSet<String> {
 impl ConsumerState {
     pub(super) fn drop_unused_regexes(&mut self) {
         let members = &self.members;
-        let used = |regex: &str| members.values().any(|m| m.subscription.regex == regex);
-        self.regexes.retain(|regex, _| used(regex));
+        let used = |regex: &str| members.values().any(|m| m.profile.regex == regex);
+        self.protocol.regexes.retain(|regex, _| used(regex));
     }
 }
 
@@ -116,18 +117,20 @@ impl ConsumerGroup {
         let mut updates = Vec::new();
         let mut subscribers: BTreeMap<&String, Vec<&str>> = BTreeMap::new();
         for (id, member) in &self.state.members {
-            let pattern = &member.subscription.regex;
-            if !pattern.is_empty() && (self.stale || !self.state.regexes.contains_key(pattern)) {
+            let pattern = &member.profile.regex;
+            if !pattern.is_empty()
+                && (self.local.stale || !self.state.protocol.regexes.contains_key(pattern))
+            {
                 subscribers.entry(pattern).or_default().push(id);
             }
         }
         for (pattern, members) in subscribers {
-            let previous = self.state.regexes.get(pattern);
+            let previous = self.state.protocol.regexes.get(pattern);
             let Ok(regex) = compile(pattern) else { continue };
             let mut names = matching(&regex, topics);
             names.retain(|name| {
                 let stored = previous.is_some_and(|previous| previous.topics.contains(name));
-                members.iter().any(|id| self.filters.allows(id, name).unwrap_or(stored))
+                members.iter().any(|id| self.local.filters.allows(id, name).unwrap_or(stored))
             });
             if previous.is_none_or(|previous| previous.topics != names) {
                 let resolved = ResolvedRegex { topics: names, resolved_at_ms: now_ms };
@@ -135,7 +138,7 @@ impl ConsumerGroup {
             }
         }
         if !updates.is_empty() {
-            self.edit().regexes.extend(updates);
+            self.edit().protocol.regexes.extend(updates);
         }
     }
 }

@@ -27,19 +27,20 @@ impl ConsumerGroup {
     /// it may describe.
     pub(super) fn update_filter(&mut self, id: &str, filter: Option<Arc<dyn TopicFilter>>) -> bool {
         let members = &self.state.members;
-        let pattern = members.get(id).map_or("", |member| &member.subscription.regex);
+        let pattern = members.get(id).map_or("", |member| &member.profile.regex);
         let version = |filter: &Option<Arc<dyn TopicFilter>>| filter.as_ref().map(|f| f.version());
-        if pattern.is_empty() || self.filters.0.get(id).map(version) == Some(version(&filter)) {
+        if pattern.is_empty() || self.local.filters.0.get(id).map(version) == Some(version(&filter))
+        {
             return false;
         }
-        let resolved = self.state.regexes.get(pattern);
+        let resolved = self.state.protocol.regexes.get(pattern);
         let changed = resolved.into_iter().flat_map(|resolved| &resolved.topics).any(|topic| {
             let allowed = filter.as_ref().is_none_or(|filter| filter.allows(topic));
-            allowed != self.filters.allows(id, topic).unwrap_or(true)
+            allowed != self.local.filters.allows(id, topic).unwrap_or(true)
         });
-        self.filters.0.retain(|id, _| members.contains_key(id));
-        self.filters.0.insert(id.to_owned(), filter);
-        self.stale = true;
+        self.local.filters.0.retain(|id, _| members.contains_key(id));
+        self.local.filters.0.insert(id.to_owned(), filter);
+        self.local.stale = true;
         changed
     }
 }

@@ -1,14 +1,15 @@
 //! Handlers that list, describe and delete groups.
 
-use headrace_wire::messages::consumer_group_describe;
 use headrace_wire::messages::describe_groups::{DescribedGroup, DescribedGroupMember};
 use headrace_wire::messages::list_groups::ListedGroup;
+use headrace_wire::messages::{consumer_group_describe, streams_group_describe};
 use headrace_wire::{ErrorCode, Str};
 
 use super::Coordinator;
 use crate::api::{GroupRequestContext, Response};
-use crate::consumer::classic::CONSUMER;
 use crate::group::{Group, GroupState};
+use crate::member::CONSUMER;
+use crate::rejection::Rejection;
 use crate::responses::delete_result;
 use crate::streams::STREAMS;
 
@@ -48,11 +49,7 @@ impl Coordinator {
                 };
                 if caller.version >= GROUP_ID_NOT_FOUND_FROM {
                     not_found.error_code = ErrorCode::GroupIdNotFound.code();
-                    let message = match group {
-                        Some(_) => format!("Group {id} is not a classic group."),
-                        None => format!("Group {id} not found."),
-                    };
-                    not_found.error_message = Some(message.into());
+                    not_found.error_message = Some(self.not_found_message(id, CLASSIC));
                 }
                 not_found
             }
@@ -66,24 +63,38 @@ impl Coordinator {
         caller: &GroupRequestContext,
         id: &str,
     ) {
-        let group = self.groups.get(id);
-        let state = group.and_then(Group::consumer_state);
-        let described = match state {
+        let described = match self.groups.get(id).and_then(Group::consumer_state) {
             Some(state) => state.describe(self.context.view(id, now_ms)),
-            None => {
-                let message = match group {
-                    Some(_) => format!("Group {id} is not a consumer group."),
-                    None => format!("Group {id} not found."),
-                };
-                consumer_group_describe::DescribedGroup {
-                    group_id: id.into(),
-                    error_code: ErrorCode::GroupIdNotFound.code(),
-                    error_message: Some(message.into()),
-                    ..Default::default()
-                }
-            }
+            None => consumer_group_describe::DescribedGroup {
+                group_id: id.into(),
+                error_code: ErrorCode::GroupIdNotFound.code(),
+                error_message: Some(self.not_found_message(id, CONSUMER)),
+                ..Default::default()
+            },
         };
         self.context.reply(caller.token, Response::DescribeConsumers(described));
+    }
+
+    pub(super) fn describe_streams(&mut self, now_ms: i64, caller: &GroupRequestContext, id: &str) {
+        let described = match self.groups.get(id).and_then(Group::streams_state) {
+            Some(state) => state.describe(self.context.view(id, now_ms)),
+            None => streams_group_describe::DescribedGroup {
+                group_id: id.into(),
+                error_code: ErrorCode::GroupIdNotFound.code(),
+                error_message: Some(self.not_found_message(id, STREAMS)),
+                ..Default::default()
+            },
+        };
+        self.context.reply(caller.token, Response::DescribeStreams(described));
+    }
+
+    /// Explains why there is no group of this type.
+    fn not_found_message(&self, id: &str, group_type: &str) -> Str {
+        let Rejection(_, message) = match self.groups.contains_key(id) {
+            true => Rejection::wrong_group_type(id, group_type),
+            false => Rejection::group_not_found(id),
+        };
+        message.into()
     }
 
     pub(super) fn delete(&mut self, caller: &GroupRequestContext, id: &str) {

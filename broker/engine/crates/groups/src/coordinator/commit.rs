@@ -1,16 +1,17 @@
 //! OffsetCommit handling. Offsets are acknowledged and visible only once they are durable.
 
-use headrace_wire::messages::offset_commit::OffsetCommitRequestPartition;
+use std::iter::repeat;
+
 use headrace_wire::messages::OffsetCommitRequest;
 use headrace_wire::ErrorCode;
-use uuid::Uuid;
 
-use super::writes::{CommitAction, CommitPlan, Completion};
+use super::writes::Completion;
 use super::{Context, Coordinator};
-use crate::api::{GroupRequestContext, Response, Token, WriteError};
+use crate::api::{GroupRequestContext, WriteError};
+use crate::config::Config;
 use crate::group::{Group, GroupState};
 use crate::records::{offset_key, OffsetValue, Record};
-use crate::responses::{commit_error, commit_response};
+use crate::responses::commit_response;
 
 /// How often an unchanged offset is rewritten, capped at a tenth of the retention period. Idle
 /// consumers commit every few seconds, so most such writes are skipped. A longer interval would
@@ -18,6 +19,37 @@ use crate::responses::{commit_error, commit_response};
 const MAX_REWRITE_INTERVAL_MS: i64 = 60 * 1000;
 /// The first OffsetCommit version that supports GROUP_ID_NOT_FOUND (KIP-848).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
+
+/// What a commit does with one partition.
+#[derive(Debug)]
+pub(super) enum CommitAction {
+    Write(OffsetValue),
+    /// The same offset was written recently, so the write is skipped.
+    Unchanged,
+    Rejected(ErrorCode),
+}
+
+impl CommitAction {
+    /// Writes the offset unless its metadata is too large.
+    pub(super) fn write(value: OffsetValue, config: &Config) -> Self {
+        match value.metadata.len() > config.metadata_limit_bytes() {
+            true => CommitAction::Rejected(ErrorCode::OffsetMetadataTooLarge),
+            false => CommitAction::Write(value),
+        }
+    }
+}
+
+/// Returns each partition's error code for the given write outcome.
+pub(super) fn codes(
+    plan: &[CommitAction],
+    written: Result<(), ErrorCode>,
+) -> impl Iterator<Item = ErrorCode> + '_ {
+    plan.iter().map(move |action| match action {
+        CommitAction::Write(_) => written.err().unwrap_or(ErrorCode::None),
+        CommitAction::Unchanged => ErrorCode::None,
+        CommitAction::Rejected(code) => *code,
+    })
+}
 
 impl Coordinator {
     pub(super) fn offset_commit(
@@ -34,9 +66,7 @@ impl Coordinator {
                     true => ErrorCode::GroupIdNotFound,
                     false => ErrorCode::IllegalGeneration,
                 };
-                let response = commit_error(&request, code);
-                self.context.reply(caller.token, Response::OffsetCommit(response));
-                return;
+                return self.context.reply(caller.token, commit_response(&request, repeat(code)));
             }
             // A commit from a standalone consumer creates the group.
             self.groups.insert(id.to_owned(), Group::new(id, now_ms));
@@ -54,9 +84,27 @@ impl Coordinator {
         };
         match validation {
             Ok(()) => group.commit(&mut self.context, now_ms, rewrite_interval_ms, caller, request),
-            Err(code) => {
-                let response = commit_error(&request, code);
-                self.context.reply(caller.token, Response::OffsetCommit(response));
+            Err(code) => self.context.reply(caller.token, commit_response(&request, repeat(code))),
+        }
+    }
+
+    pub(super) fn on_commit_written(
+        &mut self,
+        request: &OffsetCommitRequest,
+        plan: Vec<CommitAction>,
+        outcome: Result<(), WriteError>,
+    ) {
+        let partitions = request.topics.iter().flat_map(|topic| {
+            topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index))
+        });
+        for ((topic, partition), action) in partitions.zip(plan) {
+            let CommitAction::Write(value) = action else { continue };
+            let Some(group) = self.groups.get_mut(&*request.group_id) else { return };
+            let topic_partition = (topic.to_string(), partition);
+            group.offsets.end_write(&topic_partition);
+            if outcome.is_ok() {
+                group.offsets.set(topic, partition, value);
+                self.supersede(&request.group_id, &topic_partition, u64::MAX);
             }
         }
     }
@@ -76,10 +124,8 @@ impl Group {
                 false => Err(ErrorCode::UnknownMemberId),
             };
         }
-        self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
-        if generation != self.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
+        let instance_id = request.group_instance_id.as_deref();
+        self.check_generation(&request.member_id, instance_id, generation)?;
         // A member owns no partitions between JoinGroup and SyncGroup.
         match self.state {
             GroupState::CompletingRebalance => Err(ErrorCode::RebalanceInProgress),
@@ -98,8 +144,7 @@ impl Group {
         if let Some(member) = self.members.get_mut(&*request.member_id) {
             member.renew_session(now_ms);
         }
-        let limit_bytes = ctx.config.metadata_limit_bytes();
-        let expire_ms = match request.retention_time_ms {
+        let expire_timestamp_ms = match request.retention_time_ms {
             -1 => None,
             retention_ms => Some(now_ms.saturating_add(retention_ms)),
         };
@@ -107,80 +152,32 @@ impl Group {
         let mut records = Vec::new();
         for topic in &request.topics {
             for partition in &topic.partitions {
-                let value = new_value(partition, now_ms, expire_ms, topic.topic_id, limit_bytes);
-                let index = partition.partition_index;
-                let planned = match value {
-                    Err(code) => CommitAction::Rejected(code),
-                    Ok(value)
-                        if self.offsets.is_recent_duplicate(
-                            &topic.name,
-                            index,
-                            &value,
-                            rewrite_interval_ms,
-                        ) =>
-                    {
-                        CommitAction::Unchanged
-                    }
-                    Ok(value) => {
-                        self.offsets.begin_write(&topic.name, index);
-                        let key = offset_key(&self.id, &topic.name, index);
-                        records.push(Record { key, value: Some(value.encode()) });
-                        CommitAction::Write(value)
-                    }
+                let (name, index) = (&topic.name, partition.partition_index);
+                let value = OffsetValue {
+                    offset: partition.committed_offset,
+                    leader_epoch: partition.committed_leader_epoch,
+                    metadata: partition.committed_metadata.as_deref().unwrap_or_default().into(),
+                    commit_timestamp_ms: now_ms,
+                    expire_timestamp_ms,
+                    topic_id: topic.topic_id,
                 };
-                plan.push(planned);
+                let mut action = CommitAction::write(value, &ctx.config);
+                if let CommitAction::Write(value) = &action {
+                    if self.offsets.is_recent_duplicate(name, index, value, rewrite_interval_ms) {
+                        action = CommitAction::Unchanged;
+                    } else {
+                        self.offsets.begin_write(name, index);
+                        let key = offset_key(&self.id, name, index);
+                        records.push(Record { key, value: Some(value.encode()) });
+                    }
+                }
+                plan.push(action);
             }
         }
         if records.is_empty() {
-            let response = commit_response(&request, |position| plan[position].code(Ok(())));
-            ctx.reply(caller.token, Response::OffsetCommit(response));
-            return;
+            return ctx.reply(caller.token, commit_response(&request, codes(&plan, Ok(()))));
         }
         let completion = Completion::Commit { token: caller.token, request, plan };
         ctx.append(&self.id, records, completion);
     }
-
-    pub(super) fn on_commit_written(
-        &mut self,
-        ctx: &mut Context,
-        token: Token,
-        request: &OffsetCommitRequest,
-        plan: CommitPlan,
-        outcome: Result<(), WriteError>,
-    ) {
-        let write_result = outcome.map_err(WriteError::commit_code);
-        let response = commit_response(request, |position| plan[position].code(write_result));
-        let partitions = request.topics.iter().flat_map(|topic| {
-            topic.partitions.iter().map(|partition| (&topic.name, partition.partition_index))
-        });
-        for ((topic, partition), planned) in partitions.zip(plan) {
-            let CommitAction::Write(value) = planned else { continue };
-            self.offsets.end_write(&(topic.to_string(), partition));
-            if outcome.is_ok() {
-                self.offsets.set(topic, partition, value);
-            }
-        }
-        ctx.reply(token, Response::OffsetCommit(response));
-    }
-}
-
-fn new_value(
-    partition: &OffsetCommitRequestPartition,
-    now_ms: i64,
-    expire_timestamp_ms: Option<i64>,
-    topic_id: Uuid,
-    limit_bytes: usize,
-) -> Result<OffsetValue, ErrorCode> {
-    let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
-    if metadata.len() > limit_bytes {
-        return Err(ErrorCode::OffsetMetadataTooLarge);
-    }
-    Ok(OffsetValue {
-        offset: partition.committed_offset,
-        leader_epoch: partition.committed_leader_epoch,
-        metadata: metadata.to_owned(),
-        commit_timestamp_ms: now_ms,
-        expire_timestamp_ms,
-        topic_id,
-    })
 }

@@ -1,44 +1,31 @@
-//! Queues consumer group requests. A group has at most one write in flight; requests that arrive
-//! during it are batched into the next write.
+//! Routes and batches the requests of consumer groups.
 
 use std::sync::Arc;
 
 use headrace_wire::messages::ConsumerGroupHeartbeatRequest;
 use headrace_wire::ErrorCode;
 
-use super::writes::Completion;
+use super::batches::Batch;
+use super::migrate::Conversion;
 use super::{Context, Coordinator};
-use crate::api::{Effect, GroupRequestContext, Request, Response, WriteError};
-use crate::consumer::batch::{error_response, BatchOutcome};
+use crate::api::{GroupRequestContext, Request, WriteError};
 use crate::consumer::heartbeat::check;
-use crate::consumer::{
-    ConsumerGroup, ConsumerState, Conversion, GroupContext, PendingResponse, Rejection,
-};
+use crate::consumer::{ConsumerGroup, ConsumerState};
 use crate::group::{Group, GroupState};
-use crate::records::{group_key, Record};
-
-impl Context {
-    pub(super) fn view<'a>(&'a self, group_id: &'a str, now_ms: i64) -> GroupContext<'a> {
-        GroupContext { group_id, config: &self.config, topics: &*self.config.topics, now_ms }
-    }
-}
+use crate::member::CONSUMER;
+use crate::modern::QueuedRequest;
+use crate::record::tombstone;
+use crate::records::group_key;
+use crate::rejection::Rejection;
+use crate::responses::consumer_heartbeat_error;
 
 impl Coordinator {
-    /// Returns whether a request targets a consumer group, including requests from its classic
-    /// members.
+    /// Returns whether a request from a classic member or an administrator targets a consumer
+    /// group.
     pub(super) fn is_for_consumers(&self, request: &Request) -> bool {
-        match request {
-            Request::ConsumerHeartbeat(_) => true,
-            Request::Join(_)
-            | Request::Sync(_)
-            | Request::Heartbeat(_)
-            | Request::Leave(_)
-            | Request::Delete(_) => {
-                let group = request.group().and_then(|id| self.groups.get(id));
-                group.is_some_and(|group| group.consumer.is_some())
-            }
-            _ => false,
-        }
+        use Request::{Delete, Heartbeat, Join, Leave, Sync};
+        matches!(request, Join(_) | Sync(_) | Heartbeat(_) | Leave(_) | Delete(_))
+            && self.group_of(request).is_some_and(|group| group.consumer.is_some())
     }
 
     pub(super) fn consumer_request(
@@ -47,20 +34,19 @@ impl Coordinator {
         caller: GroupRequestContext,
         request: Request,
     ) {
+        let id = request.group().unwrap_or_default().to_owned();
         if let Request::ConsumerHeartbeat(heartbeat) = &request {
             let validation = check(&self.context.config, caller.version, heartbeat);
             match validation.and_then(|()| self.initial_consumer_state(now_ms, heartbeat)) {
                 Ok(None) => {}
                 Ok(Some(state)) => {
-                    return self.create_consumer_group(now_ms, state, caller, request)
+                    return self.create_consumer_group(now_ms, &id, state, (caller, request))
                 }
                 Err(rejection) => {
-                    let response = Response::ConsumerHeartbeat(error_response(rejection));
-                    return self.context.reply(caller.token, response);
+                    return self.context.reply(caller.token, consumer_heartbeat_error(rejection))
                 }
             }
         }
-        let id = request.group().unwrap_or_default().to_owned();
         if let Some(hosted) = self.groups.get_mut(&id).and_then(|group| group.consumer.as_mut()) {
             hosted.waiting.push_back((caller, request));
             self.serve_consumers(now_ms, &id);
@@ -75,19 +61,13 @@ impl Coordinator {
         request: &ConsumerGroupHeartbeatRequest,
     ) -> Result<Option<ConsumerState>, Rejection> {
         let id: &str = &request.group_id;
-        let not_found = |message: String| Err(Rejection::new(ErrorCode::GroupIdNotFound, message));
-        match self.groups.get(id) {
-            Some(group) if group.is(GroupState::Dead) => {
-                let message = "The group is being deleted.";
-                Err(Rejection::new(ErrorCode::CoordinatorNotAvailable, message))
-            }
+        match self.heartbeat_group(id, request.member_epoch)? {
+            None => Ok(Some(ConsumerState::default())),
             Some(group) if group.consumer.is_some() => Ok(None),
-            None if request.member_epoch == 0 => Ok(Some(ConsumerState::default())),
-            None => not_found(format!("Group {id} not found.")),
             Some(group) if request.member_epoch == 0 && group.streams.is_none() => {
                 group.upgraded(self.context.view(id, now_ms)).map(Some)
             }
-            Some(_) => not_found(format!("Group {id} is not a consumer group.")),
+            Some(_) => Err(Rejection::wrong_group_type(id, CONSUMER)),
         }
     }
 
@@ -95,191 +75,121 @@ impl Coordinator {
     fn create_consumer_group(
         &mut self,
         now_ms: i64,
+        id: &str,
         state: ConsumerState,
-        caller: GroupRequestContext,
-        request: Request,
+        join: QueuedRequest,
     ) {
-        let id = request.group().unwrap_or_default().to_owned();
-        let Coordinator { groups, context, .. } = self;
-        let group = groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
-        let mut hosted = ConsumerGroup::new(state);
-        let view = context.view(&id, now_ms);
-        let mut outcome = hosted.process_batch(view, Arc::default(), [(caller, request)]);
+        let mut hosted = ConsumerGroup { state: Arc::new(state), ..ConsumerGroup::default() };
+        let responses = hosted.process_batch(self.context.view(id, now_ms), vec![join]);
         // If the join was rejected, leave the group unchanged.
-        let joined = hosted.state.members.values().any(|member| !member.is_classic());
-        if !joined || outcome.records.is_empty() {
-            context.reply_all(outcome.responses);
-            if group.is_pristine() {
-                groups.remove(&id);
-            }
-            return;
+        if hosted.state.has_only_classic_members() {
+            self.context.reply_all(responses, Ok(()));
+            return self.drop_if_pristine(id);
         }
+        let mut records = hosted.begin_write(id, Arc::default());
+        let group = self.group_or_create(id, now_ms);
         let rebalancing = !matches!(group.state, GroupState::Stable | GroupState::Empty);
-        outcome.conversion = Some(Conversion::Upgrade { rebalancing });
         if group.generation > 0 {
-            outcome.records.insert(0, Record { key: group_key(&id), value: None });
+            records.insert(0, tombstone(group_key(id)));
         }
         group.consumer = Some(Box::new(hosted));
-        context.write_batch(&id, outcome);
+        let batch = Batch::Consumers(Some(Conversion::Upgrade { rebalancing }));
+        self.context.write_batch(id, records, responses, batch);
     }
 
     /// Processes queued requests until a write is in flight.
     pub(super) fn serve_consumers(&mut self, now_ms: i64, id: &str) {
-        loop {
-            let Coordinator { groups, context, .. } = &mut *self;
-            let Some(group) = groups.get_mut(id) else { return };
-            let dead = group.is(GroupState::Dead);
-            let Some(hosted) = &mut group.consumer else { return };
-            if dead {
-                for (caller, request) in hosted.waiting.drain(..) {
-                    let response =
-                        request.error_response(caller.version, ErrorCode::CoordinatorNotAvailable);
-                    context.reply(caller.token, response);
-                }
-                return;
+        while let Some(group) = self.groups.get_mut(id) {
+            if group.is(GroupState::Dead) {
+                return self.context.reject_waiting(group, ErrorCode::CoordinatorNotAvailable);
             }
-            if hosted.is_writing() {
-                return;
-            }
-            let batch = hosted.take_batch();
-            if !batch.is_empty() {
-                let previous = Arc::clone(&hosted.state);
-                let outcome = hosted.process_batch(context.view(id, now_ms), previous, batch);
-                context.write_batch(id, outcome);
+            let Some(hosted) = group.consumer.as_mut().filter(|h| !h.is_writing()) else { return };
+            // A batch ends before a request that deletes or converts the group.
+            let has_members = !hosted.state.members.is_empty();
+            let requests = hosted.take_batch(|request| match request {
+                Request::Delete(_) => false,
+                Request::Join(_) => has_members,
+                _ => true,
+            });
+            if !requests.is_empty() {
+                self.context.run_consumers(now_ms, id, hosted, requests);
                 continue;
             }
             match hosted.waiting.pop_front() {
                 None => return,
                 Some((caller, Request::Delete(_))) => self.delete(&caller, id),
-                Some(other) => self.downgrade_empty_group(now_ms, id, other),
+                Some(join) => {
+                    hosted.waiting.push_front(join);
+                    let classic = Conversion::Downgrade(Box::new(Group::new(id, now_ms)));
+                    let records = hosted.clear(id);
+                    self.convert_to_classic(now_ms, id, records, Batch::Consumers(Some(classic)));
+                }
             }
         }
     }
 
-    /// Converts an empty consumer group to a classic group.
-    fn downgrade_empty_group(
-        &mut self,
-        now_ms: i64,
-        id: &str,
-        first: (GroupRequestContext, Request),
-    ) {
-        let Some(group) = self.groups.get_mut(id) else { return };
-        let Some(hosted) = &mut group.consumer else { return };
-        let records = hosted.clear(id);
-        hosted.waiting.push_front(first);
-        let classic = Box::new(Group::new(id, now_ms));
-        let conversion = Some(Conversion::Downgrade(classic));
-        if records.is_empty() {
-            self.consumers_written(now_ms, id, Vec::new(), conversion, Ok(()));
-        } else {
-            let outcome = BatchOutcome { records, responses: Vec::new(), conversion };
-            self.context.write_batch(id, outcome);
-        }
-    }
-
-    /// Handles the outcome of a batch's write.
+    /// Returns the queued requests if the group is no longer a consumer group.
     pub(super) fn consumers_written(
         &mut self,
         now_ms: i64,
         id: &str,
-        mut responses: Vec<PendingResponse>,
         conversion: Option<Conversion>,
         outcome: Result<(), WriteError>,
-    ) {
-        if let Err(error) = outcome {
-            for pending in &mut responses {
-                pending.response =
-                    pending.request.error_response(pending.version, error.group_code());
-            }
-        }
-        self.context.reply_all(responses);
-        let Coordinator { groups, context, .. } = &mut *self;
-        let Some(group) = groups.get_mut(id) else { return };
-        let mut to_reroute = Default::default();
+    ) -> Vec<QueuedRequest> {
+        let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
+        let Some(mut hosted) = group.consumer.take() else { return Vec::new() };
+        let context = &mut self.context;
         match (outcome, conversion) {
+            (Ok(()), None) => hosted.mark_durable(),
             (Ok(()), Some(Conversion::Upgrade { rebalancing })) => {
-                group.fail_pending_requests(context, ErrorCode::RebalanceInProgress);
-                group.reset_classic_state();
-                if let Some(hosted) = &mut group.consumer {
-                    hosted.mark_durable();
-                    hosted.on_upgraded(context.view(id, now_ms), rebalancing);
+                group.remove_all_members(context, ErrorCode::RebalanceInProgress);
+                group.replace_membership(Group::new(id, group.state_since_ms));
+                hosted.mark_durable();
+                hosted.start_timers(context.view(id, now_ms));
+                if rebalancing {
+                    hosted.await_joins(now_ms);
                 }
             }
             (Ok(()), Some(Conversion::Downgrade(classic))) => {
-                to_reroute = group.consumer.take().map(|hosted| hosted.waiting).unwrap_or_default();
-                group.become_classic(context, now_ms, *classic);
+                group.replace_membership(*classic);
+                if !group.members.is_empty() {
+                    group.rebalance(context, now_ms);
+                }
+                return hosted.waiting.into();
             }
             (Err(_), Some(Conversion::Upgrade { .. })) => {
-                to_reroute = group.consumer.take().map(|hosted| hosted.waiting).unwrap_or_default();
-                if group.is_pristine() {
-                    groups.remove(id);
-                }
+                self.drop_if_pristine(id);
+                return hosted.waiting.into();
             }
-            (outcome, _) => {
-                if let Some(hosted) = &mut group.consumer {
-                    match outcome {
-                        Ok(()) => hosted.mark_durable(),
-                        Err(_) => hosted.revert(context.view(id, now_ms)),
-                    }
-                }
-            }
+            (Err(_), _) => hosted.revert(context.view(id, now_ms)),
         }
-        for (caller, request) in to_reroute {
-            self.route(now_ms, caller, request);
-        }
-        self.serve_consumers(now_ms, id);
-    }
-
-    /// Removes consumer group members that have timed out.
-    pub(super) fn expire_consumers(&mut self, now_ms: i64, id: &str) {
-        let Coordinator { groups, context, .. } = &mut *self;
-        let Some(hosted) = groups.get_mut(id).and_then(|group| group.consumer.as_mut()) else {
-            return;
-        };
-        if !hosted.is_writing() {
-            let previous = Arc::clone(&hosted.state);
-            let outcome = hosted.process_batch(context.view(id, now_ms), previous, []);
-            context.write_batch(id, outcome);
-        }
+        group.consumer = Some(hosted);
+        Vec::new()
     }
 }
 
 impl Context {
-    pub(super) fn reply_all(&mut self, responses: Vec<PendingResponse>) {
-        let replies = responses.into_iter();
-        let replies = replies
-            .map(|pending| Effect::Reply { token: pending.token, response: pending.response });
-        self.effects.extend(replies);
-    }
-
-    /// Appends a batch's records, or responds immediately if there are none.
-    fn write_batch(&mut self, id: &str, outcome: BatchOutcome) {
-        let BatchOutcome { records, responses, conversion } = outcome;
-        if records.is_empty() {
-            self.reply_all(responses);
-        } else {
-            self.append(id, records, Completion::Consumers { responses, conversion });
-        }
-    }
-}
-
-impl Group {
-    /// Fails every pending JoinGroup and SyncGroup with `code`.
-    fn fail_pending_requests(&mut self, ctx: &mut Context, code: ErrorCode) {
-        let ids: Vec<String> = self.members.keys().cloned().collect();
-        for id in ids {
-            self.remove_member(ctx, &id, code);
-        }
-    }
-
-    /// Adopts the members of `classic` and starts a rebalance.
-    fn become_classic(&mut self, ctx: &mut Context, now_ms: i64, classic: Group) {
-        let offsets = std::mem::take(&mut self.offsets);
-        let scheduled_ms = self.scheduled_ms;
-        *self = classic;
-        (self.offsets, self.scheduled_ms) = (offsets, scheduled_ms);
-        if !self.members.is_empty() {
-            self.rebalance(ctx, now_ms);
-        }
+    /// Processes a batch and writes its changes. Downgrades the group if its last consumer-protocol
+    /// member has left.
+    pub(super) fn run_consumers(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        hosted: &mut ConsumerGroup,
+        requests: Vec<QueuedRequest>,
+    ) {
+        let view = self.view(id, now_ms);
+        let previous = Arc::clone(&hosted.state);
+        let responses = hosted.process_batch(view, requests);
+        let classic = hosted.state.downgraded(view, previous.epoch);
+        let Some(classic) = classic.filter(|_| !previous.has_only_classic_members()) else {
+            let records = hosted.begin_write(id, previous);
+            return self.write_batch(id, records, responses, Batch::Consumers(None));
+        };
+        let mut records = previous.tombstones(id);
+        records.push(classic.record(None));
+        hosted.rollback = Some(previous);
+        let batch = Batch::Consumers(Some(Conversion::Downgrade(Box::new(classic))));
+        self.write_batch(id, records, responses, batch);
     }
 }

@@ -8,8 +8,8 @@ use headrace_wire::ErrorCode;
 use super::writes::Completion;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response};
-use crate::consumer::classic::CONSUMER;
 use crate::group::{Group, GroupState};
+use crate::member::CONSUMER;
 use crate::offsets::{tombstones, TopicPartition};
 use crate::responses::{offset_delete_error, offset_delete_response};
 

@@ -7,11 +7,10 @@ use uuid::Uuid;
 use super::writes::Completion;
 use super::{Context, Coordinator};
 use crate::api::Effect;
-use crate::consumer::ConsumerState;
 use crate::group::{Group, GroupState};
 use crate::offsets::{tombstones, TopicPartition};
-use crate::records::{group_key, OffsetValue, Record};
-use crate::streams;
+use crate::record::tombstone;
+use crate::records::{group_key, OffsetValue};
 
 /// Keeps each batch well below `max.message.bytes`.
 const TOMBSTONES_PER_APPEND: usize = 1_000;
@@ -142,17 +141,14 @@ impl Group {
         // Bypass `transition_to` to preserve the state timestamp in case the write fails.
         self.state = GroupState::Dead;
         self.pending.clear();
-        let records = match (&self.consumer, &self.streams) {
-            (Some(hosted), _) => hosted.state.changes(&self.id, &ConsumerState::default()),
-            (None, Some(hosted)) => {
-                hosted.state.changes(&self.id, &streams::StreamsState::default())
-            }
+        let mut records = match (&self.consumer, &self.streams) {
+            (Some(hosted), _) => hosted.state.tombstones(&self.id),
+            (None, Some(hosted)) => hosted.state.tombstones(&self.id),
             (None, None) => Vec::new(),
         };
-        let records = match records.is_empty() {
-            true => vec![Record { key: group_key(&self.id), value: None }],
-            false => records,
-        };
+        if records.is_empty() {
+            records.push(tombstone(group_key(&self.id)));
+        }
         ctx.append(&self.id, records, Completion::Delete { token });
     }
 

@@ -42,7 +42,7 @@ impl Coordinator {
             };
             return self.context.reply(caller.token, Response::OffsetFetch(response));
         }
-        let topics = match &request.topics {
+        let mut topics = match &request.topics {
             None => group.map(all_topics).unwrap_or_default(),
             Some(requested) => {
                 let topics = requested.iter().map(|topic| {
@@ -61,7 +61,6 @@ impl Coordinator {
                 topics.collect()
             }
         };
-        let mut topics: Vec<OffsetFetchResponseTopics> = topics;
         if require_stable {
             let unstable = self.unstable_partitions(&request.group_id);
             mark_unstable(&mut topics, &unstable);

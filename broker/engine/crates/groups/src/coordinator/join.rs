@@ -11,17 +11,11 @@ use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response};
 use crate::config::{Config, MAX_NAME_BYTES, NEW_MEMBER_JOIN_TIMEOUT_MS};
 use crate::group::{Group, GroupState};
-use crate::member::{Member, Waiter};
-use crate::records::{group_key, Record};
-use crate::responses::{join_error, sync_error};
+use crate::member::{copy_protocols, JoinRejection, Member, Waiter, MEMBER_ID_REQUIRED_FROM};
+use crate::responses::join_error;
 
-/// The first version in which a new dynamic member must rejoin with its assigned ID (KIP-394).
-const MEMBER_ID_REQUIRED_FROM: i16 = 4;
 /// The first version in which a returning static leader can skip assignment (KIP-814).
 const SKIP_ASSIGNMENT_FROM: i16 = 9;
-
-/// The error code and member ID for a rejected JoinGroup.
-type JoinRejection = (ErrorCode, String);
 
 /// An owned copy of a JoinGroup request.
 struct Joiner {
@@ -44,8 +38,7 @@ impl Joiner {
         request: &JoinGroupRequest,
     ) -> Result<Self, ErrorCode> {
         let session_timeout_ms = request.session_timeout_ms;
-        let bounds = config.min_session_timeout_ms..=config.max_session_timeout_ms;
-        if !bounds.contains(&session_timeout_ms) {
+        if !config.allows_session_timeout(session_timeout_ms) {
             return Err(ErrorCode::InvalidSessionTimeout);
         }
         let names = request.protocols.iter().map(|protocol| &protocol.name);
@@ -54,9 +47,6 @@ impl Joiner {
         if names.any(|name| name.len() > MAX_NAME_BYTES) {
             return Err(ErrorCode::InvalidRequest);
         }
-        let protocols = request.protocols.iter().map(|protocol| {
-            (protocol.name.to_string(), Bytes::copy_from_slice(&protocol.metadata))
-        });
         Ok(Joiner {
             waiter: Waiter { token: caller.token, version: caller.version },
             member_id: request.member_id.to_string(),
@@ -70,13 +60,18 @@ impl Joiner {
                 _ => request.rebalance_timeout_ms,
             },
             protocol_type: request.protocol_type.to_string(),
-            protocols: protocols.collect(),
+            protocols: copy_protocols(request),
             uuid: caller.uuid,
         })
     }
 
-    fn version(&self) -> i16 {
-        self.waiter.version
+    /// Applies the request to a member that rejoins.
+    fn update(self, member: &mut Member) {
+        member.protocols = self.protocols;
+        member.client_id = self.client_id;
+        member.client_host = self.client_host;
+        member.session_timeout_ms = self.session_timeout_ms;
+        member.rebalance_timeout_ms = self.rebalance_timeout_ms;
     }
 
     /// Generates a member ID from the instance or client ID and a UUID.
@@ -98,8 +93,8 @@ impl Coordinator {
         let outcome = Joiner::new(&self.context.config, caller, &request)
             .map_err(|code| (code, request.member_id.to_string()))
             .and_then(|joiner| {
-                if joiner.member_id.is_empty() && !self.groups.contains_key(id) {
-                    self.groups.insert(id.to_owned(), Group::new(id, now_ms));
+                if joiner.member_id.is_empty() {
+                    self.group_or_create(id, now_ms);
                 }
                 match self.groups.get_mut(id) {
                     None => Err((ErrorCode::UnknownMemberId, joiner.member_id)),
@@ -107,10 +102,8 @@ impl Coordinator {
                 }
             });
         if let Err((code, member_id)) = outcome {
-            self.context.reply(token, Response::Join(join_error(&member_id, version, code)));
-            if self.groups.get(id).is_some_and(Group::is_pristine) {
-                self.groups.remove(id);
-            }
+            self.context.reply(token, join_error(&member_id, version, code));
+            self.drop_if_pristine(id);
         }
     }
 }
@@ -173,7 +166,7 @@ impl Group {
             if let Some(old) = self.instances.get(instance_id).cloned() {
                 return self.replace_static(ctx, now_ms, &old, id, joiner);
             }
-        } else if joiner.version() >= MEMBER_ID_REQUIRED_FROM {
+        } else if joiner.waiter.version >= MEMBER_ID_REQUIRED_FROM {
             let expires_ms = now_ms.saturating_add(i64::from(joiner.session_timeout_ms));
             self.pending.insert(id.clone(), expires_ms);
             return Err((ErrorCode::MemberIdRequired, id));
@@ -196,7 +189,7 @@ impl Group {
         if let Err(code) = self.check_member(&id, joiner.instance_id.as_deref()) {
             return Err((code, id));
         }
-        let unchanged = self.members.get(&id).is_some_and(|m| m.has_protocols(&joiner.protocols));
+        let unchanged = self.members.get(&id).is_some_and(|m| m.protocols == joiner.protocols);
         let up_to_date = match self.state {
             GroupState::Empty | GroupState::Dead => return Err((ErrorCode::UnknownMemberId, id)),
             GroupState::PreparingRebalance => false,
@@ -213,7 +206,14 @@ impl Group {
             ctx.reply(joiner.waiter.token, Response::Join(response));
             return Ok(());
         }
-        self.update_member(ctx, &id, joiner, true);
+        if let Some(member) = self.members.get_mut(&id) {
+            // A retry means that the client has abandoned the earlier request.
+            if let Some(earlier) = member.join.replace(joiner.waiter) {
+                let code = ErrorCode::RebalanceInProgress;
+                ctx.reply(earlier.token, join_error(&id, earlier.version, code));
+            }
+            joiner.update(member);
+        }
         self.rebalance(ctx, now_ms);
         Ok(())
     }
@@ -229,11 +229,8 @@ impl Group {
             }
         }
         self.pending.remove(&id);
-        if let Some(instance_id) = &joiner.instance_id {
-            self.instances.insert(instance_id.clone(), id.clone());
-        }
-        let member = Member {
-            id: id.clone(),
+        self.insert_member(Member {
+            id,
             instance_id: joiner.instance_id,
             client_id: joiner.client_id,
             client_host: joiner.client_host,
@@ -246,28 +243,8 @@ impl Group {
             is_new: true,
             synced: false,
             deadline_ms: now_ms.saturating_add(NEW_MEMBER_JOIN_TIMEOUT_MS),
-        };
-        self.members.insert(id, member);
+        });
         self.rebalance(ctx, now_ms);
-    }
-
-    /// Updates a rejoining member. If `wait` is set, parks its request until the join phase ends.
-    fn update_member(&mut self, ctx: &mut Context, id: &str, joiner: Joiner, wait: bool) {
-        let Some(member) = self.members.get_mut(id) else { return };
-        member.protocols = joiner.protocols;
-        member.client_id = joiner.client_id;
-        member.client_host = joiner.client_host;
-        member.session_timeout_ms = joiner.session_timeout_ms;
-        member.rebalance_timeout_ms = joiner.rebalance_timeout_ms;
-        if !wait {
-            return;
-        }
-        // A retry means that the client has abandoned the earlier request.
-        if let Some(earlier) = member.join.replace(joiner.waiter) {
-            let code = ErrorCode::RebalanceInProgress;
-            let response = join_error(id, earlier.version, code);
-            ctx.reply(earlier.token, Response::Join(response));
-        }
     }
 
     /// Assigns a new member ID to a returning static member and fences the old ID.
@@ -282,25 +259,19 @@ impl Group {
         let Some(mut member) = self.members.remove(old) else {
             return Err((ErrorCode::UnknownMemberId, String::new()));
         };
-        fence(ctx, &mut member);
+        ctx.fail_parked_requests(&mut member, ErrorCode::FencedInstanceId);
         let previous_leader = self.leader.clone();
         if self.is_leader(old) {
             self.leader = Some(id.clone());
         }
-        if let Some(instance_id) = &member.instance_id {
-            self.instances.insert(instance_id.clone(), id.clone());
-        }
+        let waiter = joiner.waiter;
+        joiner.update(&mut member);
         member.id = id.clone();
         member.synced = true;
-        self.members.insert(id.clone(), member);
-        let is_stable = self.is(GroupState::Stable);
-        let waiter = joiner.waiter;
-        self.update_member(ctx, &id, joiner, false);
-        if let Some(member) = self.members.get_mut(&id) {
-            member.renew_session(now_ms);
-        }
+        member.renew_session(now_ms);
+        self.insert_member(member);
         self.check_all_synced();
-        if is_stable && self.protocol == self.select_protocol() {
+        if self.is(GroupState::Stable) && self.protocol == self.select_protocol() {
             let mut response = self.join_response(&id);
             let is_leader = self.is_leader(&id);
             if waiter.version >= SKIP_ASSIGNMENT_FROM {
@@ -311,8 +282,7 @@ impl Group {
                 response.leader = previous_leader.unwrap_or_default().into();
                 response.members.clear();
             }
-            let value = self.to_value(None).encode();
-            let record = Record { key: group_key(&self.id), value: Some(value) };
+            let record = self.record(None);
             let completion = Completion::StaticMember { waiter, response: Box::new(response) };
             ctx.append(&self.id, vec![record], completion);
             return Ok(());
@@ -344,17 +314,5 @@ impl Group {
             members: members.unwrap_or_default(),
             ..Default::default()
         }
-    }
-}
-
-/// Fails the pending requests of a member whose instance ID was taken over.
-fn fence(ctx: &mut Context, member: &mut Member) {
-    let code = ErrorCode::FencedInstanceId;
-    if let Some(waiter) = member.join.take() {
-        let response = join_error(&member.id, waiter.version, code);
-        ctx.reply(waiter.token, Response::Join(response));
-    }
-    if let Some(waiter) = member.sync.take() {
-        ctx.reply(waiter.token, Response::Sync(sync_error(code)));
     }
 }

@@ -2,10 +2,11 @@
 
 use super::Coordinator;
 use crate::api::Effect;
-use crate::consumer::{ConsumerGroup, ConsumerState};
 use crate::group::{Group, GroupState};
 use crate::key::{parse_key, Key};
 use crate::member::Member;
+use crate::modern::{ModernGroup, Protocol};
+use crate::record::Entry;
 use crate::records::{GroupValue, OffsetValue, RecordError};
 
 impl Coordinator {
@@ -37,58 +38,47 @@ impl Coordinator {
             Key::Offset { group: id, topic, partition } => {
                 let value = value.map(OffsetValue::parse).transpose()?;
                 let topic_partition = (topic, partition);
-                match value {
-                    Some(_) => self.supersede(&id, &topic_partition, u64::MAX),
-                    None => self.remove_pending_offsets(&id, &topic_partition),
-                }
                 if let Some(value) = value {
-                    let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id, -1));
-                    group.offsets.set(&topic_partition.0, partition, value);
-                } else if let Some(group) = self.groups.get_mut(&id) {
+                    self.supersede(&id, &topic_partition, u64::MAX);
+                    self.group_or_create(&id, -1).offsets.set(&topic_partition.0, partition, value);
+                    return Ok(());
+                }
+                self.remove_pending_offsets(&id, &topic_partition);
+                if let Some(group) = self.groups.get_mut(&id) {
                     group.offsets.remove(&topic_partition.0, partition);
                     self.drop_if_unused(&id);
                 }
             }
-            Key::Group { group: id } => match value {
-                Some(value) => {
-                    let value = GroupValue::parse(value)?;
-                    let group = self.groups.entry(id).or_insert_with_key(|id| Group::new(id, -1));
-                    group.restore(value);
-                }
-                None => {
-                    if let Some(group) = self.groups.get_mut(&id) {
-                        group.restore(GroupValue { state_timestamp_ms: -1, ..Default::default() });
-                        self.drop_if_unused(&id);
-                    }
-                }
-            },
-            Key::Consumers(entry) => {
-                let id = entry.group.clone();
-                if value.is_some() {
-                    self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, -1));
-                }
-                let Some(group) = self.groups.get_mut(&id) else { return Ok(()) };
-                let hosted = group
-                    .consumer
-                    .get_or_insert_with(|| Box::new(ConsumerGroup::new(ConsumerState::default())));
-                hosted.load(entry, value)?;
-                if group.consumer.as_ref().is_some_and(|hosted| hosted.state.has_no_records()) {
-                    group.consumer = None;
+            Key::Group { group: id } => {
+                if let Some(value) = value.map(GroupValue::parse).transpose()? {
+                    self.group_or_create(&id, -1).restore(value);
+                } else if let Some(group) = self.groups.get_mut(&id) {
+                    group.restore(GroupValue { state_timestamp_ms: -1, ..Default::default() });
                     self.drop_if_unused(&id);
                 }
             }
-            Key::Streams(entry) => {
-                let id = entry.group.clone();
-                if value.is_some() {
-                    self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, -1));
-                }
-                let Some(group) = self.groups.get_mut(&id) else { return Ok(()) };
-                group.streams.get_or_insert_default().load(entry, value)?;
-                if group.streams.take_if(|hosted| hosted.state.has_no_records()).is_some() {
-                    self.drop_if_unused(&id);
-                }
-            }
+            Key::Consumers(entry) => self.load_modern(entry, value, |group| &mut group.consumer)?,
+            Key::Streams(entry) => self.load_modern(entry, value, |group| &mut group.streams)?,
             Key::Other(_) => {}
+        }
+        Ok(())
+    }
+
+    /// Replays a consumer or streams group record into the group's `field`.
+    fn load_modern<P: Protocol>(
+        &mut self,
+        entry: Entry,
+        value: Option<&[u8]>,
+        field: fn(&mut Group) -> &mut Option<Box<ModernGroup<P>>>,
+    ) -> Result<(), RecordError> {
+        let id = entry.group.clone();
+        if value.is_none() && !self.groups.contains_key(&id) {
+            return Ok(());
+        }
+        let hosted = field(self.group_or_create(&id, -1));
+        P::load(hosted.get_or_insert_default().edit(), entry, value)?;
+        if hosted.take_if(|hosted| hosted.state.has_no_records()).is_some() {
+            self.drop_if_unused(&id);
         }
         Ok(())
     }
@@ -139,11 +129,7 @@ impl Group {
         self.members.clear();
         self.instances.clear();
         for member in value.members {
-            let member = Member::from_value(member, protocol);
-            if let Some(instance_id) = &member.instance_id {
-                self.instances.insert(instance_id.clone(), member.id.clone());
-            }
-            self.members.insert(member.id.clone(), member);
+            self.insert_member(Member::from_value(member, protocol));
         }
         self.generation = value.generation;
         self.protocol_type = Some(value.protocol_type).filter(|name| !name.is_empty());

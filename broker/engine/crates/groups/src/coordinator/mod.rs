@@ -4,6 +4,7 @@
 //! settings, send responses and append records.
 
 mod admin;
+mod batches;
 mod commit;
 mod consumers;
 mod delete_offsets;
@@ -12,6 +13,7 @@ mod fetch;
 mod join;
 mod leave;
 mod load;
+mod migrate;
 mod rebalance;
 mod streams;
 mod sync;
@@ -106,15 +108,30 @@ impl Coordinator {
         self.next_expiry_ms = self.next_expiry_ms.saturating_add(interval_ms - old_interval_ms);
         self.context.config = config;
         for hosted in self.groups.values_mut().filter_map(|group| group.consumer.as_mut()) {
-            hosted.topics_changed();
+            hosted.local.stale = true;
         }
         for hosted in self.groups.values_mut().filter_map(|group| group.streams.as_mut()) {
-            hosted.topics_changed();
+            hosted.local.configured = None;
         }
     }
 
     pub fn state(&self, group: &str) -> Option<GroupState> {
         self.groups.get(group).map(|group| group.state)
+    }
+
+    fn group_of(&self, request: &Request) -> Option<&Group> {
+        self.groups.get(request.group()?)
+    }
+
+    fn group_or_create(&mut self, id: &str, now_ms: i64) -> &mut Group {
+        self.groups.entry(id.to_owned()).or_insert_with(|| Group::new(id, now_ms))
+    }
+
+    /// Drops a group that exists only because of a request that failed.
+    fn drop_if_pristine(&mut self, id: &str) {
+        if self.groups.get(id).is_some_and(Group::is_pristine) {
+            self.groups.remove(id);
+        }
     }
 
     pub fn handle(
@@ -183,20 +200,24 @@ impl Coordinator {
 
     /// Handles session timeouts, rebalance timeouts and offset expiration.
     pub fn tick(&mut self, now_ms: i64) -> Vec<Effect> {
-        while let Some(Reverse((deadline_ms, _))) = self.timers.peek() {
-            if *deadline_ms > now_ms {
-                break;
-            }
+        while self.timers.peek().is_some_and(|Reverse((deadline_ms, _))| *deadline_ms <= now_ms) {
             let Some(Reverse((deadline_ms, group_id))) = self.timers.pop() else { break };
             let Some(group) = self.groups.get_mut(&group_id) else { continue };
             if group.scheduled_ms != Some(deadline_ms) {
                 continue;
             }
             group.scheduled_ms = None;
-            match (&group.consumer, &group.streams) {
-                (Some(_), _) => self.expire_consumers(now_ms, &group_id),
-                (None, Some(_)) => self.expire_streams(now_ms, &group_id),
-                (None, None) => group.time_out(&mut self.context, now_ms),
+            let (ctx, id) = (&mut self.context, &group_id);
+            match (&mut group.consumer, &mut group.streams) {
+                (None, None) => group.time_out(ctx, now_ms),
+                (Some(hosted), _) if !hosted.is_writing() => {
+                    ctx.run_consumers(now_ms, id, hosted, Vec::new())
+                }
+                (None, Some(hosted)) if !hosted.is_writing() => {
+                    ctx.run_streams(now_ms, id, hosted, Vec::new(), &mut Vec::new());
+                }
+                // The group is scheduled again when its write completes.
+                _ => {}
             }
             self.schedule(&group_id);
         }
@@ -243,15 +264,11 @@ fn group_id_error(request: &Request) -> Option<ErrorCode> {
 
 impl Group {
     fn heartbeat(&mut self, now_ms: i64, request: &HeartbeatRequest) -> ErrorCode {
-        if self.is(GroupState::Dead) {
-            return ErrorCode::CoordinatorNotAvailable;
-        }
         let instance_id = request.group_instance_id.as_deref();
-        if let Err(code) = self.check_member(&request.member_id, instance_id) {
+        if let Err(code) =
+            self.check_generation(&request.member_id, instance_id, request.generation_id)
+        {
             return code;
-        }
-        if request.generation_id != self.generation {
-            return ErrorCode::IllegalGeneration;
         }
         let Some(member) = self.members.get_mut(&*request.member_id) else {
             return ErrorCode::UnknownMemberId;

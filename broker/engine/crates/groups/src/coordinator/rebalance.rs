@@ -6,8 +6,24 @@ use super::writes::Completion;
 use super::Context;
 use crate::api::Response;
 use crate::group::{Group, GroupState, JoinPhase};
-use crate::records::{group_key, Record};
+use crate::member::Member;
 use crate::responses::{join_error, sync_error};
+
+impl Context {
+    fn initial_delay_ms(&self) -> i64 {
+        i64::from(self.config.initial_rebalance_delay_ms.max(0))
+    }
+
+    /// Fails the member's pending JoinGroup and SyncGroup requests.
+    pub(super) fn fail_parked_requests(&mut self, member: &mut Member, code: ErrorCode) {
+        if let Some(waiter) = member.join.take() {
+            self.reply(waiter.token, join_error(&member.id, waiter.version, code));
+        }
+        if let Some(waiter) = member.sync.take() {
+            self.reply(waiter.token, Response::Sync(sync_error(code)));
+        }
+    }
+}
 
 impl Group {
     /// Starts a join phase unless one is in progress, and completes it if all members have joined.
@@ -25,21 +41,12 @@ impl Group {
         self.assigning = false;
         self.sync_deadline_ms = None;
         let timeout_ms = self.rebalance_timeout_ms();
-        let phase = if self.is(GroupState::Empty) {
-            let delay_ms = i64::from(ctx.config.initial_rebalance_delay_ms.max(0));
-            JoinPhase {
-                deadline_ms: now_ms.saturating_add(delay_ms),
-                initial_remaining_ms: Some((timeout_ms - delay_ms).max(0)),
-                member_added: false,
-            }
-        } else {
-            JoinPhase {
-                deadline_ms: now_ms.saturating_add(timeout_ms),
-                initial_remaining_ms: None,
-                member_added: false,
-            }
-        };
-        self.joining = Some(phase);
+        let initial_delay_ms = self.is(GroupState::Empty).then(|| ctx.initial_delay_ms());
+        self.joining = Some(JoinPhase {
+            deadline_ms: now_ms.saturating_add(initial_delay_ms.unwrap_or(timeout_ms)),
+            initial_remaining_ms: initial_delay_ms.map(|delay_ms| (timeout_ms - delay_ms).max(0)),
+            member_added: false,
+        });
         self.transition_to(GroupState::PreparingRebalance, now_ms);
     }
 
@@ -55,17 +62,13 @@ impl Group {
         }
         // Members of a new group tend to start together, so each arrival extends the initial delay,
         // up to the rebalance timeout.
-        if let Some(remaining_ms) =
-            phase.initial_remaining_ms.filter(|remaining_ms| *remaining_ms > 0)
-        {
-            if phase.member_added {
-                let configured_ms = i64::from(ctx.config.initial_rebalance_delay_ms.max(0));
-                let delay_ms = configured_ms.min(remaining_ms);
-                phase.member_added = false;
-                phase.deadline_ms = now_ms.saturating_add(delay_ms);
-                phase.initial_remaining_ms = Some(remaining_ms - delay_ms);
-                return;
-            }
+        let remaining_ms = phase.initial_remaining_ms.unwrap_or(0);
+        if remaining_ms > 0 && phase.member_added {
+            let delay_ms = ctx.initial_delay_ms().min(remaining_ms);
+            phase.member_added = false;
+            phase.deadline_ms = now_ms.saturating_add(delay_ms);
+            phase.initial_remaining_ms = Some(remaining_ms - delay_ms);
+            return;
         }
         self.complete_join(ctx, now_ms);
     }
@@ -91,8 +94,7 @@ impl Group {
             self.protocol = None;
             self.leader = None;
             self.transition_to(GroupState::Empty, now_ms);
-            let value = self.to_value(None).encode();
-            let record = Record { key: group_key(&self.id), value: Some(value) };
+            let record = self.record(None);
             ctx.append(&self.id, vec![record], Completion::Empty);
             return;
         }
@@ -108,14 +110,9 @@ impl Group {
         if self.leader.as_ref().is_some_and(joined) {
             return true;
         }
-        let mut waiting = self.members.values().filter(|member| member.join.is_some());
-        match waiting.next() {
-            Some(member) => {
-                self.leader = Some(member.id.clone());
-                true
-            }
-            None => false,
-        }
+        let Some(member) = self.members.values().find(|m| m.join.is_some()) else { return false };
+        self.leader = Some(member.id.clone());
+        true
     }
 
     fn respond_to_joins(&mut self, ctx: &mut Context, now_ms: i64) {
@@ -160,13 +157,7 @@ impl Group {
     /// which case the caller must call [`Group::after_removal`].
     pub(super) fn remove_member(&mut self, ctx: &mut Context, id: &str, code: ErrorCode) -> bool {
         let Some(mut member) = self.members.remove(id) else { return false };
-        if let Some(waiter) = member.join.take() {
-            let response = join_error(id, waiter.version, code);
-            ctx.reply(waiter.token, Response::Join(response));
-        }
-        if let Some(waiter) = member.sync.take() {
-            ctx.reply(waiter.token, Response::Sync(sync_error(code)));
-        }
+        ctx.fail_parked_requests(&mut member, code);
         if let Some(instance_id) = &member.instance_id {
             if self.instances.get(instance_id).is_some_and(|current| current == id) {
                 self.instances.remove(instance_id);
@@ -176,6 +167,13 @@ impl Group {
             self.leader = self.members.keys().next().cloned();
         }
         true
+    }
+
+    /// Removes every member and fails the pending requests with `code`.
+    pub(super) fn remove_all_members(&mut self, ctx: &mut Context, code: ErrorCode) {
+        while let Some(id) = self.members.keys().next().cloned() {
+            self.remove_member(ctx, &id, code);
+        }
     }
 
     /// Rebalances the remaining members.

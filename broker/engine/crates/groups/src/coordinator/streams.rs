@@ -1,30 +1,27 @@
-//! Queues streams group requests. A group has at most one write in flight; requests that arrive
-//! during it are batched into the next write.
+//! Routes and batches the requests of streams groups.
 
-use headrace_wire::messages::{streams_group_describe, StreamsGroupHeartbeatRequest};
+use std::sync::Arc;
+
+use headrace_wire::messages::StreamsGroupHeartbeatRequest;
 use headrace_wire::ErrorCode;
 
-use super::writes::Completion;
+use super::batches::Batch;
 use super::{Context, Coordinator};
-use crate::api::{GroupRequestContext, Request, Response, WriteError};
-use crate::consumer::{PendingResponse, Rejection};
-use crate::group::{Group, GroupState};
-use crate::records::{group_key, Record};
+use crate::api::{GroupRequestContext, Request, WriteError};
+use crate::group::GroupState;
+use crate::modern::QueuedRequest;
+use crate::record::{tombstone, Record};
+use crate::records::group_key;
+use crate::rejection::Rejection;
+use crate::responses::streams_heartbeat_error;
 use crate::streams::heartbeat::check;
-use crate::streams::{error_response, BatchOutcome, StreamsGroup};
+use crate::streams::{StreamsGroup, STREAMS};
 
 impl Coordinator {
-    /// Returns whether a request is a streams heartbeat, or could delete or convert a streams
-    /// group.
+    /// Returns whether a request could delete or convert a streams group.
     pub(super) fn is_for_streams(&self, request: &Request) -> bool {
-        match request {
-            Request::StreamsHeartbeat(_) => true,
-            Request::Join(_) | Request::Delete(_) => {
-                let group = request.group().and_then(|id| self.groups.get(id));
-                group.is_some_and(|group| group.streams.is_some())
-            }
-            _ => false,
-        }
+        matches!(request, Request::Join(_) | Request::Delete(_))
+            && self.group_of(request).is_some_and(|group| group.streams.is_some())
     }
 
     pub(super) fn streams_request(
@@ -37,17 +34,15 @@ impl Coordinator {
         let mut tombstones = Vec::new();
         if let Request::StreamsHeartbeat(heartbeat) = &request {
             match check(heartbeat).and_then(|()| self.check_streams_group(heartbeat)) {
-                Ok(records) => tombstones = records,
+                Ok(record) => tombstones.extend(record),
                 Err(rejection) => {
-                    let response =
-                        Response::StreamsHeartbeat(error_response(rejection), Vec::new());
-                    return self.context.reply(caller.token, response);
+                    return self.context.reply(caller.token, streams_heartbeat_error(rejection))
                 }
             }
         }
-        let group = self.groups.entry(id.clone()).or_insert_with_key(|id| Group::new(id, now_ms));
-        group.streams.get_or_insert_default().waiting.push_back((caller, request));
-        self.serve_streams_after(now_ms, &id, tombstones);
+        let hosted = self.group_or_create(&id, now_ms).streams.get_or_insert_default();
+        hosted.waiting.push_back((caller, request));
+        self.serve_streams(now_ms, &id, tombstones);
     }
 
     /// Checks that the group is, or can become, a streams group. Returns the tombstone to write
@@ -55,188 +50,92 @@ impl Coordinator {
     fn check_streams_group(
         &self,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<Vec<Record>, Rejection> {
+    ) -> Result<Option<Record>, Rejection> {
         let id: &str = &request.group_id;
-        let is_joining = request.member_epoch == 0;
-        let not_found = |message: String| Err(Rejection::new(ErrorCode::GroupIdNotFound, message));
-        match self.groups.get(id) {
-            Some(group) if group.is(GroupState::Dead) => {
-                let message = "The group is being deleted.";
-                Err(Rejection::new(ErrorCode::CoordinatorNotAvailable, message))
-            }
-            Some(group) if group.streams.is_some() => Ok(Vec::new()),
-            None if is_joining => Ok(Vec::new()),
-            None => not_found(format!("Group {id} not found.")),
-            Some(group) if is_joining && group.consumer.is_none() && group.is_idle() => {
-                let written = group.generation > 0;
-                let tombstone = Record { key: group_key(id), value: None };
-                Ok(written.then_some(tombstone).into_iter().collect())
-            }
-            Some(_) => not_found(format!("Group {id} is not a streams group.")),
+        let group = self.heartbeat_group(id, request.member_epoch)?;
+        let Some(group) = group.filter(|group| group.streams.is_none()) else { return Ok(None) };
+        let is_idle = group.is(GroupState::Empty) && group.pending.is_empty();
+        if request.member_epoch != 0 || group.consumer.is_some() || !is_idle {
+            return Err(Rejection::wrong_group_type(id, STREAMS));
         }
+        Ok((group.generation > 0).then(|| tombstone(group_key(id))))
     }
 
-    /// Processes queued requests until a write is in flight.
-    pub(super) fn serve_streams(&mut self, now_ms: i64, id: &str) {
-        self.serve_streams_after(now_ms, id, Vec::new());
-    }
-
-    fn serve_streams_after(&mut self, now_ms: i64, id: &str, mut tombstones: Vec<Record>) {
-        loop {
-            let Coordinator { groups, context, .. } = &mut *self;
-            let Some(group) = groups.get_mut(id) else { return };
-            let dead = group.is(GroupState::Dead);
-            let Some(hosted) = &mut group.streams else { return };
-            if dead {
-                for (caller, request) in hosted.waiting.drain(..) {
-                    let response =
-                        request.error_response(caller.version, ErrorCode::CoordinatorNotAvailable);
-                    context.reply(caller.token, response);
-                }
-                return;
+    /// Processes queued requests until a write is in flight. That write starts with `tombstones`.
+    pub(super) fn serve_streams(&mut self, now_ms: i64, id: &str, mut tombstones: Vec<Record>) {
+        while let Some(group) = self.groups.get_mut(id) {
+            if group.is(GroupState::Dead) {
+                return self.context.reject_waiting(group, ErrorCode::CoordinatorNotAvailable);
             }
-            if hosted.is_writing() {
-                return;
-            }
-            let batch = hosted.take_batch();
-            if !batch.is_empty() {
-                let mut outcome = hosted.process_batch(context.view(id, now_ms), batch);
-                if !outcome.records.is_empty() {
-                    outcome.records.splice(0..0, tombstones.drain(..));
-                }
-                context.write_streams(id, outcome);
+            let Some(hosted) = group.streams.as_mut().filter(|h| !h.is_writing()) else { return };
+            let requests = hosted.take_batch(|r| matches!(r, Request::StreamsHeartbeat(_)));
+            if !requests.is_empty() {
+                self.context.run_streams(now_ms, id, hosted, requests, &mut tombstones);
                 continue;
             }
             match hosted.waiting.pop_front() {
                 None => break,
                 Some((caller, Request::Delete(_))) => self.delete(&caller, id),
-                Some((caller, request)) if hosted.state.members.is_empty() => {
-                    self.convert_streams_to_classic(now_ms, id, (caller, request));
+                Some(join) if hosted.state.members.is_empty() => {
+                    hosted.waiting.push_front(join);
+                    let records = hosted.clear(id);
+                    self.convert_to_classic(now_ms, id, records, Batch::Streams);
                 }
                 Some((caller, request)) => {
                     let code = ErrorCode::InconsistentGroupProtocol;
-                    context.reply(caller.token, request.error_response(caller.version, code));
+                    self.context.reply(caller.token, request.error_response(caller.version, code));
                 }
             }
         }
         self.drop_streams_if_unused(id);
     }
 
-    /// Converts an empty streams group to a classic group.
-    fn convert_streams_to_classic(
-        &mut self,
-        now_ms: i64,
-        id: &str,
-        first: (GroupRequestContext, Request),
-    ) {
-        let Some(hosted) = self.groups.get_mut(id).and_then(|group| group.streams.as_mut()) else {
-            return;
-        };
-        let records = hosted.clear(id);
-        hosted.waiting.push_front(first);
-        if records.is_empty() {
-            self.streams_written(now_ms, id, Vec::new(), Ok(()));
-        } else {
-            self.context.write_streams(id, BatchOutcome { records, responses: Vec::new() });
-        }
-    }
-
-    /// Handles the outcome of a batch's write.
+    /// Returns the queued requests if the group is no longer a streams group.
     pub(super) fn streams_written(
         &mut self,
         now_ms: i64,
         id: &str,
-        mut responses: Vec<PendingResponse>,
         outcome: Result<(), WriteError>,
-    ) {
-        if let Err(error) = outcome {
-            for pending in &mut responses {
-                pending.response =
-                    pending.request.error_response(pending.version, error.group_code());
-            }
-        }
-        self.context.reply_all(responses);
-        let Coordinator { groups, context, .. } = &mut *self;
-        let Some(group) = groups.get_mut(id) else { return };
-        let Some(hosted) = &mut group.streams else { return };
+    ) -> Vec<QueuedRequest> {
+        let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
+        let Some(hosted) = &mut group.streams else { return Vec::new() };
         match outcome {
             Ok(()) => {
                 hosted.mark_durable();
-                group.clear_classic_protocol();
+                // Clear the state left over from the classic protocol.
+                (group.generation, group.protocol_type, group.protocol) = (0, None, None);
             }
-            Err(_) => hosted.revert(context.view(id, now_ms)),
+            Err(_) => hosted.revert(self.context.view(id, now_ms)),
         }
-        for (caller, request) in self.drop_streams_if_unused(id) {
-            self.route(now_ms, caller, request);
-        }
-        self.serve_streams(now_ms, id);
+        self.drop_streams_if_unused(id)
     }
 
     /// Drops streams state that has no records in the log and returns its queued requests.
-    fn drop_streams_if_unused(&mut self, id: &str) -> Vec<(GroupRequestContext, Request)> {
-        let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
-        let is_unused =
-            |hosted: &StreamsGroup| hosted.state.has_no_records() && !hosted.is_writing();
-        let removed = group.streams.take_if(|hosted| is_unused(hosted));
-        if removed.is_some() && group.is_pristine() {
-            self.groups.remove(id);
-        }
-        removed.into_iter().flat_map(|hosted| hosted.waiting).collect()
-    }
-
-    /// Removes members that have timed out and computes any delayed target assignment.
-    pub(super) fn expire_streams(&mut self, now_ms: i64, id: &str) {
-        let Coordinator { groups, context, .. } = &mut *self;
-        let Some(hosted) = groups.get_mut(id).and_then(|group| group.streams.as_mut()) else {
-            return;
-        };
-        if !hosted.is_writing() {
-            let outcome = hosted.process_batch(context.view(id, now_ms), []);
-            context.write_streams(id, outcome);
-        }
-    }
-
-    pub(super) fn describe_streams(&mut self, now_ms: i64, caller: &GroupRequestContext, id: &str) {
-        let group = self.groups.get(id);
-        let described = match group.and_then(Group::streams_state) {
-            Some(state) => state.describe(self.context.view(id, now_ms)),
-            None => {
-                let message = match group {
-                    Some(_) => format!("Group {id} is not a streams group."),
-                    None => format!("Group {id} not found."),
-                };
-                streams_group_describe::DescribedGroup {
-                    group_id: id.into(),
-                    error_code: ErrorCode::GroupIdNotFound.code(),
-                    error_message: Some(message.into()),
-                    ..Default::default()
-                }
-            }
-        };
-        self.context.reply(caller.token, Response::DescribeStreams(described));
+    fn drop_streams_if_unused(&mut self, id: &str) -> Vec<QueuedRequest> {
+        let is_unused = |h: &mut Box<StreamsGroup>| h.state.has_no_records() && !h.is_writing();
+        let unused = self.groups.get_mut(id).and_then(|group| group.streams.take_if(is_unused));
+        let Some(hosted) = unused else { return Vec::new() };
+        self.drop_if_pristine(id);
+        hosted.waiting.into()
     }
 }
 
 impl Context {
-    /// Appends a batch's records, or responds immediately if there are none.
-    fn write_streams(&mut self, id: &str, outcome: BatchOutcome) {
-        let BatchOutcome { records, responses } = outcome;
-        if records.is_empty() {
-            self.reply_all(responses);
-        } else {
-            self.append(id, records, Completion::Streams { responses });
+    /// Processes a batch and writes its changes, if any, after `tombstones`.
+    pub(super) fn run_streams(
+        &mut self,
+        now_ms: i64,
+        id: &str,
+        hosted: &mut StreamsGroup,
+        requests: Vec<QueuedRequest>,
+        tombstones: &mut Vec<Record>,
+    ) {
+        let previous = Arc::clone(&hosted.state);
+        let responses = hosted.process_batch(self.view(id, now_ms), requests);
+        let mut records = hosted.begin_write(id, previous);
+        if !records.is_empty() {
+            records.splice(0..0, tombstones.drain(..));
         }
-    }
-}
-
-impl Group {
-    /// Returns whether the group has no current or pending classic members.
-    fn is_idle(&self) -> bool {
-        self.is(GroupState::Empty) && self.pending.is_empty()
-    }
-
-    /// Clears the state left over from the classic protocol.
-    fn clear_classic_protocol(&mut self) {
-        (self.generation, self.protocol_type, self.protocol) = (0, None, None);
+        self.write_batch(id, records, responses, Batch::Streams);
     }
 }

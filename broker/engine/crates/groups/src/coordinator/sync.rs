@@ -11,7 +11,6 @@ use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response, WriteError};
 use crate::group::{Group, GroupState};
 use crate::member::Waiter;
-use crate::records::{group_key, Record};
 use crate::responses::sync_error;
 
 impl Coordinator {
@@ -33,13 +32,8 @@ impl Coordinator {
 
 impl Group {
     fn check_sync(&self, request: &SyncGroupRequest) -> Result<(), ErrorCode> {
-        if self.is(GroupState::Dead) {
-            return Err(ErrorCode::CoordinatorNotAvailable);
-        }
-        self.check_member(&request.member_id, request.group_instance_id.as_deref())?;
-        if request.generation_id != self.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
+        let instance_id = request.group_instance_id.as_deref();
+        self.check_generation(&request.member_id, instance_id, request.generation_id)?;
         let differs = |requested: &Option<Str>, expected: &Option<String>| {
             requested.as_deref().is_some_and(|requested| Some(requested) != expected.as_deref())
         };
@@ -98,8 +92,7 @@ impl Group {
             }
         }
         self.assigning = true;
-        let value = self.to_value(Some(&assignments)).encode();
-        let record = Record { key: group_key(&self.id), value: Some(value) };
+        let record = self.record(Some(&assignments));
         let completion = Completion::Assignment { generation: self.generation, assignments };
         ctx.append(&self.id, vec![record], completion);
     }

@@ -2,11 +2,13 @@
 //! visible with the commit marker.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::iter::repeat;
 
 use headrace_wire::marker::Marker;
 use headrace_wire::ErrorCode;
 
-use super::Coordinator;
+use super::commit::{codes, CommitAction};
+use super::{Context, Coordinator};
 use crate::api::{Effect, GroupRequestContext, Response, Token, TransactionalOffsets, WriteError};
 use crate::group::{Group, GroupState};
 use crate::offsets::TopicPartition;
@@ -34,7 +36,7 @@ pub(super) enum TransactionWrite {
     Offsets {
         token: Token,
         commit: Box<TransactionalOffsets>,
-        plan: Vec<Result<OffsetValue, ErrorCode>>,
+        plan: Vec<CommitAction>,
     },
     Marker {
         token: Token,
@@ -43,21 +45,6 @@ pub(super) enum TransactionWrite {
 }
 
 impl TransactionWrite {
-    fn token(&self) -> Token {
-        match self {
-            TransactionWrite::Offsets { token, .. } | TransactionWrite::Marker { token, .. } => {
-                *token
-            }
-        }
-    }
-
-    fn producer_id(&self) -> i64 {
-        match self {
-            TransactionWrite::Offsets { commit, .. } => commit.request.producer_id,
-            TransactionWrite::Marker { marker, .. } => marker.producer_id,
-        }
-    }
-
     /// Returns the group, partition and value of each offset being written.
     fn offsets(&self) -> Vec<(&str, TopicPartition, &OffsetValue)> {
         let TransactionWrite::Offsets { commit, plan, .. } = self else { return Vec::new() };
@@ -66,23 +53,23 @@ impl TransactionWrite {
             let topic_partition = |index: i32| (topic.name.to_string(), index);
             topic.partitions.iter().map(move |p| topic_partition(p.partition_index))
         });
-        let offsets = topic_partitions.zip(plan).filter_map(|(topic_partition, value)| {
-            let value = value.as_ref().ok()?;
+        let offsets = topic_partitions.zip(plan).filter_map(|(topic_partition, action)| {
+            let CommitAction::Write(value) = action else { return None };
             Some((&*request.group_id, topic_partition, value))
         });
         offsets.collect()
     }
 
-    /// Builds the response for a failed write.
-    pub(super) fn error_response(&self, code: ErrorCode) -> (Token, Response) {
-        let response = match self {
-            TransactionWrite::Offsets { commit, plan, .. } => {
-                let code = |position: usize| plan[position].as_ref().err().copied().unwrap_or(code);
-                Response::TxnOffsetCommit(txn_commit_response(&commit.request, code))
+    pub(super) fn respond(&self, ctx: &mut Context, written: Result<(), ErrorCode>) {
+        match self {
+            TransactionWrite::Offsets { token, commit, plan } => {
+                ctx.reply(*token, txn_commit_response(&commit.request, codes(plan, written)));
             }
-            TransactionWrite::Marker { .. } => Response::TransactionEnded(code),
-        };
-        (self.token(), response)
+            TransactionWrite::Marker { token, .. } => {
+                let code = written.err().unwrap_or(ErrorCode::None);
+                ctx.reply(*token, Response::TransactionEnded(code));
+            }
+        }
     }
 }
 
@@ -96,39 +83,31 @@ impl Coordinator {
         let request = &commit.request;
         let group = self.groups.get(&*request.group_id);
         if let Err(code) = check(group, &commit) {
-            let response = txn_commit_response(request, |_| code);
-            self.context.reply(caller.token, Response::TxnOffsetCommit(response));
-            return;
+            return self.context.reply(caller.token, txn_commit_response(request, repeat(code)));
         }
-        let limit_bytes = self.context.config.metadata_limit_bytes();
         let (mut plan, mut records) = (Vec::new(), Vec::new());
         for (position, topic) in request.topics.iter().enumerate() {
             let topic_id = commit.topic_ids.get(position).copied().unwrap_or_default();
             for partition in &topic.partitions {
-                let metadata = partition.committed_metadata.as_deref().unwrap_or_default();
-                if metadata.len() > limit_bytes {
-                    plan.push(Err(ErrorCode::OffsetMetadataTooLarge));
-                    continue;
-                }
                 let value = OffsetValue {
                     offset: partition.committed_offset,
                     leader_epoch: partition.committed_leader_epoch,
-                    metadata: metadata.to_owned(),
+                    metadata: partition.committed_metadata.as_deref().unwrap_or_default().into(),
                     commit_timestamp_ms: now_ms,
                     expire_timestamp_ms: None,
                     topic_id,
                 };
-                let key = offset_key(&request.group_id, &topic.name, partition.partition_index);
-                records.push(Record { key, value: Some(value.encode()) });
-                plan.push(Ok(value));
+                let action = CommitAction::write(value, &self.context.config);
+                if let CommitAction::Write(value) = &action {
+                    let key = offset_key(&request.group_id, &topic.name, partition.partition_index);
+                    records.push(Record { key, value: Some(value.encode()) });
+                }
+                plan.push(action);
             }
         }
         if records.is_empty() {
-            let code =
-                |position: usize| plan[position].as_ref().err().copied().unwrap_or(ErrorCode::None);
-            let response = txn_commit_response(request, code);
-            self.context.reply(caller.token, Response::TxnOffsetCommit(response));
-            return;
+            let response = txn_commit_response(request, codes(&plan, Ok(())));
+            return self.context.reply(caller.token, response);
         }
         let (producer_id, producer_epoch) = (request.producer_id, request.producer_epoch);
         let verified = commit.verified;
@@ -166,27 +145,17 @@ impl Coordinator {
         txn_write: TransactionWrite,
         outcome: Result<(), WriteError>,
     ) {
-        if let Err(error) = outcome {
-            let (token, response) = txn_write.error_response(error.commit_code());
-            self.context.reply(token, response);
-            return;
-        }
-        for (group, topic_partition, value) in txn_write.offsets() {
-            self.add_pending_offset(txn_write.producer_id(), group, topic_partition, value.clone());
-        }
-        match txn_write {
-            TransactionWrite::Offsets { token, commit, plan } => {
-                let code = |position: usize| {
-                    plan[position].as_ref().err().copied().unwrap_or(ErrorCode::None)
-                };
-                let response = txn_commit_response(&commit.request, code);
-                self.context.reply(token, Response::TxnOffsetCommit(response));
+        match &txn_write {
+            _ if outcome.is_err() => {}
+            TransactionWrite::Offsets { commit, .. } => {
+                let producer = commit.request.producer_id;
+                for (group, topic_partition, value) in txn_write.offsets() {
+                    self.add_pending_offset(producer, group, topic_partition, value.clone());
+                }
             }
-            TransactionWrite::Marker { token, marker } => {
-                self.apply_marker(now_ms, &marker);
-                self.context.reply(token, Response::TransactionEnded(ErrorCode::None));
-            }
+            TransactionWrite::Marker { marker, .. } => self.apply_marker(now_ms, marker),
         }
+        txn_write.respond(&mut self.context, outcome.map_err(WriteError::commit_code));
     }
 
     pub(super) fn add_pending_offset(
@@ -235,8 +204,7 @@ impl Coordinator {
             for (topic_partition, PendingOffset { order, value }) in topic_partitions {
                 let Some(value) = value else { continue };
                 self.supersede(&id, &topic_partition, order);
-                let group = self.groups.entry(id.clone());
-                let group = group.or_insert_with_key(|id| Group::new(id, now_ms));
+                let group = self.group_or_create(&id, now_ms);
                 group.offsets.set(&topic_partition.0, topic_partition.1, value);
             }
         }
@@ -313,14 +281,11 @@ fn check(group: Option<&Group>, commit: &TransactionalOffsets) -> Result<(), Err
         return state.check_txn_commit(commit);
     }
     if let Some(state) = group.streams_state() {
-        return state.check_txn_commit(request);
+        return state.check_txn_commit(commit);
     }
     if !has_identity || (request.generation_id < 0 && group.is(GroupState::Empty)) {
         return Ok(());
     }
-    group.check_member(&request.member_id, request.group_instance_id.as_deref())?;
-    match request.generation_id == group.generation {
-        true => Ok(()),
-        false => Err(ErrorCode::IllegalGeneration),
-    }
+    let instance_id = request.group_instance_id.as_deref();
+    group.check_generation(&request.member_id, instance_id, request.generation_id)
 }

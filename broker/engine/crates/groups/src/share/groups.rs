@@ -21,9 +21,13 @@ use headrace_wire::{ErrorCode, Reader, Str};
 use uuid::Uuid;
 
 use super::assignor::{assign, Assignment};
-use super::records::{record, split, tombstone};
+use super::records::{record, split};
+use super::HeartbeatError;
 use crate::config::MAX_NAME_BYTES;
-use crate::records::Record;
+use crate::modern::LEAVE_EPOCH;
+use crate::record::tombstone;
+use crate::records::{key, Record};
+use crate::rejection::{invalid, Rejection};
 
 const MEMBER: i16 = 10;
 const GROUP: i16 = 11;
@@ -31,7 +35,7 @@ const TARGET: i16 = 12;
 const TARGET_MEMBER: i16 = 13;
 const CURRENT: i16 = 14;
 const PARTITION_METADATA: i16 = 15;
-const LEAVE_EPOCH: i32 = -1;
+const SHARE: &str = "share";
 const JOIN_EPOCH: i32 = 0;
 /// How long a member may take to find a new coordinator: Kafka's default session timeout.
 const FIRST_HEARTBEAT_MS: i64 = 45_000;
@@ -57,10 +61,6 @@ pub struct Heartbeat {
     /// The client address in Kafka's format.
     pub client_host: String,
 }
-
-/// The error code and message for a rejected heartbeat.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct HeartbeatError(pub ErrorCode, pub String);
 
 /// Looks up a topic's ID and partition count.
 type TopicLookup<'t> = &'t dyn Fn(&str) -> Option<(Uuid, i32)>;
@@ -171,39 +171,31 @@ impl ShareGroups {
         let request = &heartbeat.request;
         validate(request)?;
         let (id, member_id) = (&*request.group_id, &*request.member_id);
-        if request.member_epoch == LEAVE_EPOCH {
-            let unknown =
-                || HeartbeatError(ErrorCode::UnknownMemberId, unknown_member(member_id, id));
-            let group = self.groups.get_mut(id).ok_or_else(|| {
-                HeartbeatError(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
-            })?;
-            group.members.contains_key(member_id).then_some(()).ok_or_else(unknown)?;
-            let records = group.remove(id, &[member_id.to_owned()], now_ms, topics);
-            let response = ShareGroupHeartbeatResponse {
-                member_id: Some(request.member_id.clone()),
-                member_epoch: LEAVE_EPOCH,
-                ..Default::default()
-            };
-            return Ok((records, response));
-        }
-        if request.member_epoch == JOIN_EPOCH {
-            let group = self.groups.get(id);
-            let is_new = group.is_none_or(|group| !group.members.contains_key(member_id));
-            if is_new && group.map_or(0, |group| group.members.len()) >= config.max_members {
-                let message = format!(
-                    "The share group has reached its maximum capacity of {} members.",
-                    config.max_members
-                );
-                return Err(HeartbeatError(ErrorCode::GroupMaxSizeReached, message));
+        let group = self.groups.get(id);
+        let member = group.and_then(|group| group.members.get(member_id));
+        match (request.member_epoch, member) {
+            (JOIN_EPOCH, None) if group.map_or(0, |g| g.members.len()) >= config.max_members => {
+                return Err(Rejection::group_full(SHARE, config.max_members));
             }
-        } else {
-            let group = self.groups.get(id).ok_or_else(|| {
-                HeartbeatError(ErrorCode::GroupIdNotFound, format!("Group {id} not found."))
-            })?;
-            group.check_epoch(id, member_id, request.member_epoch)?;
+            (JOIN_EPOCH, _) | (LEAVE_EPOCH, Some(_)) => {}
+            (_, None) if group.is_none() => return Err(Rejection::group_not_found(id)),
+            (_, None) => return Err(Rejection::unknown_member(id, member_id)),
+            // The response to the previous heartbeat may have been lost.
+            (epoch, Some(member)) if epoch == member.epoch || epoch == member.previous_epoch => {}
+            (epoch, Some(member)) => {
+                return Err(Rejection::fenced_epoch(SHARE, "partitions", epoch, member.epoch));
+            }
         }
         let group = self.groups.entry(id.to_owned()).or_default();
-        Ok(group.upsert_member(now_ms, heartbeat, config, topics))
+        if request.member_epoch != LEAVE_EPOCH {
+            return Ok(group.upsert_member(now_ms, heartbeat, config, topics));
+        }
+        let response = ShareGroupHeartbeatResponse {
+            member_id: Some(request.member_id.clone()),
+            member_epoch: LEAVE_EPOCH,
+            ..Default::default()
+        };
+        Ok((group.remove(id, &[member_id.to_owned()], now_ms, topics), response))
     }
 
     /// Removes members whose sessions have expired.
@@ -253,7 +245,7 @@ impl ShareGroups {
                 member_epoch: member.epoch,
                 client_id: Str::from(&*member.client_id),
                 client_host: Str::from(&*member.client_host),
-                subscribed_topic_names: member.topics.iter().map(|t| Str::from(&**t)).collect(),
+                subscribed_topic_names: member.topics.iter().map(Str::from).collect(),
                 assignment: describe::Assignment { topic_partitions: partitions.collect() },
             }
         });
@@ -321,20 +313,7 @@ impl ShareGroups {
     pub fn delete(&mut self, id: &str) -> Result<Vec<Record>, ErrorCode> {
         self.check_empty(id)?;
         self.groups.remove(id);
-        let group_id = Str::from(id);
-        Ok(vec![
-            tombstone(
-                PARTITION_METADATA,
-                &partition_metadata::ShareGroupStatePartitionMetadataKey {
-                    group_id: group_id.clone(),
-                },
-            ),
-            tombstone(
-                TARGET,
-                &target_epoch::ShareGroupTargetAssignmentMetadataKey { group_id: group_id.clone() },
-            ),
-            tombstone(GROUP, &group_record::ShareGroupMetadataKey { group_id }),
-        ])
+        Ok([PARTITION_METADATA, TARGET, GROUP].map(|kind| tombstone(key(kind, &[id]))).into())
     }
 }
 
@@ -386,23 +365,6 @@ impl Group {
             true => "Empty",
             false => "Stable",
         }
-    }
-
-    fn check_epoch(&self, id: &str, member_id: &str, epoch: i32) -> Result<(), HeartbeatError> {
-        let member = self.members.get(member_id).ok_or_else(|| {
-            HeartbeatError(ErrorCode::UnknownMemberId, unknown_member(member_id, id))
-        })?;
-        // The response to the previous heartbeat may have been lost.
-        if epoch == member.epoch || epoch == member.previous_epoch {
-            return Ok(());
-        }
-        let comparison = if epoch > member.epoch { "greater" } else { "smaller" };
-        let message = format!(
-            "The share group member has a {comparison} member epoch ({epoch}) than the one known \
-             by the group coordinator ({}). The member must abandon all its partitions and rejoin.",
-            member.epoch
-        );
-        Err(HeartbeatError(ErrorCode::FencedMemberEpoch, message))
     }
 
     /// Adds or updates a member.
@@ -474,25 +436,8 @@ impl Group {
         let mut records = Vec::new();
         for member_id in members {
             self.members.remove(member_id);
-            let (group_id, member_id) = (Str::from(id), Str::from(&**member_id));
-            records.push(tombstone(
-                CURRENT,
-                &current::ShareGroupCurrentMemberAssignmentKey {
-                    group_id: group_id.clone(),
-                    member_id: member_id.clone(),
-                },
-            ));
-            records.push(tombstone(
-                TARGET_MEMBER,
-                &target::ShareGroupTargetAssignmentMemberKey {
-                    group_id: group_id.clone(),
-                    member_id: member_id.clone(),
-                },
-            ));
-            records.push(tombstone(
-                MEMBER,
-                &metadata::ShareGroupMemberMetadataKey { group_id, member_id },
-            ));
+            let keys = [CURRENT, TARGET_MEMBER, MEMBER].map(|kind| key(kind, &[id, member_id]));
+            records.extend(keys.map(tombstone));
         }
         records.append(&mut self.reassign(id, now_ms, topics));
         records
@@ -523,12 +468,11 @@ impl Group {
             }
         }
         self.target_epoch = self.epoch;
-        let key = target_epoch::ShareGroupTargetAssignmentMetadataKey { group_id: Str::from(id) };
         let value = target_epoch::ShareGroupTargetAssignmentMetadataValue {
             assignment_epoch: self.target_epoch,
             assignment_timestamp: now_ms,
         };
-        records.push(record(TARGET, &key, &value));
+        records.push(record(key(TARGET, &[id]), &value));
         records
     }
 
@@ -555,12 +499,11 @@ impl Group {
     }
 
     fn record(&self, id: &str) -> Record {
-        let key = group_record::ShareGroupMetadataKey { group_id: Str::from(id) };
         let value = group_record::ShareGroupMetadataValue {
             epoch: self.epoch,
             metadata_hash: self.topics_hash,
         };
-        record(GROUP, &key, &value)
+        record(key(GROUP, &[id]), &value)
     }
 
     fn partition_metadata_record(&self, id: &str) -> Record {
@@ -571,50 +514,36 @@ impl Group {
                 partitions: partitions.iter().copied().collect(),
             }
         });
-        let key =
-            partition_metadata::ShareGroupStatePartitionMetadataKey { group_id: Str::from(id) };
         let value = partition_metadata::ShareGroupStatePartitionMetadataValue {
             initialized_topics: topics.collect(),
             ..Default::default()
         };
-        record(PARTITION_METADATA, &key, &value)
+        record(key(PARTITION_METADATA, &[id]), &value)
     }
 }
 
 impl Member {
     fn record(&self, group: &str, id: &str) -> Record {
-        let key = metadata::ShareGroupMemberMetadataKey {
-            group_id: Str::from(group),
-            member_id: Str::from(id),
-        };
         let value = metadata::ShareGroupMemberMetadataValue {
             rack_id: self.rack.as_deref().map(Str::from),
             client_id: Str::from(&*self.client_id),
             client_host: Str::from(&*self.client_host),
-            subscribed_topic_names: self.topics.iter().map(|name| Str::from(&**name)).collect(),
+            subscribed_topic_names: self.topics.iter().map(Str::from).collect(),
         };
-        record(MEMBER, &key, &value)
+        record(key(MEMBER, &[group, id]), &value)
     }
 
     fn target_record(&self, group: &str, id: &str) -> Record {
-        let key = target::ShareGroupTargetAssignmentMemberKey {
-            group_id: Str::from(group),
-            member_id: Str::from(id),
-        };
         let topics = self.target.iter().map(|(topic, partitions)| target::TopicPartition {
             topic_id: *topic,
             partitions: partitions.clone(),
         });
         let value =
             target::ShareGroupTargetAssignmentMemberValue { topic_partitions: topics.collect() };
-        record(TARGET_MEMBER, &key, &value)
+        record(key(TARGET_MEMBER, &[group, id]), &value)
     }
 
     fn current_record(&self, group: &str, id: &str) -> Record {
-        let key = current::ShareGroupCurrentMemberAssignmentKey {
-            group_id: Str::from(group),
-            member_id: Str::from(id),
-        };
         let topics = self.assigned.iter().map(|(topic, partitions)| current::TopicPartitions {
             topic_id: *topic,
             partitions: partitions.clone(),
@@ -625,18 +554,12 @@ impl Member {
             state: STABLE,
             assigned_partitions: topics.collect(),
         };
-        record(CURRENT, &key, &value)
+        record(key(CURRENT, &[group, id]), &value)
     }
 }
 
-fn unknown_member(member: &str, group: &str) -> String {
-    format!("Member {member} is not a member of group {group}.")
-}
-
 /// Performs the validation that does not depend on group state.
-fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), HeartbeatError> {
-    let invalid =
-        |message: &str| Err(HeartbeatError(ErrorCode::InvalidRequest, message.to_owned()));
+fn validate(request: &ShareGroupHeartbeatRequest) -> Result<(), Rejection> {
     if request.group_id.trim().is_empty() {
         return invalid("GroupId can't be empty.");
     }

@@ -18,8 +18,9 @@ mod records;
 mod session;
 mod state;
 
+pub use crate::rejection::Rejection as HeartbeatError;
 pub use assignor::{assign, Assignment};
-pub use groups::{GroupsConfig, Heartbeat, HeartbeatError, ShareGroups};
+pub use groups::{GroupsConfig, Heartbeat, ShareGroups};
 pub use partition::{
     AcquireLimits, DeliveryState, SharePartition, SharePartitionLimits, StateUpdate,
 };

@@ -7,15 +7,11 @@ use crate::records::Record;
 
 /// Builds a record. A message that fails to encode becomes empty and is skipped on load. That takes
 /// a string over 32 KiB, which request validation rules out.
-pub(super) fn record(kind: i16, key: &impl Message, value: &impl Message) -> Record {
-    Record { key: framed(kind, key), value: Some(framed(0, value)) }
+pub(super) fn record(key: Bytes, value: &impl Message) -> Record {
+    Record { key, value: Some(framed(0, value)) }
 }
 
-pub(super) fn tombstone(kind: i16, key: &impl Message) -> Record {
-    Record { key: framed(kind, key), value: None }
-}
-
-fn framed(kind: i16, message: &impl Message) -> Bytes {
+pub(super) fn framed(kind: i16, message: &impl Message) -> Bytes {
     let body = message.to_bytes(0).unwrap_or_default();
     let mut out = BytesMut::with_capacity(2 + body.len());
     out.put_i16(kind);

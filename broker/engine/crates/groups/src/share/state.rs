@@ -9,10 +9,11 @@ use std::collections::HashMap;
 use bytes::Bytes;
 use headrace_wire::messages::share_snapshot_record as snapshot;
 use headrace_wire::messages::share_update_record as update;
-use headrace_wire::{ErrorCode, Message, Reader, Str};
+use headrace_wire::{ErrorCode, Reader, Str};
 use uuid::Uuid;
 
-use super::records::{record, split, tombstone};
+use super::records::{framed, record, split};
+use crate::record::tombstone;
 use crate::records::Record;
 
 /// The number of update records between snapshots.
@@ -82,30 +83,22 @@ pub struct ShareStates {
 impl ShareStates {
     /// Replays a log record.
     pub fn load(&mut self, key: &Bytes, value: Option<&Bytes>) {
-        let (Some((kind, key)), value) = (split(key), value.and_then(split)) else { return };
-        match (kind, value) {
+        let Some((kind, key)) = split(key) else { return };
+        // An update key has the same layout as a snapshot key.
+        let Ok(key) = snapshot::ShareSnapshotKey::decode(&mut Reader::new(key), 0) else { return };
+        let key =
+            StateKey { group: key.group_id.into(), topic: key.topic_id, partition: key.partition };
+        match (kind, value.and_then(split)) {
             (SNAPSHOT, Some((version, value))) => {
-                let key = snapshot::ShareSnapshotKey::decode(&mut Reader::new(key), 0);
                 let value = snapshot::ShareSnapshotValue::decode(&mut Reader::new(value), version);
-                if let (Ok(key), Ok(value)) = (key, value) {
-                    let key = state_key(&key.group_id, key.topic_id, key.partition);
-                    self.states.insert(key, from_snapshot(value));
-                }
+                self.states.extend(value.map(|value| (key, from_snapshot(value))));
             }
-            (SNAPSHOT, None) => {
-                if let Ok(key) = snapshot::ShareSnapshotKey::decode(&mut Reader::new(key), 0) {
-                    self.states.remove(&state_key(&key.group_id, key.topic_id, key.partition));
-                }
-            }
+            (SNAPSHOT, None) => drop(self.states.remove(&key)),
             (UPDATE, Some((version, value))) => {
-                let key = update::ShareUpdateKey::decode(&mut Reader::new(key), 0);
                 let value = update::ShareUpdateValue::decode(&mut Reader::new(value), version);
-                if let (Ok(key), Ok(value)) = (key, value) {
-                    let key = state_key(&key.group_id, key.topic_id, key.partition);
-                    if let Some(state) = self.states.get_mut(&key) {
-                        state.merge(&from_update(&value));
-                        state.updates += 1;
-                    }
+                if let (Some(state), Ok(value)) = (self.states.get_mut(&key), value) {
+                    state.merge(&from_update(&value));
+                    state.updates += 1;
                 }
             }
             _ => {}
@@ -201,7 +194,7 @@ impl ShareStates {
     /// Deletes a share partition and returns its tombstone, if it existed.
     pub fn delete(&mut self, key: &StateKey) -> Vec<Record> {
         let removed = self.states.remove(key);
-        removed.map(|_| tombstone(SNAPSHOT, &snapshot_key(key))).into_iter().collect()
+        removed.map(|_| tombstone(record_key(SNAPSHOT, key))).into_iter().collect()
     }
 }
 
@@ -244,12 +237,7 @@ impl ShareState {
             delivery_complete_count: write.complete,
             state_batches: batches.collect(),
         };
-        let key = update::ShareUpdateKey {
-            group_id: Str::from(&*key.group),
-            topic_id: key.topic,
-            partition: key.partition,
-        };
-        record(UPDATE, &key, &value)
+        record(record_key(UPDATE, key), &value)
     }
 
     fn next_snapshot(&mut self, key: &StateKey, now_ms: i64) -> Record {
@@ -275,20 +263,13 @@ impl ShareState {
             write_timestamp: now_ms,
             state_batches: batches.collect(),
         };
-        record(SNAPSHOT, &snapshot_key(key), &value)
+        record(record_key(SNAPSHOT, key), &value)
     }
 }
 
-fn state_key(group: &str, topic: Uuid, partition: i32) -> StateKey {
-    StateKey { group: group.to_owned(), topic, partition }
-}
-
-fn snapshot_key(key: &StateKey) -> impl Message {
-    snapshot::ShareSnapshotKey {
-        group_id: Str::from(&*key.group),
-        topic_id: key.topic,
-        partition: key.partition,
-    }
+fn record_key(kind: i16, key: &StateKey) -> Bytes {
+    let (group_id, topic_id) = (Str::from(&key.group), key.topic);
+    framed(kind, &snapshot::ShareSnapshotKey { group_id, topic_id, partition: key.partition })
 }
 
 fn from_snapshot(value: snapshot::ShareSnapshotValue) -> ShareState {

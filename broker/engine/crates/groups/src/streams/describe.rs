@@ -12,28 +12,29 @@ use super::member::Member;
 use super::tasks::{TaskIds, Tasks};
 use super::topology::{configure, ConfiguredTopology};
 use super::StreamsState;
-use crate::consumer::GroupContext;
+use crate::modern::GroupContext;
 
 impl StreamsState {
     pub(crate) fn describe(&self, ctx: GroupContext) -> DescribedGroup {
-        let members = self.members.iter().map(|(id, member)| {
-            let target =
-                self.targets.get(id).map(|target| describe_tasks(target)).unwrap_or_default();
-            describe_member(id, member, target)
-        });
+        let members =
+            self.members.iter().map(|(id, member)| describe_member(id, member, &self.target(id)));
         DescribedGroup {
             group_id: ctx.group_id.into(),
             group_state: self.name().into(),
-            group_epoch: self.metadata.epoch,
+            group_epoch: self.epoch,
             assignment_epoch: self.target_epoch,
-            topology: self.topology.as_ref().map(|topology| describe_topology(topology, ctx)),
+            topology: self
+                .protocol
+                .topology
+                .as_ref()
+                .map(|topology| describe_topology(topology, ctx)),
             members: members.collect(),
             ..Default::default()
         }
     }
 }
 
-fn describe_member(id: &str, member: &Member, target_assignment: Assignment) -> DescribedMember {
+fn describe_member(id: &str, member: &Member, target: &Tasks) -> DescribedMember {
     let profile = &member.profile;
     let tag = |(key, value): (&String, &String)| KeyValue { key: key.into(), value: value.into() };
     DescribedMember {
@@ -50,7 +51,7 @@ fn describe_member(id: &str, member: &Member, target_assignment: Assignment) -> 
             .map(|(host, port)| Endpoint { host: host.into(), port: *port }),
         client_tags: profile.tags.iter().map(tag).collect(),
         assignment: describe_tasks(&member.current.assigned.tasks()),
-        target_assignment,
+        target_assignment: describe_tasks(target),
         ..Default::default()
     }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use headrace_wire::messages::create_topics::CreatableTopic;
 use headrace_wire::messages::streams_group_heartbeat::{
     EndpointToPartitions, StreamsGroupHeartbeatResponseEndpoint,
     StreamsGroupHeartbeatResponseTaskIds as ResponseTaskIds, TaskIds as RequestTaskIds,
@@ -19,16 +18,11 @@ use super::member::{CurrentAssignment, Member, MemberMetadata};
 use super::reconcile::Reconciler;
 use super::tasks::{iter_tasks, TaskIds, Tasks};
 use super::topology::{sources_of, ConfiguredTopology, Status};
-use super::{StreamsGroup, StreamsState, STANDBY_REPLICAS};
-use crate::api::GroupRequestContext;
+use super::{AssignmentInputs, StreamsGroup, StreamsState, STANDBY_REPLICAS, STREAMS};
+use crate::api::{GroupRequestContext, Response};
 use crate::config::MAX_NAME_BYTES;
-use crate::consumer::{GroupContext, Rejection, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
-
-type HeartbeatOutput = (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>);
-
-fn invalid<T>(message: impl Into<String>) -> Result<T, Rejection> {
-    Err(Rejection::new(ErrorCode::InvalidRequest, message))
-}
+use crate::modern::{GroupContext, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
+use crate::rejection::{invalid, Rejection};
 
 /// Performs the validation that does not depend on group state.
 pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
@@ -120,7 +114,7 @@ fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
         "Changelog topic {name} must have an undefined partition count, but it is set to \
          {partitions}."
     );
-    Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message))
+    Err(Rejection(ErrorCode::StreamsInvalidTopology, message))
 }
 
 impl StreamsGroup {
@@ -129,10 +123,12 @@ impl StreamsGroup {
         ctx: GroupContext,
         caller: &GroupRequestContext,
         request: &StreamsGroupHeartbeatRequest,
-    ) -> Result<HeartbeatOutput, Rejection> {
+    ) -> Result<Response, Rejection> {
         let id: &str = &request.member_id;
         if request.member_epoch == LEAVE_EPOCH {
-            return self.leave(ctx, request).map(|response| (response, Vec::new()));
+            return self
+                .leave(ctx, request)
+                .map(|response| Response::StreamsHeartbeat(response, Vec::new()));
         }
         let owned = owned_tasks(request);
         let previous = self.resolve_member(ctx, id, request.member_epoch, owned.as_ref())?;
@@ -141,9 +137,10 @@ impl StreamsGroup {
         let mut statuses = Vec::new();
         let was_empty = self.state.members.is_empty();
         let changed = !self.state.members.contains_key(id) || previous.profile != member.profile;
-        self.edit().members.insert(id.to_owned(), Arc::new(member));
+        self.put(id, member);
         self.register_topology(request)?;
-        let group_epoch = self.state.topology.as_ref().map_or(0, |topology| topology.epoch);
+        let group_epoch =
+            self.state.protocol.topology.as_ref().map_or(0, |topology| topology.epoch);
         let member_epoch = self.state.members[id].profile.topology_epoch;
         if member_epoch < group_epoch {
             statuses.push(Status::StaleTopology.with_detail(format!(
@@ -161,13 +158,13 @@ impl StreamsGroup {
         }
         statuses.extend(self.update_targets(ctx, &configured));
         self.reconcile(id, owned.as_ref());
-        self.renew_session(ctx, id);
+        self.renew_timers(ctx, id);
         if request.shutdown_application {
-            self.shutdown_by = Some(id.to_owned());
+            self.local.shutdown_by = Some(id.to_owned());
         }
         statuses
             .extend(configured.problem.iter().map(|(status, message)| status.with_detail(message)));
-        statuses.extend(self.shutdown_by.iter().map(|requester| {
+        statuses.extend(self.local.shutdown_by.iter().map(|requester| {
             Status::ShutdownApplication.with_detail(format!(
                 "Streams group member {requester} encountered a fatal error and requested a \
                  shutdown for the entire application."
@@ -175,7 +172,7 @@ impl StreamsGroup {
         }));
         let mut response = self.respond(ctx, request, &previous.current, &configured);
         response.status = Some(statuses);
-        Ok((response, configured.missing.clone()))
+        Ok(Response::StreamsHeartbeat(response, configured.missing.clone()))
     }
 
     /// Validates and returns the existing member, or returns a new one on join.
@@ -186,22 +183,18 @@ impl StreamsGroup {
         epoch: i32,
         owned: Option<&Tasks>,
     ) -> Result<Member, Rejection> {
-        match self.state.members.get(id) {
-            Some(member) => {
-                check_epoch(&member.current, epoch, owned)?;
-                Ok((**member).clone())
-            }
-            None if epoch == 0 => {
-                let limit = ctx.config.max_streams_members;
-                if self.state.members.len() >= limit {
-                    let message = format!(
-                        "The streams group has reached its maximum capacity of {limit} members."
-                    );
-                    return Err(Rejection::new(ErrorCode::GroupMaxSizeReached, message));
-                }
-                Ok(Member::default())
-            }
-            None => Err(unknown_member(ctx.group_id, id)),
+        let limit = ctx.config.max_streams_members;
+        let Some(member) = self.state.members.get(id) else {
+            return match epoch {
+                0 if self.state.members.len() < limit => Ok(Member::default()),
+                0 => Err(Rejection::group_full(STREAMS, limit)),
+                _ => Err(Rejection::unknown_member(ctx.group_id, id)),
+            };
+        };
+        let current = &member.current;
+        match current.accepts_epoch(epoch, || owned.is_some_and(|o| current.assigned.covers(o))) {
+            true => Ok((**member).clone()),
+            false => Err(Rejection::fenced_epoch(STREAMS, "tasks", epoch, current.epoch)),
         }
     }
 
@@ -214,10 +207,10 @@ impl StreamsGroup {
         let Some(requested) = persisted(requested) else {
             return invalid("A name in the topology is too long.");
         };
-        match &self.state.topology {
+        match &self.state.protocol.topology {
             None => {
-                self.edit().topology = Some(Arc::new(requested));
-                self.configured = None;
+                self.edit().protocol.topology = Some(Arc::new(requested));
+                self.local.configured = None;
                 Ok(())
             }
             Some(current) if current.epoch > requested.epoch || **current == requested => Ok(()),
@@ -232,15 +225,16 @@ impl StreamsGroup {
         configured: &ConfiguredTopology,
         changed: bool,
     ) {
-        let mut metadata = self.state.metadata.clone();
-        metadata.metadata_hash = self.state.hash(ctx.topics);
-        let epoch = self.state.topology.as_ref().map(|topology| topology.epoch);
-        metadata.validated_epoch = epoch.filter(|_| configured.is_ready()).unwrap_or(-1);
+        let hash = self.state.hash(ctx.topics);
+        let epoch = self.state.protocol.topology.as_ref().map(|topology| topology.epoch);
         let replicas = ctx.topics.streams_num_standby_replicas(ctx.group_id);
-        metadata.settings = BTreeMap::from([(STANDBY_REPLICAS.to_owned(), replicas.to_string())]);
-        if changed || metadata != self.state.metadata {
+        let inputs = AssignmentInputs {
+            validated_epoch: epoch.filter(|_| configured.is_ready()).unwrap_or(-1),
+            settings: BTreeMap::from([(STANDBY_REPLICAS.to_owned(), replicas.to_string())]),
+        };
+        if changed || hash != self.state.metadata_hash || inputs != self.state.protocol.inputs {
             let state = self.edit();
-            state.metadata = metadata;
+            (state.metadata_hash, state.protocol.inputs) = (hash, inputs);
             state.bump_epoch();
         }
     }
@@ -250,7 +244,7 @@ impl StreamsGroup {
         let delay_ms = ctx.topics.streams_initial_rebalance_delay_ms(ctx.group_id);
         if delay_ms > 0 {
             let until_ms = ctx.now_ms.saturating_add(i64::from(delay_ms));
-            self.delayed_until_ms.get_or_insert(until_ms);
+            self.local.delayed_until_ms.get_or_insert(until_ms);
         }
     }
 
@@ -260,10 +254,10 @@ impl StreamsGroup {
         ctx: GroupContext,
         configured: &ConfiguredTopology,
     ) -> Option<headrace_wire::messages::streams_group_heartbeat::Status> {
-        if self.state.metadata.epoch <= self.state.target_epoch {
+        if !self.state.needs_targets() {
             return None;
         }
-        if self.delayed_until_ms.is_some() {
+        if self.local.delayed_until_ms.is_some() {
             let message = "Assignment delayed due to the configured initial rebalance delay.";
             return Some(Status::AssignmentDelayed.with_detail(message));
         }
@@ -276,18 +270,14 @@ impl StreamsGroup {
         let Some(member) = self.state.members.get(id) else { return };
         let others = self.state.members.iter().filter(|(other, _)| *other != id);
         let others: Vec<&Member> = others.map(|(_, member)| &**member).collect();
-        let is_delayed =
-            self.delayed_until_ms.is_some() && self.state.metadata.epoch > self.state.target_epoch;
-        let no_tasks = Arc::new(Tasks::default());
-        let target = self.state.targets.get(id).filter(|_| !is_delayed).unwrap_or(&no_tasks);
-        let target_epoch = match is_delayed {
-            true => self.state.target_epoch.max(1),
-            false => self.state.target_epoch,
+        let is_delayed = self.local.delayed_until_ms.is_some() && self.state.needs_targets();
+        let (target, target_epoch) = match is_delayed {
+            true => (Arc::default(), self.state.target_epoch.max(1)),
+            false => (self.state.target(id), self.state.target_epoch),
         };
-        let next = Reconciler { target_epoch, target, owned, others: &others }.step(member);
-        if next != **member {
-            self.edit().members.insert(id.to_owned(), Arc::new(next));
-        }
+        let next =
+            Reconciler { target_epoch, target: &target, owned, others: &others }.step(member);
+        self.put(id, next);
     }
 
     fn respond(
@@ -310,11 +300,11 @@ impl StreamsGroup {
             response.standby_tasks = Some(to_response_tasks(&tasks.standby));
             response.warmup_tasks = Some(Vec::new());
             if member.profile.endpoint.is_some() {
-                self.endpoint_epoch = self.endpoint_epoch.wrapping_add(1);
+                self.local.endpoint_epoch = self.local.endpoint_epoch.wrapping_add(1);
             }
         }
-        response.endpoint_information_epoch = self.endpoint_epoch;
-        if self.endpoint_epoch != request.endpoint_information_epoch {
+        response.endpoint_information_epoch = self.local.endpoint_epoch;
+        if self.local.endpoint_epoch != request.endpoint_information_epoch {
             response.partitions_by_user_endpoint = Some(self.state.endpoints(ctx, configured));
         }
         response
@@ -327,10 +317,10 @@ impl StreamsGroup {
     ) -> Result<StreamsGroupHeartbeatResponse, Rejection> {
         let id: &str = &request.member_id;
         if !self.state.members.contains_key(id) {
-            return Err(unknown_member(ctx.group_id, id));
+            return Err(Rejection::unknown_member(ctx.group_id, id));
         }
         if request.shutdown_application {
-            self.shutdown_by = Some(id.to_owned());
+            self.local.shutdown_by = Some(id.to_owned());
         }
         self.remove(id);
         Ok(StreamsGroupHeartbeatResponse {
@@ -349,7 +339,8 @@ impl StreamsState {
         ctx: GroupContext,
         configured: &ConfiguredTopology,
     ) -> Vec<EndpointToPartitions> {
-        let Some(topology) = self.topology.as_ref().filter(|_| configured.is_ready()) else {
+        let Some(topology) = self.protocol.topology.as_ref().filter(|_| configured.is_ready())
+        else {
             return Vec::new();
         };
         let partitions = |tasks: &TaskIds| -> Vec<TopicPartition> {
@@ -376,38 +367,6 @@ impl StreamsState {
         });
         endpoints.collect()
     }
-}
-
-fn unknown_member(group: &str, id: &str) -> Rejection {
-    let message = format!("Member {id} is not a member of group {group}.");
-    Rejection::new(ErrorCode::UnknownMemberId, message)
-}
-
-/// Accepts the current epoch, or the previous one if the response that bumped it was lost.
-fn check_epoch(
-    current: &CurrentAssignment,
-    epoch: i32,
-    owned: Option<&Tasks>,
-) -> Result<(), Rejection> {
-    let current_epoch = current.epoch;
-    let comparison = match epoch {
-        0 => return Ok(()),
-        _ if epoch == current_epoch => return Ok(()),
-        _ if epoch > current_epoch => "greater",
-        _ => {
-            let owns_subset = owned.is_some_and(|owned| current.assigned.covers(owned));
-            if epoch == current.previous_epoch && owns_subset {
-                return Ok(());
-            }
-            "smaller"
-        }
-    };
-    let message = format!(
-        "The streams group member has a {comparison} member epoch ({epoch}) than the one known \
-         by the group coordinator ({current_epoch}). The member must abandon all its tasks and \
-         rejoin."
-    );
-    Err(Rejection::new(ErrorCode::FencedMemberEpoch, message))
 }
 
 /// Checks that the reported tasks exist in the topology.

@@ -2,8 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use super::tasks::AssignedTasks;
-pub(crate) use crate::consumer::member::MemberState;
+use super::tasks::{contains_task, AssignedTasks};
+use super::Streams;
+use crate::modern;
+
+pub(crate) type Member = modern::Member<Streams>;
+pub(crate) type CurrentAssignment = modern::CurrentAssignment<Streams>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct MemberMetadata {
@@ -19,38 +23,10 @@ pub(crate) struct MemberMetadata {
     pub(crate) tags: BTreeMap<String, String>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct CurrentAssignment {
-    pub(crate) epoch: i32,
-    pub(crate) previous_epoch: i32,
-    pub(crate) state: MemberState,
-    pub(crate) assigned: AssignedTasks,
-    /// Tasks whose revocation has not been acknowledged.
-    pub(crate) revoking: AssignedTasks,
-}
-
-impl CurrentAssignment {
-    /// Advances the epoch. The previous epoch is kept because the response may be lost.
-    pub(crate) fn advance_epoch(&mut self, epoch: i32) {
-        if self.epoch != epoch {
-            self.previous_epoch = self.epoch;
-            self.epoch = epoch;
-        }
-    }
-}
-
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Member {
-    pub(crate) profile: MemberMetadata,
-    pub(crate) current: CurrentAssignment,
-}
-
 impl Member {
     /// Returns whether the member owns the standby task, even if its revocation is pending.
     pub(crate) fn owns_standby(&self, subtopology: &str, partition: i32) -> bool {
-        let has = |held: &AssignedTasks| {
-            super::tasks::contains_task(&held.standby, subtopology, partition)
-        };
+        let has = |held: &AssignedTasks| contains_task(&held.standby, subtopology, partition);
         has(&self.current.assigned) || has(&self.current.revoking)
     }
 

@@ -3,8 +3,9 @@
 //! A task is active on at most one member, and a process hosts at most one instance of it. A member
 //! owns a revoked task until it acknowledges the revocation or is fenced.
 
-use super::member::{Member, MemberState};
+use super::member::Member;
 use super::tasks::{add_task, contains_task, iter_tasks, AssignedTasks, Tasks};
+use crate::modern::MemberState;
 
 pub(crate) struct Reconciler<'a> {
     pub(crate) target_epoch: i32,
@@ -39,8 +40,7 @@ impl Reconciler<'_> {
         let mut next = member.clone();
         if !revoking.is_empty() && self.still_owns(&revoking) {
             next.current.advance_epoch(epoch);
-            next.current.state = MemberState::UnrevokedPartitions;
-            (next.current.assigned, next.current.revoking) = (kept, revoking);
+            next.current.revoke(kept, revoking);
             return next;
         }
         let mut has_unreleased = false;
@@ -64,12 +64,7 @@ impl Reconciler<'_> {
                 has_unreleased = true;
             }
         }
-        next.current.advance_epoch(self.target_epoch);
-        next.current.state = match has_unreleased {
-            true => MemberState::UnreleasedPartitions,
-            false => MemberState::Stable,
-        };
-        (next.current.assigned, next.current.revoking) = (kept, AssignedTasks::default());
+        next.current.assign(self.target_epoch, kept, has_unreleased);
         next
     }
 

@@ -9,7 +9,7 @@ use headrace_wire::messages::{streams_group_heartbeat as heartbeat, StreamsGroup
 use headrace_wire::{ErrorCode, Str};
 
 use super::assignor::SubtopologySpec;
-use crate::consumer::Rejection;
+use crate::rejection::Rejection;
 use crate::topics::Topics;
 
 /// Heartbeat status codes. The values match Kafka's.
@@ -71,11 +71,6 @@ fn internal(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &Topic
 pub(crate) fn required_topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&str> {
     let external = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
     external.map(|name| &**name).chain(internal(topology).map(|topic| &*topic.name)).collect()
-}
-
-/// Whether any subtopology reads the topic.
-pub(crate) fn reads(topology: &StreamsGroupTopologyValue, topic: &str) -> bool {
-    topology.subtopologies.iter().any(|s| sources(s).any(|name| name == topic))
 }
 
 /// Returns the subtopology that consumes the topic.
@@ -212,7 +207,7 @@ impl Sizing<'_> {
                 let message =
                     "Failed to compute the number of partitions of all repartition topics. \
                            There may be loops in the topology that cannot be resolved.";
-                return Err(Rejection::new(ErrorCode::StreamsInvalidTopology, message));
+                return Err(Rejection(ErrorCode::StreamsInvalidTopology, message.into()));
             }
         }
         Ok(())

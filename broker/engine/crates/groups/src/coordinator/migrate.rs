@@ -4,22 +4,24 @@
 //! epoch, assignments become targets, and classic members rejoin individually. The group is
 //! downgraded when the last consumer-protocol member leaves.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headrace_wire::ErrorCode;
 
-use super::classic::{decode_assignment, decode_subscription, encode_assignment, CONSUMER};
-use super::member::{
-    ClassicMetadata, CurrentAssignment, Member, PartitionEpochs, Partitions, Subscription,
+use crate::consumer::classic::{decode_assignment, decode_subscription, encode_assignment};
+use crate::consumer::member::{
+    ClassicMetadata, CurrentAssignment, Member, Partitions, Subscription,
 };
-use super::{ConsumerGroup, ConsumerState, GroupContext, Rejection};
+use crate::consumer::ConsumerState;
 use crate::group::{Group, GroupState};
-use crate::member::Member as ClassicMember;
+use crate::member::{Member as ClassicMember, CONSUMER};
+use crate::modern::GroupContext;
+use crate::rejection::Rejection;
 
 /// A protocol migration whose write is in flight.
 #[derive(Debug)]
-pub(crate) enum Conversion {
+pub(super) enum Conversion {
     /// The classic group becomes a consumer group.
     Upgrade {
         /// A rebalance was in progress, so members may still have to rejoin.
@@ -34,13 +36,13 @@ impl Group {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND` if the group cannot be upgraded.
-    pub(crate) fn upgraded(&self, ctx: GroupContext) -> Result<ConsumerState, Rejection> {
+    pub(super) fn upgraded(&self, ctx: GroupContext) -> Result<ConsumerState, Rejection> {
         let reject = |reason: &str| {
             let reason = format!(
                 "Cannot upgrade classic group {} to consumer group because {reason}",
                 self.id
             );
-            Err(Rejection::new(ErrorCode::GroupIdNotFound, reason))
+            Err(Rejection(ErrorCode::GroupIdNotFound, reason))
         };
         if self.members.is_empty() {
             return Ok(ConsumerState { epoch: self.generation, ..ConsumerState::default() });
@@ -60,40 +62,32 @@ impl Group {
             target_ms: ctx.now_ms,
             ..ConsumerState::default()
         };
-        for member in self.members.values() {
+        for (id, member) in &self.members {
             let Some((member, target)) = upgraded_member(self.generation, member, ctx) else {
                 return reject("an unsupported custom assignor is in use.");
             };
-            state.members.insert(member.0, Arc::new(member.1));
-            state.targets.insert(target.0, Arc::new(target.1));
+            state.members.insert(id.clone(), Arc::new(member));
+            state.targets.insert(id.clone(), Arc::new(target));
         }
         Ok(state)
     }
 
-    /// Resets the classic protocol state after an upgrade.
-    pub(crate) fn reset_classic_state(&mut self) {
+    /// Replaces the group with `other`, but keeps its offsets and its timer.
+    pub(super) fn replace_membership(&mut self, other: Group) {
         let offsets = std::mem::take(&mut self.offsets);
-        let consumer = self.consumer.take();
-        let (scheduled_ms, state_since_ms) = (self.scheduled_ms, self.state_since_ms);
-        *self = Group::new(&self.id, state_since_ms);
-        (self.offsets, self.consumer, self.scheduled_ms) = (offsets, consumer, scheduled_ms);
+        *self = Group { offsets, scheduled_ms: self.scheduled_ms, ..other };
     }
 }
-
-type WithMemberId<T> = (String, T);
 
 fn upgraded_member(
     generation: i32,
     member: &ClassicMember,
     ctx: GroupContext,
-) -> Option<(WithMemberId<Member>, WithMemberId<Partitions>)> {
-    let first = member.protocols.first().map(|(_, metadata)| metadata.clone());
-    let (_, requested) = decode_subscription(&first.unwrap_or_default())?;
+) -> Option<(Member, Partitions)> {
+    let (_, requested) = decode_subscription(&member.protocols)?;
     let target = decode_assignment(&member.assignment, ctx.topics)?;
-    let with_epoch = |partitions: &std::collections::BTreeSet<i32>| -> BTreeMap<i32, i32> {
-        partitions.iter().map(|partition| (*partition, generation)).collect()
-    };
-    let assigned: PartitionEpochs = target.iter().map(|(id, p)| (*id, with_epoch(p))).collect();
+    let with_epoch = |held: &BTreeSet<i32>| held.iter().map(|p| (*p, generation)).collect();
+    let assigned = target.iter().map(|(id, partitions)| (*id, with_epoch(partitions))).collect();
     let subscription = Subscription {
         instance_id: member.instance_id.clone(),
         rack_id: requested.rack_id.as_ref().map(ToString::to_string),
@@ -114,19 +108,18 @@ fn upgraded_member(
         assigned,
         ..CurrentAssignment::default()
     };
-    let id = member.id.clone();
-    Some(((id.clone(), Member { subscription, current }), (id, target)))
+    Some((Member { profile: subscription, current }, target))
 }
 
-impl ConsumerGroup {
+impl ConsumerState {
     /// Returns the equivalent classic group if all members are classic and the policy allows a
     /// downgrade. `generation` is the latest epoch that members may have seen.
     pub(super) fn downgraded(&self, ctx: GroupContext, generation: i32) -> Option<Group> {
-        let members = &self.state.members;
+        let members = &self.members;
         if members.is_empty()
             || members.len() > ctx.config.max_group_members
             || !ctx.config.consumer.migration.allows_downgrade()
-            || !members.values().all(|member| member.is_classic())
+            || !self.has_only_classic_members()
         {
             return None;
         }
@@ -135,13 +128,9 @@ impl ConsumerGroup {
         group.generation = generation;
         group.protocol_type = Some(CONSUMER.to_owned());
         for (id, member) in members {
-            let Some(classic) = &member.subscription.classic else { continue };
-            let subscription = &member.subscription;
-            if let Some(instance_id) = &subscription.instance_id {
-                group.instances.insert(instance_id.clone(), id.clone());
-            }
-            let assignment = encode_assignment(member, &member.current.assigned, ctx.topics);
-            let classic = ClassicMember {
+            let Some(classic) = &member.profile.classic else { continue };
+            let subscription = &member.profile;
+            group.insert_member(ClassicMember {
                 id: id.clone(),
                 instance_id: subscription.instance_id.clone(),
                 client_id: subscription.client_id.clone(),
@@ -149,14 +138,13 @@ impl ConsumerGroup {
                 session_timeout_ms: classic.session_timeout_ms,
                 rebalance_timeout_ms: subscription.rebalance_timeout_ms,
                 protocols: classic.protocols.clone(),
-                assignment,
+                assignment: encode_assignment(member, ctx.topics),
                 join: None,
                 sync: None,
                 is_new: false,
                 synced: true,
                 deadline_ms: ctx.now_ms.saturating_add(i64::from(classic.session_timeout_ms)),
-            };
-            group.members.insert(id.clone(), classic);
+            });
         }
         group.leader = group.members.keys().next().cloned();
         group.protocol = group.select_protocol();
