@@ -6,6 +6,7 @@
 //! loaded clusters are ignored, which keeps the result stable. Manually assigned partitions move
 //! only when their node is decommissioned.
 
+use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
@@ -109,9 +110,7 @@ pub fn plan(inputs: &BalanceInputs<'_>, budget: usize, rebalance: bool) -> Vec<R
         inputs.image.nodes().filter(|node| node.decommissioning).map(|node| node.id).collect();
     plan.drain(&leaving);
     if rebalance && leaving.is_empty() {
-        plan.spread_across_racks();
-        plan.balance_replicas();
-        plan.balance_leaders();
+        plan.rebalance();
     }
     plan.changes()
 }
@@ -151,11 +150,7 @@ pub fn plan_for(
 ) -> Vec<Reassignment> {
     let mut plan = Plan::new(inputs, budget);
     match goal {
-        BalanceGoal::Rebalance => {
-            plan.spread_across_racks();
-            plan.balance_replicas();
-            plan.balance_leaders();
-        }
+        BalanceGoal::Rebalance => plan.rebalance(),
         BalanceGoal::Drain(node) => plan.drain(&BTreeSet::from([*node])),
         BalanceGoal::ReplicationFactor(topic, factor) => {
             plan.set_replication_factor(topic, *factor)
@@ -166,6 +161,10 @@ pub fn plan_for(
 
 fn amounts(size: PartitionLoad, leads: bool) -> Amounts {
     [1.0, size.bytes as f64, size.bytes_per_second as f64, f64::from(u8::from(leads))]
+}
+
+fn compare_ranks(a: (usize, f64), b: (usize, f64)) -> Ordering {
+    a.0.cmp(&b.0).then(a.1.total_cmp(&b.1))
 }
 
 impl<'a> Plan<'a> {
@@ -201,22 +200,24 @@ impl<'a> Plan<'a> {
                 plan.count(&p.target(), size);
                 // Reassignments in progress are left to finish.
                 if !p.is_reassigning() && (inputs.has_leader)(p.group) {
-                    let (topic, replicas) = (&*topic.name, p.replicas.clone());
-                    let manually_assigned = p.manually_assigned && inputs.preserve_manual;
-                    let leader_racks = leader_racks.clone();
-                    let movable = Movable {
-                        topic,
+                    plan.movable.push(Movable {
+                        topic: &topic.name,
                         partition,
-                        replicas,
+                        replicas: p.replicas.clone(),
                         size,
-                        manually_assigned,
-                        leader_racks,
-                    };
-                    plan.movable.push(movable);
+                        manually_assigned: p.manually_assigned && inputs.preserve_manual,
+                        leader_racks: leader_racks.clone(),
+                    });
                 }
             }
         }
         plan
+    }
+
+    fn rebalance(&mut self) {
+        self.spread_across_racks();
+        self.balance_replicas();
+        self.balance_leaders();
     }
 
     fn changes(self) -> Vec<Reassignment> {
@@ -232,10 +233,8 @@ impl<'a> Plan<'a> {
         for (position, node) in replicas.iter().enumerate() {
             let amounts = amounts(size, position == 0);
             (0..DIMENSIONS).for_each(|kind| self.total[kind] += amounts[kind]);
-            if let Some(node_load) =
-                self.node_loads.iter_mut().find(|node_load| node_load.id == *node)
-            {
-                (0..DIMENSIONS).for_each(|kind| node_load.load[kind] += amounts[kind]);
+            if let Some(index) = self.node_index(*node) {
+                (0..DIMENSIONS).for_each(|kind| self.node_loads[index].load[kind] += amounts[kind]);
             }
         }
     }
@@ -314,13 +313,8 @@ impl<'a> Plan<'a> {
     /// Moves all replicas off the `leaving` nodes.
     fn drain(&mut self, leaving: &BTreeSet<NodeId>) {
         for movable in 0..self.movable.len() {
-            let held: Vec<NodeId> = self.movable[movable]
-                .replicas
-                .iter()
-                .copied()
-                .filter(|n| leaving.contains(n))
-                .collect();
-            for from in held {
+            let held = self.movable[movable].replicas.clone();
+            for from in held.into_iter().filter(|node| leaving.contains(node)) {
                 if self.budget == 0 {
                     return;
                 }
@@ -334,13 +328,13 @@ impl<'a> Plan<'a> {
     /// Returns the best destination, by rack diversity and then by load. Ignores the replica on
     /// `without`.
     fn least_loaded(&self, replicas: &[NodeId], without: NodeId) -> Option<usize> {
-        let rank = |&node_index: &usize| {
-            (self.in_rack(replicas, without, node_index), self.relative_load(node_index))
-        };
-        self.destinations(replicas).min_by(|a, b| {
-            let ((a_rack, a), (b_rack, b)) = (rank(a), rank(b));
-            a_rack.cmp(&b_rack).then(a.total_cmp(&b))
-        })
+        let rank = |node_index| self.rank(replicas, without, node_index);
+        self.destinations(replicas).min_by(|&a, &b| compare_ranks(rank(a), rank(b)))
+    }
+
+    /// Returns how crowded a node's rack is, ignoring the replica on `without`, and its load.
+    fn rank(&self, replicas: &[NodeId], without: NodeId, node_index: usize) -> (usize, f64) {
+        (self.in_rack(replicas, without, node_index), self.relative_load(node_index))
     }
 
     fn relative_load(&self, node_index: usize) -> f64 {
@@ -363,19 +357,12 @@ impl<'a> Plan<'a> {
                 replicas.push(self.node_loads[to].id);
             }
             while replicas.len() > factor.max(1) {
-                let rank = |node: NodeId| {
-                    let node_index = self.node_index(node);
-                    let in_same_rack = node_index
-                        .map_or(usize::MAX, |node_index| self.in_rack(&replicas, node, node_index));
-                    (
-                        in_same_rack,
-                        node_index.map_or(0.0, |node_index| self.relative_load(node_index)),
-                    )
+                let rank = |position: usize| match self.node_index(replicas[position]) {
+                    Some(node_index) => self.rank(&replicas, replicas[position], node_index),
+                    None => (usize::MAX, 0.0),
                 };
-                let most_loaded = (1..replicas.len()).max_by(|&a, &b| {
-                    let ((a_rack, a), (b_rack, b)) = (rank(replicas[a]), rank(replicas[b]));
-                    a_rack.cmp(&b_rack).then(a.total_cmp(&b))
-                });
+                let followers = 1..replicas.len();
+                let most_loaded = followers.max_by(|&a, &b| compare_ranks(rank(a), rank(b)));
                 let Some(most_loaded) = most_loaded else { break };
                 replicas.remove(most_loaded);
             }

@@ -289,7 +289,7 @@ pub enum ControllerReply {
 }
 
 /// The outcome for one topic.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct TopicResult {
     /// Empty if the request specified an unknown topic ID.
     pub name: String,
@@ -316,8 +316,7 @@ impl TopicResult {
             error: Some(error),
             partitions: -1,
             replication_factor: -1,
-            groups: Vec::new(),
-            configs: Vec::new(),
+            ..TopicResult::default()
         }
     }
 }

@@ -11,11 +11,34 @@ use super::properties::{survives_replace, ClusterConfig, Overrides, Scope, Topic
 use super::{names, State};
 use crate::image::{NodeId, Topic};
 
-type OverridesByName = Arc<BTreeMap<String, Overrides>>;
-
 /// Maximum number of groups, or of client metrics subscriptions, with overrides.
 const MAX_NAMED: usize = 10_000;
 const MAX_NAME_BYTES: usize = 1_024;
+
+/// The operations on one resource, with the options of their command.
+#[derive(Clone, Copy)]
+struct Edit<'a> {
+    ops: &'a [ConfigOp],
+    validate_only: bool,
+    replace: bool,
+    level: i32,
+}
+
+impl Edit<'_> {
+    /// Returns the overrides that result from this edit.
+    fn apply(
+        self,
+        scope: Scope,
+        mut current: Overrides,
+        inherited: &Overrides,
+    ) -> Result<Overrides, ControllerError> {
+        if self.replace {
+            let is_broker = matches!(scope, Scope::Cluster | Scope::Node);
+            current.retain(|key, _| is_broker && survives_replace(self.level, key));
+        }
+        scope.change(self.level, &current, self.ops, inherited)
+    }
+}
 
 impl State {
     pub(super) fn alter_configs(
@@ -24,101 +47,54 @@ impl State {
         validate_only: bool,
         replace: bool,
     ) -> ControllerReply {
-        let level = self.image.feature_level;
-        let results = changes
-            .into_iter()
-            .map(|change| {
-                let outcome = match &change.resource {
-                    ConfigResource::Topic(name) => {
-                        self.alter_topic(name, &change.ops, validate_only, replace)
-                    }
-                    ConfigResource::Cluster => {
-                        self.alter_cluster(&change.ops, validate_only, replace)
-                    }
-                    ConfigResource::Node(id) => {
-                        self.alter_node(*id, &change.ops, validate_only, replace)
-                    }
-                    ConfigResource::Group(name) => {
-                        let cluster = &self.image.cluster.overrides;
-                        let resources = &mut self.image.group_configs;
-                        let scope = (Scope::Group, level);
-                        let next = changed_overrides(
-                            scope,
-                            resources,
-                            name,
-                            &change.ops,
-                            replace,
-                            cluster,
-                        );
-                        next.map(|next| put_named(resources, name, next, validate_only))
-                    }
-                    ConfigResource::ClientMetrics(name) => {
-                        let (scope, empty) = ((Scope::ClientMetrics, level), Overrides::new());
-                        let resources = &mut self.image.client_metrics;
-                        let next =
-                            changed_overrides(scope, resources, name, &change.ops, replace, &empty);
-                        next.map(|next| put_named(resources, name, next, validate_only))
-                    }
-                };
-                ConfigResult { resource: change.resource, error: outcome.err() }
-            })
-            .collect();
-        ControllerReply::Configs(results)
+        let results = changes.into_iter().map(|ConfigChange { resource, ops }| {
+            let edit = Edit { ops: &ops, validate_only, replace, level: self.image.feature_level };
+            let image = &mut self.image;
+            let outcome = match &resource {
+                ConfigResource::Topic(name) => self.alter_topic(name, edit),
+                ConfigResource::Cluster => self.alter_cluster(edit),
+                ConfigResource::Node(id) => self.alter_node(*id, edit),
+                ConfigResource::Group(name) => {
+                    let cluster = &image.cluster.overrides;
+                    alter_named(Scope::Group, &mut image.group_configs, name, cluster, edit)
+                }
+                ConfigResource::ClientMetrics(name) => {
+                    let resources = &mut image.client_metrics;
+                    alter_named(Scope::ClientMetrics, resources, name, &Overrides::new(), edit)
+                }
+            };
+            ConfigResult { resource, error: outcome.err() }
+        });
+        ControllerReply::Configs(results.collect())
     }
 
-    fn alter_topic(
-        &mut self,
-        name: &str,
-        ops: &[ConfigOp],
-        validate_only: bool,
-        replace: bool,
-    ) -> Result<(), ControllerError> {
+    fn alter_topic(&mut self, name: &str, edit: Edit) -> Result<(), ControllerError> {
         let topic = self.require_topic(&TopicRef::Name(name.to_string()))?;
-        let base = if replace { Overrides::new() } else { topic.overrides.clone() };
         let cluster = &self.image.cluster.overrides;
-        let overrides = Scope::Topic.change(self.image.feature_level, &base, ops, cluster)?;
+        let overrides = edit.apply(Scope::Topic, topic.overrides.clone(), cluster)?;
         names::check_overrides(name, &overrides)?;
-        if validate_only || overrides == topic.overrides {
-            return Ok(());
+        if !edit.validate_only && overrides != topic.overrides {
+            let config = TopicConfig::effective(&overrides, &self.image.local_config.overrides);
+            self.image.put_topic(Topic { overrides, config, ..(*topic).clone() });
         }
-        let config = TopicConfig::effective(&overrides, &self.image.local_config.overrides);
-        let changed = Topic { overrides, config, ..(*topic).clone() };
-        Arc::make_mut(&mut self.image.topics).insert(topic.name.clone(), Arc::new(changed));
         Ok(())
     }
 
-    fn alter_cluster(
-        &mut self,
-        ops: &[ConfigOp],
-        validate_only: bool,
-        replace: bool,
-    ) -> Result<(), ControllerError> {
+    fn alter_cluster(&mut self, edit: Edit) -> Result<(), ControllerError> {
         let current = &self.image.cluster.overrides;
-        let level = self.image.feature_level;
-        let mut base = current.clone();
-        base.retain(|key, _| !replace || survives_replace(level, key));
-        let overrides = Scope::Cluster.change(level, &base, ops, &Overrides::new())?;
-        if !validate_only && overrides != *current {
+        let overrides = edit.apply(Scope::Cluster, current.clone(), &Overrides::new())?;
+        if !edit.validate_only && overrides != *current {
             self.image.cluster = Arc::new(ClusterConfig::from(overrides));
             self.refresh_effective_config();
         }
         Ok(())
     }
 
-    fn alter_node(
-        &mut self,
-        id: NodeId,
-        ops: &[ConfigOp],
-        validate_only: bool,
-        replace: bool,
-    ) -> Result<(), ControllerError> {
+    fn alter_node(&mut self, id: NodeId, edit: Edit) -> Result<(), ControllerError> {
         self.require_node(id)?;
-        let current = self.image.node_configs.get(&id);
-        let (level, cluster) = (self.image.feature_level, &self.image.cluster.overrides);
-        let mut base = current.cloned().unwrap_or_default();
-        base.retain(|key, _| !replace || survives_replace(level, key));
-        let overrides = Scope::Node.change(level, &base, ops, cluster)?;
-        if !validate_only {
+        let current = self.image.node_configs.get(&id).cloned().unwrap_or_default();
+        let overrides = edit.apply(Scope::Node, current, &self.image.cluster.overrides)?;
+        if !edit.validate_only {
             self.set_node_config(id, overrides);
         }
         Ok(())
@@ -155,15 +131,14 @@ impl State {
     }
 }
 
-/// Returns the new overrides of a group or subscription, which need not exist yet.
-fn changed_overrides(
-    (scope, level): (Scope, i32),
-    resources: &OverridesByName,
+/// Edits the overrides of a group or subscription, which need not exist yet.
+fn alter_named(
+    scope: Scope,
+    resources: &mut Arc<BTreeMap<String, Overrides>>,
     name: &str,
-    ops: &[ConfigOp],
-    replace: bool,
     inherited: &Overrides,
-) -> Result<Overrides, ControllerError> {
+    edit: Edit,
+) -> Result<(), ControllerError> {
     if name.is_empty() || name.len() > MAX_NAME_BYTES {
         let reason = format!("the resource name must be 1 to {MAX_NAME_BYTES} bytes long");
         return reject(ErrorCode::INVALID_REQUEST, reason);
@@ -173,14 +148,11 @@ fn changed_overrides(
         let reason = format!("at most {MAX_NAMED} resources can have overrides; delete some first");
         return reject(ErrorCode::POLICY_VIOLATION, reason);
     }
-    let base = current.filter(|_| !replace).cloned().unwrap_or_default();
-    scope.change(level, &base, ops, inherited)
-}
-
-fn put_named(resources: &mut OverridesByName, name: &str, next: Overrides, validate_only: bool) {
-    if !validate_only {
+    let next = edit.apply(scope, current.cloned().unwrap_or_default(), inherited)?;
+    if !edit.validate_only {
         put(resources, name.to_string(), next);
     }
+    Ok(())
 }
 
 /// Stores the overrides, or removes the resource if there are none.

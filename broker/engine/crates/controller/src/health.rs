@@ -130,7 +130,7 @@ pub fn name(topic: &Topic, index: i32) -> String {
 }
 
 /// A truncated list with its total count.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct TruncatedList {
     count: usize,
     names: Vec<String>,
@@ -268,6 +268,7 @@ pub struct RestartProbe {
     pub is_controller: bool,
 }
 
+#[derive(Default)]
 struct Prober {
     node: NodeId,
     limit: usize,
@@ -320,18 +321,7 @@ impl Prober {
 
 /// Returns the impact of stopping `node`, with at most `limit` partitions per list.
 pub fn restart_probe(view: &impl ClusterView, node: NodeId, limit: usize) -> RestartProbe {
-    let mut prober = Prober {
-        node,
-        limit,
-        rf1: TruncatedList::default(),
-        unavailable: TruncatedList::default(),
-        full_acks: TruncatedList::default(),
-        transient: TruncatedList::default(),
-        lagging: TruncatedList::default(),
-        replicas: 0,
-        leaderless: 0,
-        leaders: 0,
-    };
+    let mut prober = Prober { node, limit, ..Prober::default() };
     let voters = view.controller_voters();
     prober.visit(view, CONTROLLER_GROUP, &voters, 1, || CONTROLLER_NAME.to_string());
     let is_controller = prober.leaders == 1;

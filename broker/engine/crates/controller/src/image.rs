@@ -113,7 +113,7 @@ impl NodeInfo {
 }
 
 /// A partition's replica assignment. Its index is its position in [`Topic::partitions`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Partition {
     pub group: ReplicaGroupId,
     /// Preferred leader first. During a reassignment, the target replicas followed by those being
@@ -145,18 +145,7 @@ pub struct Partition {
 impl Partition {
     /// Returns a partition that was never reassigned.
     pub fn new(group: ReplicaGroupId, replicas: Vec<NodeId>) -> Partition {
-        let (initial_members, adding, removing, original_replicas) = Default::default();
-        let (target_version, manually_assigned) = (0, false);
-        Partition {
-            group,
-            replicas,
-            initial_members,
-            adding,
-            removing,
-            original_replicas,
-            target_version,
-            manually_assigned,
-        }
+        Partition { group, replicas, ..Partition::default() }
     }
 
     /// Returns whether a reassignment is in progress.
@@ -248,6 +237,14 @@ pub struct Image {
 }
 
 impl Image {
+    pub(crate) fn put_node(&mut self, node: NodeInfo) {
+        Arc::make_mut(&mut self.nodes).insert(node.id, Arc::new(node));
+    }
+
+    pub(crate) fn put_topic(&mut self, topic: Topic) {
+        Arc::make_mut(&mut self.topics).insert(topic.name.clone(), Arc::new(topic));
+    }
+
     /// Returns the index of the last applied controller entry.
     pub fn version(&self) -> u64 {
         self.version

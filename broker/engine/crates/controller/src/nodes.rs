@@ -73,7 +73,7 @@ impl State {
             // Level 1 releases drop this field, and all nodes must have the same state.
             shards: if self.image.feature_level >= 2 { registration.shards } else { 0 },
         };
-        Arc::make_mut(&mut self.image.nodes).insert(id, Arc::new(info));
+        self.image.put_node(info);
         let cluster_uuid = self.image.cluster_uuid;
         Ok(ControllerReply::NodeRegistered { node_id: id, cluster_uuid })
     }
@@ -135,8 +135,7 @@ impl State {
         if on && !node.decommissioning {
             self.check_capacity_without(id)?;
         }
-        let changed = NodeInfo { decommissioning: on, ..(*node).clone() };
-        Arc::make_mut(&mut self.image.nodes).insert(id, Arc::new(changed));
+        self.image.put_node(NodeInfo { decommissioning: on, ..(*node).clone() });
         if !on && node.decommissioning {
             self.keep_replicas_on(id);
         }
@@ -186,43 +185,40 @@ impl State {
     pub(super) fn set_maintenance(&mut self, id: NodeId, on: bool) -> Outcome {
         let node = self.require_node(id)?;
         if on {
-            if let Some(other) = self.image.nodes().find(|n| n.maintenance && n.id != id) {
-                return reject(
-                    ErrorCode::POLICY_VIOLATION,
-                    format!(
-                        "node {} is in maintenance mode; only one node is allowed at a time",
-                        other.id
-                    ),
-                );
-            }
+            self.check_no_maintenance_except(&[Some(id)])?;
         }
-        let changed = NodeInfo { maintenance: on, ..(*node).clone() };
-        Arc::make_mut(&mut self.image.nodes).insert(id, Arc::new(changed));
+        self.image.put_node(NodeInfo { maintenance: on, ..(*node).clone() });
         Ok(ControllerReply::Done)
     }
 
+    /// Checks that no other node is in maintenance mode.
+    pub(super) fn check_no_maintenance_except(
+        &self,
+        ids: &[Option<NodeId>],
+    ) -> Result<(), ControllerError> {
+        let mut others = self.image.nodes().filter(|node| !ids.contains(&Some(node.id)));
+        let Some(id) = others.find(|node| node.maintenance).map(|n| n.id) else { return Ok(()) };
+        let reason =
+            format!("node {id} is in maintenance mode; only one node is allowed at a time");
+        reject(ErrorCode::POLICY_VIOLATION, reason)
+    }
+
     pub(super) fn set_feature_level(&mut self, level: i32) -> Outcome {
-        if level < self.image.feature_level {
-            return reject(
-                ErrorCode::INVALID_UPDATE_VERSION,
-                format!("the feature level is {} and cannot be lowered", self.image.feature_level),
-            );
+        let invalid = |reason: String| reject(ErrorCode::INVALID_UPDATE_VERSION, reason);
+        let current = self.image.feature_level;
+        if level < current {
+            return invalid(format!("the feature level is {current} and cannot be lowered"));
         }
         if level > FEATURE_LEVEL_MAX {
-            return reject(
-                ErrorCode::INVALID_UPDATE_VERSION,
-                format!("feature level {level} is unknown; the highest is {FEATURE_LEVEL_MAX}"),
-            );
+            return invalid(format!(
+                "feature level {level} is unknown; the highest is {FEATURE_LEVEL_MAX}"
+            ));
         }
         if let Some(old) = self.image.nodes().find(|n| n.feature_level_max < level) {
-            return reject(
-                ErrorCode::INVALID_UPDATE_VERSION,
-                format!(
-                    "node {} runs version {}, which supports only up to level {}; upgrade it \
-                     first",
-                    old.id, old.version, old.feature_level_max
-                ),
-            );
+            return invalid(format!(
+                "node {} runs version {}, which supports only up to level {}; upgrade it first",
+                old.id, old.version, old.feature_level_max
+            ));
         }
         self.image.feature_level = level;
         Ok(ControllerReply::Done)

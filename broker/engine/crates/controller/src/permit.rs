@@ -50,15 +50,7 @@ impl State {
         let next = node_id.filter(|_| duration_ms > 0);
         if let Some(id) = next {
             // By requesting the next node, the holder confirms that the previous one is back up.
-            let others = self.image.nodes().filter(|n| n.maintenance && Some(n.id) != previous);
-            if let Some(other) = others.map(|n| n.id).find(|&other| other != id) {
-                return reject(
-                    ErrorCode::POLICY_VIOLATION,
-                    format!(
-                        "node {other} is in maintenance mode; only one node is allowed at a time"
-                    ),
-                );
-            }
+            self.check_no_maintenance_except(&[previous, next])?;
             self.require_node(id)?;
         }
         if let Some(id) = previous.filter(|_| previous != next) {

@@ -34,10 +34,7 @@ impl State {
         automatic: bool,
     ) -> Result<(), ControllerError> {
         let topic = self.require_topic(&TopicRef::Name(change.topic))?;
-        let existing = usize::try_from(change.partition)
-            .ok()
-            .and_then(|position| topic.partitions.get(position));
-        let Some(current) = existing else {
+        let Some(current) = self.image.partition(&topic.name, change.partition) else {
             let (name, index) = (&topic.name, change.partition);
             return reject(
                 ErrorCode::UNKNOWN_TOPIC_OR_PARTITION,
@@ -146,6 +143,6 @@ impl State {
         if let Some(slot) = topic.partitions.get_mut(index) {
             *slot = next;
         }
-        Arc::make_mut(&mut self.image.topics).insert(topic.name.clone(), Arc::new(topic));
+        self.image.put_topic(topic);
     }
 }

@@ -56,29 +56,29 @@ struct SnapshotBody {
     #[serde(default)]
     replicated_by_default: bool,
     #[serde(default)]
-    node_configs: BTreeMap<NodeId, Overrides>,
+    node_configs: Arc<BTreeMap<NodeId, Overrides>>,
     #[serde(default)]
-    group_configs: BTreeMap<String, Overrides>,
+    group_configs: Arc<BTreeMap<String, Overrides>>,
     #[serde(default)]
-    client_metrics: BTreeMap<String, Overrides>,
+    client_metrics: Arc<BTreeMap<String, Overrides>>,
     #[serde(default)]
-    acls: BTreeSet<Acl>,
+    acls: Arc<BTreeSet<Acl>>,
     #[serde(default)]
     quotas: Vec<(QuotaEntity, BTreeMap<String, Rate>)>,
     #[serde(default)]
     scram: Vec<((String, i8), ScramCredential)>,
     #[serde(default)]
-    roles: Roles,
+    roles: Arc<Roles>,
     #[serde(default)]
-    tokens: DelegationTokens,
+    tokens: Arc<DelegationTokens>,
     #[serde(default)]
     schema_ids: BTreeMap<String, i32>,
     #[serde(default)]
-    left: BTreeSet<Uuid>,
+    left: Arc<BTreeSet<Uuid>>,
     #[serde(default)]
     permit: Option<RestartPermit>,
     #[serde(default)]
-    session_keys: Vec<SessionKey>,
+    session_keys: Arc<Vec<SessionKey>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     decoy_key: Option<Secret>,
 }
@@ -103,18 +103,18 @@ impl State {
             topics: self.image.topics().cloned().collect(),
             cluster: self.image.cluster.overrides.clone(),
             replicated_by_default: self.image.replicated_by_default,
-            node_configs: (*self.image.node_configs).clone(),
-            group_configs: (*self.image.group_configs).clone(),
-            client_metrics: (*self.image.client_metrics).clone(),
-            acls: (*self.image.acls).clone(),
+            node_configs: self.image.node_configs.clone(),
+            group_configs: self.image.group_configs.clone(),
+            client_metrics: self.image.client_metrics.clone(),
+            acls: self.image.acls.clone(),
             quotas: pairs(&self.image.quotas),
             scram: pairs(&self.image.scram),
-            roles: (*self.image.roles).clone(),
-            tokens: (*self.image.tokens).clone(),
+            roles: self.image.roles.clone(),
+            tokens: self.image.tokens.clone(),
             schema_ids: self.schema_ids.clone(),
-            left: (*self.image.decommissioned).clone(),
+            left: self.image.decommissioned.clone(),
             permit: self.image.permit().cloned(),
-            session_keys: (*self.image.session_keys).clone(),
+            session_keys: self.image.session_keys.clone(),
             decoy_key: self.image.decoy_key.clone(),
         };
         // Cannot fail: the state contains only strings, numbers and lists.
@@ -176,21 +176,21 @@ impl From<SnapshotBody> for State {
                 groups: Arc::new(groups),
                 local_config: cluster.clone(),
                 cluster,
-                node_configs: Arc::new(saved.node_configs),
-                group_configs: Arc::new(saved.group_configs),
-                client_metrics: Arc::new(saved.client_metrics),
-                acls: Arc::new(saved.acls),
+                node_configs: saved.node_configs,
+                group_configs: saved.group_configs,
+                client_metrics: saved.client_metrics,
+                acls: saved.acls,
                 quotas: Arc::new(saved.quotas.into_iter().collect()),
                 scram: Arc::new(saved.scram.into_iter().collect()),
-                roles: Arc::new(saved.roles),
-                tokens: Arc::new(saved.tokens),
+                roles: saved.roles,
+                tokens: saved.tokens,
                 next_group: saved.next_group,
                 next_producer_id: saved.next_producer_id,
                 seed_nodes: saved.seed_nodes,
                 replicated_by_default: saved.replicated_by_default,
-                decommissioned: Arc::new(saved.left),
+                decommissioned: saved.left,
                 permit: saved.permit.map(Arc::new),
-                session_keys: Arc::new(saved.session_keys),
+                session_keys: saved.session_keys,
                 decoy_key: saved.decoy_key,
             },
             next_node: saved.next_node,

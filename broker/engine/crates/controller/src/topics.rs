@@ -1,6 +1,5 @@
 //! Topic creation, expansion and deletion.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
@@ -17,12 +16,6 @@ use crate::image::{GroupOwner, NodeId, Partition, Topic};
 
 type Replicas = Vec<Vec<NodeId>>;
 
-/// The replica assignment of new partitions.
-struct Placement {
-    replicas: Replicas,
-    manually_assigned: bool,
-}
-
 impl State {
     pub(super) fn create_topics(
         &mut self,
@@ -32,44 +25,35 @@ impl State {
     ) -> ControllerReply {
         let mut placer = Placer::new(&self.image, avoid);
         let mut budget = MAX_PARTITIONS_PER_COMMAND;
-        let duplicate: Vec<bool> =
-            topics.iter().map(|t| topics.iter().filter(|o| o.name == t.name).count() > 1).collect();
-        let results = topics
-            .into_iter()
-            .zip(duplicate)
-            .map(|(new, duplicate)| {
-                let (name, id) = (new.name.clone(), new.topic_id);
-                let manually_assigned = !new.assignments.is_empty();
-                if duplicate {
-                    let error = ControllerError::new(
-                        ErrorCode::INVALID_REQUEST,
-                        format!("topic '{name}' appears twice in the request"),
-                    );
-                    return TopicResult::rejected(name, Uuid::nil(), error);
+        let results = topics.iter().map(|new| {
+            let name = &new.name;
+            let planned = if topics.iter().filter(|other| other.name == *name).count() > 1 {
+                let reason = format!("topic '{name}' appears twice in the request");
+                reject(ErrorCode::INVALID_REQUEST, reason)
+            } else {
+                self.plan_topic(new, &mut placer, &mut budget)
+            };
+            match planned {
+                Ok((overrides, replicas)) => {
+                    self.add_topic(new, overrides, replicas, validate_only)
                 }
-                match self.plan_topic(new, &mut placer, &mut budget) {
-                    Ok((overrides, replicas)) => {
-                        let placement = Placement { replicas, manually_assigned };
-                        self.add_topic(name, id, overrides, placement, validate_only)
-                    }
-                    Err(error) => TopicResult::rejected(name, Uuid::nil(), error),
-                }
-            })
-            .collect();
-        ControllerReply::Topics(results)
+                Err(error) => TopicResult::rejected(name, Uuid::nil(), error),
+            }
+        });
+        ControllerReply::Topics(results.collect())
     }
 
     fn plan_topic(
         &self,
-        new: NewTopic,
+        new: &NewTopic,
         placer: &mut Placer,
         budget: &mut usize,
-    ) -> Result<(BTreeMap<String, String>, Replicas), ControllerError> {
+    ) -> Result<(Overrides, Replicas), ControllerError> {
         names::check(&new.name)?;
-        self.check_name_is_free(&new)?;
-        let overrides = self.checked_overrides(&new)?;
+        self.check_name_is_free(new)?;
+        let overrides = self.checked_overrides(new)?;
         let replicas = if new.assignments.is_empty() {
-            let (partitions, factor) = self.resolve_counts(&new)?;
+            let (partitions, factor) = self.resolve_counts(new)?;
             charge_budget(budget, partitions)?;
             let factor = placer.check_factor(factor)?;
             placer.begin_topic(std::iter::empty());
@@ -165,26 +149,24 @@ impl State {
 
     fn add_topic(
         &mut self,
-        name: String,
-        id: Uuid,
-        overrides: BTreeMap<String, String>,
-        placement: Placement,
+        new: &NewTopic,
+        overrides: Overrides,
+        replicas: Replicas,
         validate_only: bool,
     ) -> TopicResult {
-        let cluster = &self.image.cluster.overrides;
+        let id = new.topic_id;
         let mut result = TopicResult {
-            name: name.clone(),
+            name: new.name.clone(),
             topic_id: id,
-            error: None,
-            partitions: i32::try_from(placement.replicas.len()).unwrap_or(i32::MAX),
-            replication_factor: factor_of(&placement.replicas),
-            groups: Vec::new(),
-            configs: describe_topic(&overrides, Layers::cluster(cluster)),
+            partitions: i32::try_from(replicas.len()).unwrap_or(i32::MAX),
+            replication_factor: factor_of(&replicas),
+            configs: describe_topic(&overrides, Layers::cluster(&self.image.cluster.overrides)),
+            ..TopicResult::default()
         };
         if validate_only {
             return result;
         }
-        let name: Arc<str> = Arc::from(name);
+        let name: Arc<str> = Arc::from(&*new.name);
         let topic = Topic {
             name: name.clone(),
             id,
@@ -194,27 +176,30 @@ impl State {
             overrides,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
-        result.groups = self.append_partitions(topic, placement);
+        result.groups = self.append_partitions(topic, replicas, !new.assignments.is_empty());
         result
     }
 
     /// Appends partitions with new group IDs to `topic` and stores it.
-    fn append_partitions(&mut self, mut topic: Topic, placement: Placement) -> Vec<u64> {
+    fn append_partitions(
+        &mut self,
+        mut topic: Topic,
+        placement: Replicas,
+        manually_assigned: bool,
+    ) -> Vec<u64> {
         let owners = Arc::make_mut(&mut self.image.groups);
-        let mut groups = Vec::with_capacity(placement.replicas.len());
-        for replicas in placement.replicas {
+        let mut groups = Vec::with_capacity(placement.len());
+        for replicas in placement {
             let group = self.image.next_group;
             self.image.next_group += 1;
             let partition = i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX);
             owners.insert(group, GroupOwner { topic: topic.name.clone(), partition });
-            let manually_assigned = placement.manually_assigned;
             topic
                 .partitions
                 .push(Partition { manually_assigned, ..Partition::new(group, replicas) });
             groups.push(group);
         }
-        let topics = Arc::make_mut(&mut self.image.topics);
-        topics.insert(topic.name.clone(), Arc::new(topic));
+        self.image.put_topic(topic);
         groups
     }
 
@@ -226,37 +211,26 @@ impl State {
     ) -> ControllerReply {
         let mut placer = Placer::new(&self.image, avoid);
         let mut budget = MAX_PARTITIONS_PER_COMMAND;
-        let results = topics
-            .into_iter()
-            .map(|request| match self.plan_new_partitions(&request, &mut placer, &mut budget) {
-                Ok((topic, replicas)) => {
-                    let partitions = request.total;
-                    let (name, topic_id) = (topic.name.to_string(), topic.id);
-                    let replication_factor = factor_of(&replicas);
-                    let groups = if validate_only {
-                        Vec::new()
-                    } else {
-                        let manually_assigned = !request.assignments.is_empty();
-                        self.append_partitions(
-                            (*topic).clone(),
-                            Placement { replicas, manually_assigned },
-                        )
-                    };
-                    let (error, configs) = (None, Vec::new());
-                    TopicResult {
-                        name,
-                        topic_id,
-                        error,
-                        partitions,
-                        replication_factor,
-                        groups,
-                        configs,
-                    }
-                }
-                Err(error) => TopicResult::rejected(request.name, Uuid::nil(), error),
-            })
-            .collect();
-        ControllerReply::Topics(results)
+        let results = topics.into_iter().map(|request| {
+            let planned = self.plan_new_partitions(&request, &mut placer, &mut budget);
+            let (topic, replicas) = match planned {
+                Ok(planned) => planned,
+                Err(error) => return TopicResult::rejected(request.name, Uuid::nil(), error),
+            };
+            let mut result = TopicResult {
+                name: request.name,
+                topic_id: topic.id,
+                partitions: request.total,
+                replication_factor: factor_of(&replicas),
+                ..TopicResult::default()
+            };
+            if !validate_only {
+                let is_manual = !request.assignments.is_empty();
+                result.groups = self.append_partitions((*topic).clone(), replicas, is_manual);
+            }
+            result
+        });
+        ControllerReply::Topics(results.collect())
     }
 
     fn plan_new_partitions(
@@ -324,11 +298,9 @@ impl State {
                 Ok(topic) => TopicResult {
                     name: topic.name.to_string(),
                     topic_id: topic.id,
-                    error: None,
                     partitions: i32::try_from(topic.partitions.len()).unwrap_or(i32::MAX),
-                    replication_factor: 0,
                     groups: topic.partitions.iter().map(|p| p.group).collect(),
-                    configs: Vec::new(),
+                    ..TopicResult::default()
                 },
                 Err(error) => match topic_ref {
                     TopicRef::Name(name) => TopicResult::rejected(name, Uuid::nil(), error),
@@ -400,19 +372,15 @@ impl State {
 }
 
 fn charge_budget(budget: &mut usize, partitions: usize) -> Result<(), ControllerError> {
-    match budget.checked_sub(partitions) {
-        Some(remaining) => {
-            *budget = remaining;
-            Ok(())
-        }
-        None => reject(
-            ErrorCode::POLICY_VIOLATION,
-            format!(
-                "a request can create at most {MAX_PARTITIONS_PER_COMMAND} partitions; split it \
-                 into several requests"
-            ),
-        ),
+    if partitions > *budget {
+        let reason = format!(
+            "a request can create at most {MAX_PARTITIONS_PER_COMMAND} partitions; split it into \
+             several requests"
+        );
+        return reject(ErrorCode::POLICY_VIOLATION, reason);
     }
+    *budget -= partitions;
+    Ok(())
 }
 
 fn factor_of(replicas: &Replicas) -> i16 {

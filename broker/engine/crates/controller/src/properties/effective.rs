@@ -6,7 +6,7 @@ use headrace_log::Compaction;
 use headrace_wire::compression::{Codec, Compression};
 use serde::{Deserialize, Serialize};
 
-use super::{topic_property, value, TOPIC};
+use super::{topic_property, value, Overrides, TOPIC};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TimestampType {
@@ -102,8 +102,8 @@ impl Default for TopicConfig {
 /// Returns the effective value of a topic property.
 pub(super) fn topic_value<'a>(
     key: &str,
-    overrides: &'a BTreeMap<String, String>,
-    cluster: &'a BTreeMap<String, String>,
+    overrides: &'a Overrides,
+    cluster: &'a Overrides,
 ) -> Option<&'a str> {
     let property = topic_property(key)?;
     let inherited = || cluster.get(property.broker_key?).map(String::as_str);
@@ -113,10 +113,7 @@ pub(super) fn topic_value<'a>(
 impl TopicConfig {
     /// Resolves topic `overrides`, then `cluster` properties, then defaults. A stored value that no
     /// longer parses falls back to the default.
-    pub fn effective(
-        overrides: &BTreeMap<String, String>,
-        cluster: &BTreeMap<String, String>,
-    ) -> TopicConfig {
+    pub fn effective(overrides: &Overrides, cluster: &Overrides) -> TopicConfig {
         let text = |key: &str| topic_value(key, overrides, cluster).unwrap_or_default();
         let long = |key: &str| text(key).parse::<i64>().unwrap_or_else(|_| default_number(key));
         let internal = overrides.get("internal.segment.bytes").and_then(|text| text.parse().ok());
@@ -176,11 +173,10 @@ pub enum Authorization {
 }
 
 /// The cluster's overrides and effective values. `table.rs` describes each property.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(from = "BTreeMap<String, String>", into = "BTreeMap<String, String>")]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClusterConfig {
     /// Explicitly set properties, by Kafka broker key.
-    pub overrides: BTreeMap<String, String>,
+    pub overrides: Overrides,
     pub authorization: Authorization,
     pub audit_log: bool,
     /// Principals such as `User:ann`.
@@ -191,7 +187,6 @@ pub struct ClusterConfig {
     pub rack_aware_reads: bool,
     pub auto_leader_rebalance: bool,
     /// Whether the feature level is raised automatically once all nodes support it.
-    #[serde(rename = "raises_feature_level")]
     pub auto_raise_feature_level: bool,
     pub partition_balancer: bool,
     /// Bytes per second that a node may send to replicas being added.
@@ -235,20 +230,15 @@ impl Default for ClusterConfig {
     }
 }
 
-impl From<ClusterConfig> for BTreeMap<String, String> {
-    fn from(config: ClusterConfig) -> Self {
-        config.overrides
-    }
-}
-
-impl From<BTreeMap<String, String>> for ClusterConfig {
-    fn from(overrides: BTreeMap<String, String>) -> Self {
+impl From<Overrides> for ClusterConfig {
+    fn from(overrides: Overrides) -> Self {
         let text = |key: &str| {
             let default = super::cluster_property(key).map_or("", |p| p.default);
             overrides.get(key).map_or(default, String::as_str)
         };
         let int = |key: &str| text(key).parse::<i32>().unwrap_or(i32::MAX);
         let short = |key: &str| text(key).parse::<i16>().unwrap_or(i16::MAX);
+        let long = |key: &str| text(key).parse::<i64>().unwrap_or(i64::MAX);
         let flag = |key: &str| text(key) == "true";
         ClusterConfig {
             authorization: match text("authorization") {
@@ -300,10 +290,8 @@ impl From<BTreeMap<String, String>> for ClusterConfig {
                 .collect(),
             group_consumer_max_size: int("group.consumer.max.size"),
             group_consumer_migration_policy: text("group.consumer.migration.policy").to_owned(),
-            log_cleaner_backoff_ms: text("log.cleaner.backoff.ms").parse().unwrap_or(i64::MAX),
-            log_retention_check_interval_ms: text("log.retention.check.interval.ms")
-                .parse()
-                .unwrap_or(i64::MAX),
+            log_cleaner_backoff_ms: long("log.cleaner.backoff.ms"),
+            log_retention_check_interval_ms: long("log.retention.check.interval.ms"),
             overrides,
         }
     }

@@ -244,10 +244,6 @@ impl Property {
             }
         }
     }
-
-    fn is_list(&self) -> bool {
-        self.config_type() == ConfigType::List
-    }
 }
 
 /// Looks up a topic property.
@@ -325,13 +321,10 @@ impl Scope {
     fn error_code(self, key: &str, value: &str) -> ErrorCode {
         let is_number = |p: &Property| matches!(p.kind, ValueKind::Int { .. });
         let is_malformed = value.trim().parse::<i64>().is_err();
+        let is_bad_number =
+            is_malformed && CLIENT_METRICS.iter().any(|p| p.name == key && is_number(p));
         match self {
-            Scope::ClientMetrics
-                if is_malformed && CLIENT_METRICS.iter().any(|p| p.name == key && is_number(p)) =>
-            {
-                ErrorCode::INVALID_CONFIG
-            }
-            Scope::ClientMetrics => ErrorCode::INVALID_REQUEST,
+            Scope::ClientMetrics if !is_bad_number => ErrorCode::INVALID_REQUEST,
             _ => ErrorCode::INVALID_CONFIG,
         }
     }
@@ -419,7 +412,7 @@ impl Scope {
             || op.value.as_deref().ok_or_else(|| format!("{} requires a value", property.name));
         let combined = match op.op {
             ConfigOpKind::Set => operand()?.to_string(),
-            _ if !property.is_list() => {
+            _ if property.config_type() != ConfigType::List => {
                 return Err(format!(
                     "cannot append to or subtract from {}: not a list",
                     property.name
@@ -445,17 +438,13 @@ impl Scope {
 
 /// Describes all topic properties. Internal properties are included only if set.
 pub fn describe_topic(overrides: &Overrides, layers: Layers<'_>) -> Vec<ConfigEntry> {
-    let described = |p: &'static Property| {
-        let set = overrides.get(p.name).map(|v| (p.name, v.as_str(), ConfigSource::Topic));
-        entry(p, p.name, set, p.broker_key, layers)
-    };
-    let internal = INTERNAL.iter().filter(|p| overrides.contains_key(p.name)).map(|p| {
-        let mut set = described(p);
-        // Internal properties have no inherited value or default.
-        set.synonyms.truncate(1);
-        set
-    });
-    TOPIC.iter().map(described).chain(internal).collect()
+    let mut internal = describe_named(INTERNAL, ConfigSource::Topic, overrides, layers);
+    internal.retain(|entry| overrides.contains_key(&entry.name));
+    // Internal properties have no inherited value or default.
+    internal.iter_mut().for_each(|entry| entry.synonyms.truncate(1));
+    let mut entries = describe_named(TOPIC, ConfigSource::Topic, overrides, layers);
+    entries.append(&mut internal);
+    entries
 }
 
 /// Describes all group properties.

@@ -10,8 +10,12 @@ pub(super) fn check(property: &Property, value: &str) -> Result<String, String> 
     let normalized = parse(property.kind, value).map_err(|reason| {
         format!("invalid value '{}' for {}: {reason}", shorten(value), property.name)
     })?;
-    check_supported(property, &normalized)?;
-    Ok(normalized)
+    match property.support {
+        Support::OnlyDefault(reason) if normalized != property.default => {
+            Err(format!("{}={} is not supported: {reason}", property.name, shorten(&normalized)))
+        }
+        _ => Ok(normalized),
+    }
 }
 
 /// Checks a group property against the cluster's bounds, such as
@@ -152,18 +156,6 @@ fn is_duration(text: &str) -> bool {
         true
     };
     !(days.is_empty() && time.is_empty()) && parts(days, "D") && parts(time, "HMS")
-}
-
-fn check_supported(property: &Property, value: &str) -> Result<(), String> {
-    if value == property.default {
-        return Ok(());
-    }
-    match property.support {
-        Support::Full | Support::NoEffect(_) => Ok(()),
-        Support::OnlyDefault(reason) => {
-            Err(format!("{}={} is not supported: {reason}", property.name, shorten(value)))
-        }
-    }
 }
 
 /// Splits a list into trimmed, non-empty, unique items.
