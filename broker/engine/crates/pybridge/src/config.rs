@@ -48,17 +48,10 @@ impl EngineConfig {
         let config: EngineConfig = serde_json::from_str(json).map_err(|e| {
             Failure::new(Code::ConfigInvalid, format!("invalid engine configuration: {e}"))
         })?;
-        config.log.check().map_err(|(setting, message)| Failure {
-            code: Code::ConfigInvalid,
-            message,
-            setting,
-        })?;
+        let invalid = |(setting, message)| Failure { code: Code::ConfigInvalid, message, setting };
+        config.log.check().map_err(invalid)?;
         config.node.check()?;
-        config.kafka.validate().map_err(|message| Failure {
-            code: Code::ConfigInvalid,
-            message,
-            setting: "kafka_api",
-        })?;
+        config.kafka.validate().map_err(|message| invalid(("kafka_api", message)))?;
         if config.process.io_threads > IO_THREADS_MAX {
             let message = format!("io_threads must be at most {IO_THREADS_MAX}");
             return Err(Failure::new(Code::ConfigInvalid, message));

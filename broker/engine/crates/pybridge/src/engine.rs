@@ -12,7 +12,7 @@ use tokio::runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::config::EngineConfig;
-use crate::errors::{Code, Failure, FailureBody};
+use crate::errors::{Code, Failure};
 use crate::ops;
 use crate::queue::{Completion, Queue};
 
@@ -57,7 +57,7 @@ pub struct Engine {
     skip_transfer: watch::Sender<bool>,
 }
 
-#[derive(Serialize)]
+#[derive(Default, Serialize)]
 struct Status {
     state: &'static str,
     version: &'static str,
@@ -69,7 +69,7 @@ struct Status {
     metadata_version: u64,
     kafka: Vec<(String, String)>,
     /// A fatal error that prevents the node from ever serving.
-    failure: Option<FailureBody>,
+    failure: Option<Failure>,
     /// Why the node is out of service.
     trouble: Option<String>,
     /// A failure that only a restart can clear.
@@ -151,9 +151,6 @@ impl Engine {
             };
             return Err(Failure::new(code, format!("the engine is {}", phase.name())));
         };
-        let operation = ops::Operation::parse(op, args)?;
-        let slot = self.queue.reserve()?;
-        let id = slot.id();
         let context = ops::Context {
             node: running.node.clone(),
             env: running.env.clone(),
@@ -166,10 +163,10 @@ impl Engine {
             certificate_expires: running.server.certificate_expires(),
             request_max_bytes: self.config.kafka.socket_request_max_bytes,
         };
-        running.runtime.spawn(async move {
-            let outcome = operation.run(&context).await;
-            slot.complete(outcome);
-        });
+        let operation = ops::prepare(op, args, context)?;
+        let slot = self.queue.reserve()?;
+        let id = slot.id();
+        running.runtime.spawn(async move { slot.complete(operation.await) });
         Ok(id)
     }
 
@@ -199,22 +196,11 @@ impl Engine {
         let mut status = Status {
             state: phase.as_ref().map_or("opening", |phase| phase.name()),
             version: env!("CARGO_PKG_VERSION"),
-            ready: false,
-            node_id: None,
-            node_uuid: None,
-            cluster_uuid: None,
-            controller_id: None,
-            metadata_version: 0,
-            kafka: Vec::new(),
-            failure: None,
-            trouble: None,
-            broken: None,
-            lacks_token_key: false,
-            stalled_ms: 0,
+            ..Status::default()
         };
         if let Some(Phase::Running(running)) = phase.as_deref() {
             let (node, identity) = (&running.node, running.node.identity());
-            status.failure = node.failure().map(|e| Failure::from(&*e).body());
+            status.failure = node.failure().map(|e| Failure::from(&*e));
             status.trouble = node.local_degraded_reason();
             status.broken = node.fatal_error();
             status.stalled_ms = node.stalled_ms();

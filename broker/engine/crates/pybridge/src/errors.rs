@@ -12,9 +12,9 @@ use serde::Serialize;
 
 macro_rules! codes {
     ($($name:ident = $text:literal: $doc:literal;)*) => {
-        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
         pub enum Code {
-            $(#[doc = $doc] $name,)*
+            $(#[doc = $doc] #[serde(rename = $text)] $name,)*
         }
 
         impl Code {
@@ -53,7 +53,7 @@ codes! {
     Internal = "internal": "A bug.";
 }
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Serialize)]
 pub struct Failure {
     pub code: Code,
     pub message: String,
@@ -61,26 +61,13 @@ pub struct Failure {
     pub setting: &'static str,
 }
 
-/// The serialized form of a [`Failure`].
-#[derive(Clone, Debug, Serialize)]
-pub struct FailureBody {
-    code: &'static str,
-    message: String,
-    setting: &'static str,
-}
-
 impl Failure {
     pub fn new(code: Code, message: impl Into<String>) -> Failure {
         Failure { code, message: message.into(), setting: "" }
     }
 
-    pub fn body(&self) -> FailureBody {
-        let (code, message) = (self.code.name(), self.message.clone());
-        FailureBody { code, message, setting: self.setting }
-    }
-
     pub fn to_json(&self) -> String {
-        serde_json::to_string(&self.body()).unwrap_or_default()
+        serde_json::to_string(self).unwrap_or_default()
     }
 }
 

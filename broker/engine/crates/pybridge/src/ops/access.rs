@@ -12,8 +12,9 @@ use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::controller::{alter_access, unexpected};
 use super::views::NoArgs;
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 const SINGLE_OPERATIONS: [Operation; 13] = [
@@ -121,38 +122,18 @@ pub struct NewAcls {
 /// Creates ACLs, leaving existing ones unchanged.
 pub async fn create_acls(context: &Context, args: NewAcls) -> Outcome {
     let rules = args.rules.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
-    first_error(send_command(context, AccessCommand::CreateAcls(rules)).await?)
-}
-
-/// Returns the first error in the reply, or an empty object.
-pub(super) fn first_error(reply: AccessReply) -> Outcome {
-    match reply {
-        AccessReply::Results(results) => match results.into_iter().flatten().next() {
-            Some(error) => Err(error.into()),
-            None => to_json(&serde_json::json!({})),
-        },
-        AccessReply::Deleted(_) => Err(Failure::new(Code::Internal, "unexpected controller reply")),
-    }
+    alter_access(context, AccessCommand::CreateAcls(rules)).await
 }
 
 /// Deletes the matching ACLs and returns them.
 pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome {
     let filter = AclFilter::try_from(filter)?;
-    match send_command(context, AccessCommand::DeleteAcls(vec![filter])).await? {
-        AccessReply::Deleted(deleted) => {
+    let command = ControllerCommand::Access(AccessCommand::DeleteAcls(vec![filter]));
+    match context.node.controller_request(command).await? {
+        ControllerReply::Access(AccessReply::Deleted(deleted)) => {
             to_json(&deleted.iter().flatten().map(AclText::from).collect::<Vec<_>>())
         }
-        AccessReply::Results(_) => Err(Failure::new(Code::Internal, "unexpected controller reply")),
-    }
-}
-
-pub(super) async fn send_command(
-    context: &Context,
-    command: AccessCommand,
-) -> Result<AccessReply, Failure> {
-    match context.node.controller_request(ControllerCommand::Access(command)).await? {
-        ControllerReply::Access(reply) => Ok(reply),
-        other => Err(super::changes::unexpected(&other)),
+        other => Err(unexpected(&other)),
     }
 }
 
@@ -170,7 +151,6 @@ pub struct AccessCheck {
     #[serde(default)]
     resource: String,
     /// Method and path of the request that needs this permission. If set, a denial is reported.
-    #[serde(default)]
     request: Option<String>,
 }
 
@@ -242,7 +222,6 @@ pub struct BulkAccessCheck {
     #[serde(default)]
     any_suffices: bool,
     /// Method and path of the request that needs this permission. If set, a denial is reported.
-    #[serde(default)]
     request: Option<String>,
 }
 
@@ -336,10 +315,8 @@ pub struct AuditEvent {
     host: IpAddr,
     /// Method and path.
     request: String,
-    #[serde(default)]
     refusal: Option<String>,
     /// The old and new values.
-    #[serde(default)]
     changed: Option<serde_json::Value>,
     #[serde(default)]
     resources: Vec<Target>,
@@ -356,7 +333,7 @@ pub async fn audit(context: &Context, event: AuditEvent) -> Outcome {
         failure,
         changed,
     );
-    to_json(&serde_json::json!({}))
+    done()
 }
 
 /// The identity provider's JWKS.
@@ -369,5 +346,5 @@ pub struct TokenKeys {
 pub async fn set_token_keys(context: &Context, args: TokenKeys) -> Outcome {
     let loaded = context.access.set_token_keys(&args.keys);
     loaded.map_err(|message| Failure::new(Code::InvalidArgument, message))?;
-    to_json(&serde_json::json!({}))
+    done()
 }

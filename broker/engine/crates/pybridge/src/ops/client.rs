@@ -11,7 +11,7 @@ use headrace_wire::ErrorCode;
 use serde::Deserialize;
 use serde_json::Value;
 
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// A Kafka request for this broker, for `node`, or for the coordinator of `group`.
@@ -23,9 +23,7 @@ pub struct Call {
     user: Option<UserIdentity>,
     api: String,
     request: Value,
-    #[serde(default)]
     node: Option<i32>,
-    #[serde(default)]
     group: Option<String>,
 }
 
@@ -123,7 +121,6 @@ pub struct Offsets {
     #[serde(default)]
     read_committed: bool,
     /// If set, leaders are queried once with this timeout, without waiting for elections.
-    #[serde(default)]
     timeout_ms: Option<u64>,
 }
 
@@ -167,7 +164,7 @@ pub async fn request_peer(context: &Context, args: PeerRequest) -> Outcome {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Wait {
-    wait_ms: u64,
+    pub wait_ms: u64,
 }
 
 /// Returns the next peer request with its ID, or null on timeout.
@@ -188,5 +185,5 @@ pub async fn respond_to_peer(
     PeerResponse { number, answer }: PeerResponse,
 ) -> Outcome {
     context.client.respond_to_peer(number, answer);
-    to_json(&serde_json::json!({}))
+    done()
 }

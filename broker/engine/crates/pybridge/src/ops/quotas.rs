@@ -6,8 +6,9 @@ use headrace_cluster::controller::access::{AccessCommand, QuotaChange, QuotaEnti
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::controller::alter_access;
 use super::views::NoArgs;
-use super::{access, to_json, Context, Outcome};
+use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 #[derive(Deserialize, Serialize, JsonSchema)]
@@ -38,5 +39,5 @@ pub async fn set_quotas(context: &Context, quota: Quota) -> Outcome {
     let ops = ops.collect::<Result<Vec<_>, Failure>>()?;
     let changes = vec![QuotaChange { entity: quota.entity, ops }];
     let command = AccessCommand::AlterQuotas { changes, validate_only: false };
-    access::first_error(access::send_command(context, command).await?)
+    alter_access(context, command).await
 }

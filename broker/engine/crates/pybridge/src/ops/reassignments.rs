@@ -1,22 +1,23 @@
-//! Reassignments, decommissioning and the restart permit.
+//! Reassignments, maintenance mode, decommissioning and the restart permit.
 
 use std::collections::HashMap;
 
 use headrace_cluster::controller::balance::BalanceGoal;
 use headrace_cluster::controller::command::Reassignment;
-use headrace_cluster::controller::{ControllerCommand, ControllerReply};
+use headrace_cluster::controller::{ControllerCommand, ControllerError, ControllerReply};
 use headrace_cluster::image::{Image, NodeId, Partition, ReplicaGroupId, Topic};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::changes::unexpected;
-use super::views::{require_node, NoArgs};
+use super::controller::{execute, first_error, unexpected};
+use super::views::{require_node, require_topic, NoArgs};
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
+/// Turns a mode of a node on or off.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub struct Decommission {
+pub struct NodeSwitch {
     node_id: NodeId,
     on: bool,
 }
@@ -25,7 +26,6 @@ pub struct Decommission {
 #[serde(deny_unknown_fields)]
 pub struct Permit {
     holder: String,
-    #[serde(default)]
     node_id: Option<NodeId>,
     /// 0 releases the permit.
     for_ms: i64,
@@ -90,16 +90,33 @@ pub struct ReassignmentStatus<'a> {
     balancer: bool,
 }
 
-async fn execute(context: &Context, command: ControllerCommand) -> Outcome {
+impl From<Assignment> for Reassignment {
+    fn from(Assignment { topic, partition, replicas }: Assignment) -> Self {
+        Reassignment { topic, partition, replicas: Some(replicas) }
+    }
+}
+
+/// Starts or cancels reassignments, and returns the error, if any, for each.
+async fn alter(
+    context: &Context,
+    changes: Vec<Reassignment>,
+    automatic: bool,
+) -> Result<Vec<Option<ControllerError>>, Failure> {
+    let command =
+        ControllerCommand::AlterReassignments { changes, allow_factor_change: true, automatic };
     match context.node.controller_request(command).await? {
-        ControllerReply::Done => to_json(&serde_json::json!({})),
+        ControllerReply::Reassignments(results) => Ok(results),
         other => Err(unexpected(&other)),
     }
 }
 
+/// Enters or exits maintenance mode.
+pub async fn maintenance(context: &Context, NodeSwitch { node_id, on }: NodeSwitch) -> Outcome {
+    execute(context, ControllerCommand::SetMaintenance { node_id, on }).await
+}
+
 /// Starts or cancels a node's decommissioning.
-pub async fn decommission(context: &Context, args: Decommission) -> Outcome {
-    let Decommission { node_id, on } = args;
+pub async fn decommission(context: &Context, NodeSwitch { node_id, on }: NodeSwitch) -> Outcome {
     require_node(&context.node.image(), node_id)?;
     execute(context, ControllerCommand::Decommission { node_id, on }).await
 }
@@ -117,10 +134,8 @@ pub async fn finalize(context: &Context, _: NoArgs) -> Outcome {
     let image = context.node.image();
     let level = image.nodes().map(|node| node.feature_level_max).min().unwrap_or_default();
     let level = level.max(image.feature_level());
-    match context.node.controller_request(ControllerCommand::SetFeatureLevel { level }).await? {
-        ControllerReply::Done => to_json(&serde_json::json!({ "level": level })),
-        other => Err(unexpected(&other)),
-    }
+    execute(context, ControllerCommand::SetFeatureLevel { level }).await?;
+    to_json(&serde_json::json!({ "level": level }))
 }
 
 /// Planning a rebalance visits every partition per reassignment. This budget takes about a second.
@@ -135,9 +150,7 @@ pub async fn propose(context: &Context, Propose { aim: goal }: Propose) -> Outco
         BalanceGoal::Drain(node) => drop(require_node(&image, *node)?),
         BalanceGoal::ReplicationFactor(topic, factor) => {
             let nodes = image.nodes().filter(|node| !node.decommissioning).count();
-            if image.topic(topic).is_none() {
-                return Err(Failure::new(Code::NotFound, format!("topic '{topic}' not found")));
-            }
+            require_topic(&image, topic)?;
             if !(1..=nodes).contains(factor) {
                 let message = match factor {
                     0 => "the replication factor must be at least 1".to_owned(),
@@ -174,29 +187,19 @@ pub async fn propose(context: &Context, Propose { aim: goal }: Propose) -> Outco
     to_json(&proposed.collect::<Vec<_>>())
 }
 
+/// Starts a reassignment without waiting for it to complete.
+pub async fn reassign(context: &Context, target: Assignment) -> Outcome {
+    first_error(alter(context, vec![target.into()], false).await?)
+}
+
 /// Starts the valid reassignments and returns an error message for each rejected one.
 pub async fn reassign_each(context: &Context, Assignments { changes }: Assignments) -> Outcome {
     let names: Vec<_> =
         changes.iter().map(|target| format!("{}/{}", target.topic, target.partition)).collect();
-    let change = |target: Assignment| Reassignment {
-        topic: target.topic,
-        partition: target.partition,
-        replicas: Some(target.replicas),
-    };
-    let command = ControllerCommand::AlterReassignments {
-        changes: changes.into_iter().map(change).collect(),
-        allow_factor_change: true,
-        automatic: false,
-    };
-    match context.node.controller_request(command).await? {
-        ControllerReply::Reassignments(results) => {
-            let rejected = names.iter().zip(results);
-            let rejected =
-                rejected.filter_map(|(name, error)| Some(format!("{name}: {}", error?.message)));
-            to_json(&serde_json::json!({ "refused": rejected.collect::<Vec<_>>() }))
-        }
-        other => Err(unexpected(&other)),
-    }
+    let results = alter(context, changes.into_iter().map(Into::into).collect(), false).await?;
+    let rejected = names.iter().zip(results);
+    let rejected = rejected.filter_map(|(name, error)| Some(format!("{name}: {}", error?.message)));
+    to_json(&serde_json::json!({ "refused": rejected.collect::<Vec<_>>() }))
 }
 
 /// Allows the balancer to reassign manually placed partitions.
@@ -217,16 +220,9 @@ pub async fn cancel_all(context: &Context, _: NoArgs) -> Outcome {
     };
     let changes: Vec<Reassignment> =
         all_partitions(&image).filter(|(_, _, p)| p.is_reassigning()).map(cancellation).collect();
-    let allow_factor_change = true;
-    let command =
-        ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic: true };
-    match context.node.controller_request(command).await? {
-        ControllerReply::Reassignments(results) => {
-            let cancelled = results.iter().filter(|error| error.is_none()).count();
-            to_json(&serde_json::json!({ "cancelled": cancelled }))
-        }
-        other => Err(unexpected(&other)),
-    }
+    let results = alter(context, changes, true).await?;
+    let cancelled = results.iter().filter(|error| error.is_none()).count();
+    to_json(&serde_json::json!({ "cancelled": cancelled }))
 }
 
 /// Returns the ongoing reassignments and decommissions, with the bytes left to copy.

@@ -7,14 +7,14 @@ use headrace_cluster::{NodeId, RecoverableLog, ReplicaGroupId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{to_json, Context, Outcome};
+use super::views::require_partition;
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// The replicas to inspect. Without `topic`, those of the controller.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct InspectReplicas {
-    #[serde(default)]
     topic: Option<String>,
     #[serde(default)]
     partition: i32,
@@ -25,7 +25,6 @@ pub struct InspectReplicas {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct SingleMember {
-    #[serde(default)]
     topic: Option<String>,
     #[serde(default)]
     partition: i32,
@@ -48,10 +47,7 @@ fn group(
     partition: i32,
 ) -> Result<ReplicaGroupId, Failure> {
     let Some(topic) = topic else { return Ok(CONTROLLER_GROUP) };
-    let group = context.node.image().partition(topic, partition).map(|state| state.group);
-    group.ok_or_else(|| {
-        Failure::new(Code::NotFound, format!("partition {topic}/{partition} not found"))
-    })
+    Ok(require_partition(&context.node.image(), topic, partition)?.group)
 }
 
 /// Queries the nodes concurrently.
@@ -78,5 +74,5 @@ pub async fn force_single_member(context: &Context, args: SingleMember) -> Outco
     forced.map_err(|reason| {
         Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id))
     })?;
-    to_json(&serde_json::json!({}))
+    done()
 }

@@ -3,7 +3,7 @@
 use headrace_cluster::controller::access::{AccessCommand, RoleChange};
 use serde::Deserialize;
 
-use super::access::{first_error, send_command};
+use super::controller::alter_access;
 use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
@@ -47,5 +47,5 @@ pub async fn alter_role(context: &Context, args: AlterRole) -> Outcome {
 }
 
 async fn alter(context: &Context, change: RoleChange) -> Outcome {
-    first_error(send_command(context, AccessCommand::AlterRoles(vec![change])).await?)
+    alter_access(context, AccessCommand::AlterRoles(vec![change])).await
 }

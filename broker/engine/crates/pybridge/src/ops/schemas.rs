@@ -7,8 +7,9 @@ use headrace_server::{Change, SchemaLookup, SchemaVerdict, SharedLog};
 use headrace_wire::ErrorCode;
 use serde::{Deserialize, Serialize};
 
+use super::client::Wait;
 use super::views::NoArgs;
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 #[derive(Deserialize)]
@@ -85,14 +86,8 @@ pub async fn allocate_id(
     let command = ControllerCommand::AdvanceSchemaId { context: name, highest_used, allocate };
     match context.node.controller_request(command).await? {
         ControllerReply::SchemaId(id) => to_json(&serde_json::json!({ "id": id })),
-        other => Err(super::changes::unexpected(&other)),
+        other => Err(super::controller::unexpected(&other)),
     }
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct Wait {
-    wait_ms: u64,
 }
 
 /// Returns the next schema that produce validation needs looked up, or null on timeout.
@@ -113,11 +108,11 @@ pub async fn complete_lookup(
     LookupResult { question, verdict }: LookupResult,
 ) -> Outcome {
     context.schemas.complete_lookup(question, verdict);
-    to_json(&serde_json::json!({}))
+    done()
 }
 
 /// Invalidates the cached lookups after schemas were deleted.
 pub async fn clear_cache(context: &Context, _: NoArgs) -> Outcome {
     context.schemas.clear_lookup_cache();
-    to_json(&serde_json::json!({}))
+    done()
 }

@@ -8,7 +8,7 @@ use serde::Deserialize;
 
 use super::schemas::{append_to, read_log, Append, ReadFrom};
 use super::views::NoArgs;
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 pub async fn read(context: &Context, from: ReadFrom) -> Outcome {
@@ -30,7 +30,7 @@ pub struct Set {
 /// Replaces the set of running transforms.
 pub async fn set(context: &Context, args: Set) -> Outcome {
     context.transforms.set(&args.command, args.transforms);
-    to_json(&serde_json::json!({}))
+    done()
 }
 
 #[derive(Deserialize)]
@@ -44,7 +44,7 @@ pub struct Check {
 pub async fn check(context: &Context, args: Check) -> Outcome {
     let checked = context.transforms.check(&args.command, &args.setup).await;
     checked.map_err(|reason| Failure::new(Code::InvalidArgument, reason))?;
-    to_json(&serde_json::json!({}))
+    done()
 }
 
 #[derive(Deserialize)]

@@ -4,15 +4,14 @@ use std::collections::BTreeMap;
 
 use headrace_access::{credential, password_matches, SCRAM_MECHANISMS};
 use headrace_cluster::controller::access::{
-    AccessCommand, AccessReply, ScramChange, ScramDeletion, Secret, SessionKey,
-    PER_MECHANISM_CHANGES_LEVEL,
+    AccessCommand, ScramChange, ScramDeletion, Secret, SessionKey, PER_MECHANISM_CHANGES_LEVEL,
 };
-use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::controller::alter_access;
 use super::views::NoArgs;
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 #[derive(Deserialize)]
@@ -21,7 +20,6 @@ pub struct SetPassword {
     user: String,
     password: String,
     /// The SCRAM mechanism; `None` means all.
-    #[serde(default)]
     mechanism: Option<String>,
     /// If true, the user must not exist yet; otherwise it must exist.
     new: bool,
@@ -78,7 +76,7 @@ pub async fn session_keys(context: &Context, _: NoArgs) -> Outcome {
         let random = || context.env.random.next_u64().to_be_bytes();
         let secret = Secret((0..4).flat_map(|_| random()).collect());
         let key = SessionKey { created_ms: now_ms, secret };
-        alter(context, AccessCommand::RenewSessionKey { key, after_ms: made_ms }).await?;
+        alter_access(context, AccessCommand::RenewSessionKey { key, after_ms: made_ms }).await?;
     }
     let hex = |key: &SessionKey| key.secret.0.iter().map(|byte| format!("{byte:02x}")).collect();
     to_json(&context.node.image().session_keys().iter().map(hex).collect::<Vec<String>>())
@@ -114,14 +112,15 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
         let deletion = |mechanism| ScramDeletion { user: args.user.clone(), mechanism };
         let deletions = obsolete.map(deletion).collect();
         let upsertions = chosen.iter().copied().map(change).collect();
-        alter(context, AccessCommand::AlterScram { deletions, upsertions }).await?;
+        alter_access(context, AccessCommand::AlterScram { deletions, upsertions }).await?;
     } else {
         for mechanism in obsolete {
             delete_credential(context, &args.user, mechanism).await?;
         }
         for &mechanism in &chosen {
             let upsertions = vec![change(mechanism)];
-            alter(context, AccessCommand::AlterScram { deletions: Vec::new(), upsertions }).await?;
+            alter_access(context, AccessCommand::AlterScram { deletions: Vec::new(), upsertions })
+                .await?;
         }
     }
     to_json(&serde_json::json!({ "changed": true }))
@@ -151,9 +150,9 @@ fn check_password(context: &Context, args: &SetPassword) -> bool {
 }
 
 /// Deletes one credential per command, because release 0.1.0 accepts no more.
-async fn delete_credential(context: &Context, user: &str, mechanism: i8) -> Result<(), Failure> {
+async fn delete_credential(context: &Context, user: &str, mechanism: i8) -> Outcome {
     let deletions = vec![ScramDeletion { user: user.to_owned(), mechanism }];
-    alter(context, AccessCommand::AlterScram { deletions, upsertions: Vec::new() }).await
+    alter_access(context, AccessCommand::AlterScram { deletions, upsertions: Vec::new() }).await
 }
 
 /// Deletes a user. Its connections are closed at their next request.
@@ -165,21 +164,9 @@ pub async fn delete_user(context: &Context, args: User) -> Outcome {
     for mechanism in existing {
         delete_credential(context, &args.user, mechanism).await?;
     }
-    to_json(&serde_json::json!({}))
+    done()
 }
 
 fn user_not_found(user: &str) -> Failure {
     Failure::new(Code::NotFound, format!("user {user:?} not found"))
-}
-
-async fn alter(context: &Context, command: AccessCommand) -> Result<(), Failure> {
-    match context.node.controller_request(ControllerCommand::Access(command)).await? {
-        ControllerReply::Access(AccessReply::Results(results)) => {
-            match results.into_iter().flatten().next() {
-                Some(error) => Err(error.into()),
-                None => Ok(()),
-            }
-        }
-        other => Err(super::changes::unexpected(&other)),
-    }
 }

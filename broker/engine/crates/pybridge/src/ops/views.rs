@@ -7,7 +7,9 @@ use headrace_cluster::controller::health::{self, ClusterView, Leadership};
 use headrace_cluster::controller::properties::{
     describe_cluster, describe_topic, ConfigEntry, ConfigSource,
 };
-use headrace_cluster::image::{Image, NodeId, NodeInfo, ReplicaGroupId, Topic as TopicInfo};
+use headrace_cluster::image::{
+    Image, NodeId, NodeInfo, Partition, ReplicaGroupId, Topic as TopicInfo,
+};
 use headrace_cluster::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -52,7 +54,6 @@ pub struct Probe {
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Partitions {
-    #[serde(default)]
     topic: Option<String>,
 }
 
@@ -143,10 +144,22 @@ pub async fn partitions(context: &Context, args: Partitions) -> Outcome {
     to_json(&states)
 }
 
-fn require_topic<'a>(image: &'a Image, name: &str) -> Result<&'a Arc<TopicInfo>, Failure> {
+pub(super) fn require_topic<'a>(
+    image: &'a Image,
+    name: &str,
+) -> Result<&'a Arc<TopicInfo>, Failure> {
     image
         .topic(name)
         .ok_or_else(|| Failure::new(Code::NotFound, format!("topic '{name}' not found")))
+}
+
+pub(super) fn require_partition<'a>(
+    image: &'a Image,
+    topic: &str,
+    index: i32,
+) -> Result<&'a Partition, Failure> {
+    let not_found = || Failure::new(Code::NotFound, format!("partition {topic}/{index} not found"));
+    image.partition(topic, index).ok_or_else(not_found)
 }
 
 #[derive(Serialize, JsonSchema)]
