@@ -12,8 +12,8 @@ use std::collections::BTreeSet;
 use std::io;
 
 use wasmi::{
-    Caller, Engine, Error, Extern, ExternType, Linker, Memory, Module, Store, StoreLimits,
-    StoreLimitsBuilder, Val, ValType,
+    Caller, Engine, Error, Extern, ExternType, FuncType, Linker, Memory, Module, Store,
+    StoreLimits, StoreLimitsBuilder, Val, ValType,
 };
 
 use crate::feed::Feed;
@@ -51,6 +51,8 @@ struct Host {
     /// Set when the connection to the node fails.
     io_error: Option<io::Error>,
 }
+
+type HostCaller<'c> = Caller<'c, Host>;
 
 impl Host {
     fn disconnected(&mut self, error: io::Error) -> Error {
@@ -160,13 +162,11 @@ fn add_unsupported(linker: &mut Linker<Host>, module: &Module) -> Result<(), Str
         if is_known || !seen.insert((namespace, name)) {
             continue;
         }
-        let ExternType::Func(function) = import.ty() else {
+        let is_stubbed = |f: &&FuncType| namespace == WASI && f.results() == [ValType::I32];
+        let Some(function) = import.ty().func().filter(is_stubbed) else {
             return Err(format!("unsupported import {namespace}.{name}"));
         };
-        if namespace != WASI || function.results() != [ValType::I32] {
-            return Err(format!("unsupported import {namespace}.{name}"));
-        }
-        let stub = |_: Caller<'_, Host>, _: &[Val], results: &mut [Val]| {
+        let stub = |_: HostCaller<'_>, _: &[Val], results: &mut [Val]| {
             results[0] = Val::I32(system::UNSUPPORTED);
             Ok(())
         };
@@ -176,7 +176,7 @@ fn add_unsupported(linker: &mut Linker<Host>, module: &Module) -> Result<(), Str
     Ok(())
 }
 
-fn memory(caller: &Caller<'_, Host>) -> Result<Memory, Error> {
+fn memory(caller: &HostCaller<'_>) -> Result<Memory, Error> {
     let export = caller.get_export("memory").and_then(Extern::into_memory);
     export.ok_or_else(|| Error::new("the module has no memory"))
 }
@@ -186,14 +186,14 @@ fn out_of_bounds() -> Error {
 }
 
 /// Copies bytes from the module's memory.
-fn read(caller: &Caller<'_, Host>, address: i32, length: i32) -> Result<Vec<u8>, Error> {
+fn read(caller: &HostCaller<'_>, address: i32, length: i32) -> Result<Vec<u8>, Error> {
     let (address, length) = (address as u32 as usize, length as u32 as usize);
     let data = memory(caller)?.data(caller);
     let bytes = address.checked_add(length).and_then(|end| data.get(address..end));
     bytes.map(<[u8]>::to_vec).ok_or_else(out_of_bounds)
 }
 
-fn write(caller: &mut Caller<'_, Host>, address: i32, bytes: &[u8]) -> Result<(), Error> {
+fn write(caller: &mut HostCaller<'_>, address: i32, bytes: &[u8]) -> Result<(), Error> {
     memory(caller)?.write(caller, address as u32 as usize, bytes).map_err(|_| out_of_bounds())
 }
 

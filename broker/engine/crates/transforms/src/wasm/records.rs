@@ -6,9 +6,9 @@
 use headrace_wire::batch::advance_sequence;
 use headrace_wire::Reader;
 use wasmi::errors::LinkerError;
-use wasmi::{Caller, Error, Linker};
+use wasmi::{Error, Linker};
 
-use super::{memory, out_of_bounds, payload, read, write, Host, TRANSFORM};
+use super::{payload, read, write, Host, HostCaller, TRANSFORM, VERSIONS};
 
 /// There is no current record.
 const NONE: i32 = -1;
@@ -30,10 +30,9 @@ pub(super) const NAMES: &[&str] = &[
     "write_record",
     "write_record_with_options",
 ];
-type HostCaller<'c> = Caller<'c, Host>;
 
 pub(super) fn link(linker: &mut Linker<Host>) -> Result<(), LinkerError> {
-    for version in &NAMES[..2] {
+    for version in VERSIONS {
         linker.func_wrap(TRANSFORM, version, || {})?;
     }
     linker.func_wrap(TRANSFORM, "read_batch_header", read_batch_header)?;
@@ -88,9 +87,8 @@ fn read_batch_header(
         (producer_epoch, &batch.producer_epoch.to_le_bytes()),
         (base_sequence, &sequence.to_le_bytes()),
     ];
-    let memory = memory(&caller)?;
     for (address, bytes) in fields {
-        memory.write(&mut caller, address as u32 as usize, bytes).map_err(|_| out_of_bounds())?;
+        write(&mut caller, address, bytes)?;
     }
     Ok(i32::try_from(size).unwrap_or(i32::MAX))
 }

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 
 use headrace_wire::Writer;
 use wasmi::errors::LinkerError;
-use wasmi::{Caller, Error, Linker};
+use wasmi::{Error, Linker};
 
-use super::{read, write, Host, REGISTRY};
+use super::{read, write, Host, HostCaller, REGISTRY};
 use crate::messages::{Schema, SchemaQuery};
 
 const SUCCESS: i32 = 0;
@@ -28,8 +28,6 @@ pub(super) const NAMES: &[&str] = &[
     "get_schema_subject",
     "create_subject_schema",
 ];
-
-type HostCaller<'c> = Caller<'c, Host>;
 
 /// Recent lookups, as encoded schemas or error codes.
 #[derive(Default)]

@@ -3,9 +3,9 @@
 //! Nothing depends on the host, so a transform behaves the same on every node.
 
 use wasmi::errors::LinkerError;
-use wasmi::{Caller, Error, Linker};
+use wasmi::{Error, Linker};
 
-use super::{read, write, Host, WASI};
+use super::{read, write, Host, HostCaller, WASI};
 use crate::messages::Setup;
 
 /// WASI's ENOSYS.
@@ -35,8 +35,6 @@ pub(super) const NAMES: &[&str] = &[
     "poll_oneoff",
     "proc_exit",
 ];
-
-type HostCaller<'c> = Caller<'c, Host>;
 
 pub(super) struct System {
     arguments: Vec<String>,
