@@ -29,6 +29,11 @@ take!(i32, i32, get_i32);
 take!(u64, u64, get_u64);
 take!(i64, i64, get_i64);
 
+/// Reads an index, file position or sequence number. Its limit keeps arithmetic from overflowing.
+pub(crate) fn counter(input: &mut Bytes) -> Decoded<u64> {
+    u64::try_from(i64(input)?).map_err(|_| Malformed)
+}
+
 /// Reads a byte string with a u32 length prefix.
 pub(crate) fn bytes(input: &mut Bytes) -> Decoded<Bytes> {
     let len = u32(input)? as usize;
@@ -69,7 +74,8 @@ pub(crate) fn put_meta(out: &mut BytesMut, meta: LogMeta) {
 
 /// Reads a log start without application state.
 pub(crate) fn start_position(input: &mut Bytes) -> Decoded<LogStart> {
-    Ok(LogStart { index: u64(input)?, term: u64(input)?, offset: i64(input)?, app: Bytes::new() })
+    let LogEnd { index, term, offset } = end(input)?;
+    Ok(LogStart { index, term, offset, app: Bytes::new() })
 }
 
 pub(crate) fn put_start_position(out: &mut BytesMut, start: &LogStart) {
@@ -90,7 +96,7 @@ pub(crate) fn put_start(out: &mut BytesMut, start: &LogStart) {
 }
 
 pub(crate) fn end(input: &mut Bytes) -> Decoded<LogEnd> {
-    Ok(LogEnd { index: u64(input)?, term: u64(input)?, offset: i64(input)? })
+    Ok(LogEnd { index: counter(input)?, term: u64(input)?, offset: i64(input)? })
 }
 
 pub(crate) fn put_end(out: &mut BytesMut, end: LogEnd) {
@@ -136,6 +142,15 @@ mod tests {
         }
         for len in 0..encoded.len() {
             assert_eq!(verify_checksum(encoded.slice(..len)), Err(Malformed), "length {len}");
+        }
+    }
+
+    #[test]
+    fn an_index_that_could_overflow_is_rejected() {
+        for (index, is_valid) in [(u64::MAX / 2, true), (u64::MAX / 2 + 1, false)] {
+            let mut out = BytesMut::new();
+            put_start_position(&mut out, &LogStart { index, ..LogStart::default() });
+            assert_eq!(start_position(&mut out.freeze()).is_ok(), is_valid);
         }
     }
 

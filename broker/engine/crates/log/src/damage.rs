@@ -8,7 +8,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::{self, BatchHeader};
 
@@ -347,19 +347,25 @@ impl LenientReader {
 
     fn after_length(&self) -> Option<Walker> {
         let (position, index) = (self.walker.position(), self.walker.index());
-        let (next, _) = self.batch_after(position, index)?;
-        Some(self.walk(next, index + 1, None))
+        let (next, offset) = self.batch_after(position, index, self.walker.offset()?)?;
+        Some(self.walk(next, index + 1, Some(offset)))
     }
 
     /// Returns the position and offset of the batch after a corrupt one, if the length field leads
-    /// to a valid batch.
-    pub(crate) fn batch_after(&self, damaged_at: u64, index: u64) -> Option<(u64, i64)> {
-        let mut length = [0; 4];
-        self.file.read_exact_at(&mut length, damaged_at + 8).ok()?;
-        let length = u64::from(u32::from_be_bytes(length));
-        let next = damaged_at + batch::PREFIX_BYTES as u64 + length;
-        let entry = self.walk(next, index + 1, None).next().ok()??;
-        Some((next, entry.header.base_offset))
+    /// to a valid batch. The CRC does not cover that batch's base offset, so either the corrupt
+    /// batch's header or the following batch must confirm it.
+    pub(crate) fn batch_after(&self, at: u64, index: u64, offset: i64) -> Option<(u64, i64)> {
+        let header = self.file.read_vec_at(batch::HEADER_BYTES, at).ok()?;
+        let field = |position: usize| (&header[position..]).get_i32();
+        let (length, last_offset_delta, record_count) = (field(8), field(23), field(57));
+        let next = at + batch::PREFIX_BYTES as u64 + u64::try_from(length).ok()?;
+        let mut walker = self.walk(next, index + 1, None);
+        let base_offset = walker.next_stored().ok()??.headers.first()?.base_offset;
+        let span = i32::try_from(base_offset.checked_sub(offset)?).ok().filter(|&n| n >= 0)?;
+        let is_confirmed = span - 1 == last_offset_delta
+            || span == record_count
+            || matches!(walker.next_stored(), Ok(Some(_)));
+        is_confirmed.then_some((next, base_offset))
     }
 
     fn at_next_mark(&self) -> Option<Walker> {

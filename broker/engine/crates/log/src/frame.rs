@@ -84,7 +84,7 @@ impl Change {
             1 => Change::Create(codec::meta(input)?),
             2 => Change::Remove,
             3 => {
-                let (index, term) = (codec::u64(input)?, codec::u64(input)?);
+                let (index, term) = (codec::counter(input)?, codec::u64(input)?);
                 Change::Append(LogEntry { index, term, batch: codec::bytes(input)? })
             }
             4 => Change::Hard(codec::hard_state(input)?),
@@ -97,7 +97,7 @@ impl Change {
                 start: codec::start_position(input)?,
                 end: match kind {
                     SHORT_BASELINE => {
-                        LogEnd { index: codec::u64(input)?, term: UNKNOWN_TERM, offset: -1 }
+                        LogEnd { index: codec::counter(input)?, term: UNKNOWN_TERM, offset: -1 }
                     }
                     _ => codec::end(input)?,
                 },

@@ -104,14 +104,19 @@ impl JournalFile {
             return Ok(journal);
         }
         journal.is_damaged = true;
-        let mut seq = [0; 8];
-        if journal.file.read_exact_at(&mut seq, journal.layout.first + 8).is_ok() {
-            journal.seq = u64::from_be_bytes(seq);
-            if journal.read_round(journal.layout.first, allocated)?.is_none() {
-                journal.seq = 0;
-            }
-        }
+        journal.seq = journal.first_round_seq()?;
         Ok(journal)
+    }
+
+    /// Returns the sequence number that the first round carries, or 0 if that round is invalid.
+    pub(crate) fn first_round_seq(&self) -> Result<u64, StoreError> {
+        let mut seq = [0; 8];
+        if self.file.read_exact_at(&mut seq, self.layout.first + 8).is_err() {
+            return Ok(0);
+        }
+        let seq = u64::from_be_bytes(seq);
+        let probe = JournalFile { path: self.path.clone(), file: self.file.clone(), seq, ..*self };
+        Ok(probe.read_round(self.layout.first, self.allocated)?.map_or(0, |_| seq))
     }
 
     fn read_header(head: Bytes) -> Option<(Layout, u64)> {
@@ -119,7 +124,7 @@ impl JournalFile {
         let magic = head.split_to(8);
         let version = codec::u16(&mut head).ok()?;
         let layout = Layout::of(version).filter(|_| magic == MAGIC[..])?;
-        Some((layout, codec::u64(&mut head).ok()?))
+        Some((layout, codec::counter(&mut head).ok()?))
     }
 
     /// Makes a spare file active. The header becomes durable with the first round.
@@ -254,10 +259,10 @@ impl JournalFile {
         let mut from = Bytes::from(head.clone());
         let fields = (|| {
             let (magic, crc) = (codec::u32(&mut from)?, codec::u32(&mut from)?);
-            let (seq, number) = (codec::u64(&mut from)?, codec::u64(&mut from)?);
+            let (seq, number) = (codec::counter(&mut from)?, codec::counter(&mut from)?);
             Ok::<_, codec::Malformed>((magic, crc, seq, number, codec::u32(&mut from)?))
         })();
-        let (magic, crc, seq, number, size) = fields.expect("the round header is 32 bytes");
+        let Ok((magic, crc, seq, number, size)) = fields else { return Ok(None) };
         let fits = position + ROUND_HEADER_BYTES + u64::from(size) <= len;
         if magic != ROUND_MAGIC || seq != self.seq || !fits {
             return Ok(None);

@@ -121,9 +121,44 @@ impl Journal {
         }
         Ok(next.unwrap_or(1))
     }
+
+    /// Returns the sequence number to continue with. It may repeat that of a lost file, so this
+    /// removes the spare files whose stale rounds could become valid again.
+    fn next_seq(&mut self, disk: &dyn Disk, dir: &Path) -> Result<u64, StoreError> {
+        let mut next = self.live.last().map_or(1, |file| file.seq + 1);
+        if self.damage.is_some() {
+            // New files are named after their sequence number, and must not replace damaged ones.
+            let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
+            let numbers = names.iter().filter_map(|name| name.split(['-', '.']).next());
+            next = numbers.flat_map(str::parse::<u64>).fold(next, |next, n| next.max(n + 1));
+        }
+        for file in std::mem::take(&mut self.spare) {
+            if self.damage.is_none() && file.first_round_seq()? < next {
+                self.spare.push(file);
+                continue;
+            }
+            disk.remove_file(&file.path).map_err(StoreError::io("remove", &file.path))?;
+            disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
+        }
+        Ok(next)
+    }
 }
 
 pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
+    let mut rescanned = Vec::new();
+    loop {
+        match try_recover(disk, dir) {
+            // A truncation met corruption that an index file hid. It has removed that index file,
+            // so the next attempt scans the segment and reports the log as damaged.
+            Err(StoreError::Corrupt { path, .. }) if !rescanned.contains(&path) => {
+                rescanned.push(path);
+            }
+            result => return result,
+        }
+    }
+}
+
+fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
     let journal_dir = dir.join("journal");
     let mut journal = Journal::open(disk, &journal_dir)?;
     let logs_dir = dir.join("groups");
@@ -150,8 +185,8 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
         tracing::error!(dir = %dir.display(), why = reason, "the journal is damaged");
         replay.mark_ends_unknown(&log_dirs)?;
     }
+    let next_journal_seq = journal.next_seq(disk, &journal_dir)?;
     let Journal { live, mut spare, broken, .. } = journal;
-    let next_journal_seq = live.last().map_or(1, |file| file.seq + 1);
     let (logs, report) = replay.finish(&log_dirs, &live)?;
     let fresh = match spare.pop() {
         Some(file) => file,

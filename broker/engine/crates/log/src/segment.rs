@@ -66,7 +66,7 @@ impl Header {
         Ok(Header {
             meta: codec::meta(&mut data)?,
             base_offset: codec::i64(&mut data)?,
-            base_index: codec::u64(&mut data)?,
+            base_index: codec::counter(&mut data)?,
             base_term: codec::u64(&mut data)?,
             cleaned_ms: u64::from(codec::u16(&mut data)?) << 32 | u64::from(codec::u32(&mut data)?),
         })
@@ -203,25 +203,29 @@ impl SegmentState {
         if from.len() < 8 || from.split_to(8) != INDEX_MAGIC[..] || codec::u16(from)? != VERSION {
             return Err(Malformed);
         }
-        let (len, next_index) = (codec::u64(from)?, codec::u64(from)?);
-        let (interval_bytes, next_mark_at) = (codec::u64(from)?, codec::u64(from)?);
+        let (len, next_index) = (codec::counter(from)?, codec::counter(from)?);
+        let (interval_bytes, next_mark_at) = (codec::counter(from)?, codec::counter(from)?);
         let next_offset = codec::i64(from)?;
         let (max_timestamp_ms, first_timestamp_ms) = (codec::i64(from)?, codec::i64(from)?);
         let marks = (0..codec::u32(from)?)
             .map(|_| {
                 Ok(IndexEntry {
-                    index: codec::u64(from)?,
+                    index: codec::counter(from)?,
                     offset: codec::i64(from)?,
-                    position: codec::u64(from)?,
+                    position: codec::counter(from)?,
                     max_before_ms: codec::i64(from)?,
                 })
             })
             .collect::<Decoded<Vec<_>>>()?;
+        let fits = |position| (HEADER_BYTES..=len).contains(&position);
+        if !fits(len) || marks.iter().any(|mark| !fits(mark.position) || mark.index > next_index) {
+            return Err(Malformed);
+        }
         let terms = (0..codec::u32(from)?)
             .map(|_| {
                 Ok(TermStart {
                     term: codec::u64(from)?,
-                    index: codec::u64(from)?,
+                    index: codec::counter(from)?,
                     offset: codec::i64(from)?,
                 })
             })
@@ -685,7 +689,10 @@ impl Segment {
                     let stored = frame.stored();
                     kept.record_stored(stored.bytes.len(), &stored.headers);
                 }
-                Next::TooLarge | Next::End => panic!("index is beyond the segment"),
+                Next::TooLarge | Next::End => {
+                    let (path, reason) = (self.path.clone(), format!("entry {index} is missing"));
+                    return Err(StoreError::Corrupt { path, position: kept.len, reason });
+                }
             }
         }
         // Keep the in-memory terms, because the epochs just read are not covered by a CRC.
@@ -706,8 +713,8 @@ impl Segment {
         if self.header.cleaned_ms > 0 {
             return None; // It may be a pack with any number of entries.
         }
-        let (next, offset) =
-            LenientReader::for_segment(self).batch_after(kept.len, kept.next_index)?;
+        let reader = LenientReader::for_segment(self);
+        let (next, offset) = reader.batch_after(kept.len, kept.next_index, kept.next_offset)?;
         self.flag_suspect();
         (kept.len, kept.next_index, kept.next_offset) = (next, kept.next_index + 1, offset);
         // The batch's timestamps are unknown. Use the segment's so that retention is not early.

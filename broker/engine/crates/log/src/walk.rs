@@ -108,6 +108,11 @@ impl Walker {
         self.cursor.index - self.unpacked.len() as u64
     }
 
+    /// Returns the base offset that the next stored batch or pack must have, if it is known.
+    pub(crate) fn offset(&self) -> Option<i64> {
+        self.cursor.offset
+    }
+
     /// Returns the next batch, or `None` at the end. Fails with `Corrupt` for an invalid batch.
     pub(crate) fn next(&mut self) -> Result<Option<LocatedBatch>, StoreError> {
         match self.next_within(usize::MAX)? {

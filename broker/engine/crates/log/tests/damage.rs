@@ -407,3 +407,115 @@ fn no_journal_fault_removes_segments_after_a_leader_change() {
         }
     }
 }
+
+fn overwrite(sim: &SimEnv, path: &Path, position: u64, data: &[u8]) {
+    let file = sim.disk.open(path, OpenMode::ReadWrite).unwrap();
+    file.write_all_at(data, position).and_then(|()| file.sync_data()).unwrap();
+}
+
+/// Returns the journal files that are in use. The others have a blank header.
+fn live_journal_files(sim: &SimEnv) -> Vec<PathBuf> {
+    let dir = Path::new("/d/shard-0/journal");
+    let paths = sim.disk.list(dir).unwrap().into_iter().map(|name| dir.join(name));
+    let first_byte = |path: &Path| sim.disk.open(path, OpenMode::Read)?.read_vec_at(1, 0);
+    paths.filter(|path| first_byte(path).is_ok_and(|byte| byte != [0])).collect()
+}
+
+#[test]
+fn stale_rounds_in_a_recycled_journal_file_are_never_replayed() {
+    let sim = SimEnv::new(1);
+    let (mut store, _) = open(&sim);
+    store.create_log(LOG, LogMeta::default(), config()).unwrap();
+    write_term(&mut store, 1, TERM - 1);
+    // Only the last journal file has the entry that replaces the end of the log.
+    store.stage(LOG, vec![entry(ENTRIES, END.offset - 2)], None).unwrap();
+    store.flush_and_close().unwrap();
+    live_journal_files(&sim).iter().for_each(|path| sim.disk.remove_file(path).unwrap());
+    for start in 1..=2 {
+        sim.disk.kill();
+        let (store, _) = open(&sim);
+        assert_eq!(store.log(LOG).map(|log| log.end()), Some(END), "start {start}");
+    }
+}
+
+#[test]
+fn a_new_journal_file_does_not_take_the_name_of_a_damaged_one() {
+    let sim = SimEnv::new(1);
+    let (mut store, _) = open(&sim);
+    store.create_log(LOG, LogMeta::default(), config()).unwrap();
+    write_term(&mut store, 1, TERM);
+    drop(store);
+    sim.disk.kill();
+    // Neither the header nor the first round reveals the file's sequence number.
+    live_journal_files(&sim).iter().for_each(|path| overwrite(&sim, path, 0, &[0xff; 8192]));
+    let (mut store, report) = open(&sim);
+    assert!(report.journal.is_some());
+    let vote = HardState { term: TERM + 1, vote: 2, commit: 0 };
+    store.stage(LOG, Vec::new(), Some(vote)).unwrap();
+    round(&mut store);
+    drop(store);
+    sim.disk.kill();
+    let (store, report) = open(&sim);
+    assert_eq!((report.journal, store.hard_state(LOG)), (None, vote));
+}
+
+#[test]
+fn an_interrupted_truncation_of_a_corrupt_segment_is_reported_as_damage() {
+    let sim = populated_env();
+    let path = segments(&sim).pop().unwrap();
+    let (mut store, _) = open(&sim);
+    let checkpoint = |store: &mut Store| {
+        let mut job = store.take_checkpoint().unwrap();
+        job.run();
+        store.checkpoint_done(job).unwrap();
+    };
+    // Switch to a preallocated journal file, so that the next checkpoint syncs the segments.
+    checkpoint(&mut store);
+    store.stage(LOG, Vec::new(), Some(store.hard_state(LOG))).unwrap();
+    round(&mut store);
+    let index = first_index(&path) + 1;
+    let offset = 2 * (index as i64 - 1);
+    let mut batch = entry(index, offset).batch.to_vec();
+    stamp(&mut batch, offset, TERM as i32 + 1);
+    let conflict = LogEntry { index, term: TERM + 1, batch: batch.into() };
+    store.stage(LOG, vec![conflict], None).unwrap();
+    // The checkpoint writes the index file, but the truncation's round is lost.
+    checkpoint(&mut store);
+    drop(store);
+    sim.disk.kill();
+    overwrite(&sim, &path, 64, &[0; 20]);
+    let (store, _) = open(&sim);
+    assert_eq!(store.damage(LOG), Some(END));
+}
+
+/// One range of garbage covers the end of a batch and the base offset of the next.
+#[test]
+fn salvage_does_not_trust_the_base_offset_after_a_corrupt_batch() {
+    for wrong_offset in [1_000, 1i64 << 40] {
+        let sim = populated_env();
+        let path = segments(&sim).swap_remove(1);
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        let garbage = [&[0xff; 4][..], &wrong_offset.to_be_bytes()].concat();
+        overwrite(&sim, &path, epoch_at(&sim, &path, 2) - 16, &garbage);
+        let (mut store, _) = open(&sim);
+        store.salvage(LOG).unwrap();
+        assert_eq!(store.log(LOG).unwrap().end_offset(), END.offset);
+        let missing = store.missing(LOG);
+        let is_lost = |index: u64| (missing[0].0..missing[0].1).contains(&(2 * (index as i64 - 1)));
+        assert_eq!(records(&store), all_but(is_lost));
+    }
+}
+
+#[test]
+fn an_index_file_that_points_outside_its_segment_is_ignored() {
+    const FIRST_POSITION_AT: usize = 86;
+    let sim = populated_env();
+    let path = segments(&sim)[1].with_extension("idx");
+    let file = sim.disk.open(&path, OpenMode::Read).unwrap();
+    let mut index = file.read_vec_at(file.len().unwrap() as usize - 4, 0).unwrap();
+    index[FIRST_POSITION_AT..][..8].copy_from_slice(&(1u64 << 40).to_be_bytes());
+    index.extend((!crc32c::crc32c(&index)).to_be_bytes());
+    overwrite(&sim, &path, 0, &index);
+    let (store, report) = open(&sim);
+    assert_eq!((report.damaged, records(&store)), (vec![], all_but(|_| false)));
+}
