@@ -19,7 +19,7 @@ pub use parse::ParseError;
 use record::FieldValue;
 pub(super) use record::{strip_schema_prefix, RecordView};
 
-/// Maximum filter length in bytes.
+/// Maximum filter length in characters.
 const MAX_LENGTH: usize = 1_000;
 
 /// A parsed search filter.
@@ -101,15 +101,18 @@ impl Filter {
     /// # Errors
     /// Fails if the input is too long or is a malformed condition.
     pub fn parse(input: &str) -> Result<Filter, ParseError> {
-        if input.len() > MAX_LENGTH {
+        if input.chars().nth(MAX_LENGTH).is_some() {
             return Err(ParseError {
                 position: MAX_LENGTH,
                 message: format!("the filter is longer than {MAX_LENGTH} characters"),
             });
         }
+        let indent = input.chars().take_while(|c| c.is_whitespace()).count();
+        let in_input =
+            |error: ParseError| ParseError { position: indent + error.position, ..error };
         Ok(Filter(match input.trim() {
             "" => Kind::All,
-            text => match parse::condition(text)? {
+            text => match parse::condition(text).map_err(in_input)? {
                 Some(condition) => Kind::Condition(condition),
                 None => Kind::Text(Box::new(Finder::new(parse::unquoted(text)).into_owned())),
             },

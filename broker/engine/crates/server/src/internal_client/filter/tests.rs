@@ -87,6 +87,7 @@ fn other_input_is_a_substring_search() {
 fn parse_errors_report_position() {
     for (input, position, reason) in [
         ("value.total >> 5", 13, "a value"),
+        ("  value.total >> 5", 15, "a value"),
         ("value.total = ", 13, "a value"),
         ("value.total 5", 12, "expected ="),
         ("value.a = 1 value.b = 2", 12, "and, or"),
@@ -103,6 +104,7 @@ fn parse_errors_report_position() {
     let deep = format!("{}value.a = 1", "(".repeat(400));
     assert!(Filter::parse(&deep).expect_err("deep").message.contains("too many"));
     assert!(Filter::parse(&"x".repeat(1_001)).is_err());
+    assert!(Filter::parse(&"é".repeat(1_000)).is_ok(), "the limit counts characters");
 }
 
 #[test]
