@@ -115,6 +115,7 @@ def test_sbom_lists_packages_crates_and_linked_libraries():
     parts = json.loads((ROOT / "build/stage/usr/share/doc/headrace/parts.cdx.json").read_text())
     versioned = {part["purl"].split("@")[0] for part in parts["components"] if "version" in part}
     assert {"pkg:pypi/fastapi", "pkg:cargo/tokio", "pkg:cargo/jiter"} <= versioned
+    assert "pkg:cargo/libfuzzer-sys" not in versioned
     assert {f"pkg:generic/{name}" for name in ("openssl", "zlib", "htmx")} <= versioned
     names = {part["name"] for part in parts["components"]}
     packages = {"libbz2": "bzip2", "libcrypto": "openssl", "libssl": "openssl", "libz": "libzlib"}
