@@ -87,7 +87,7 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 		.mypy_cache .ruff_cache .pytest_cache
 
 ##@ Tests and benchmarks
-.PHONY: test test-long test-tools tidy test-rust test-python test-hosts test-kube compat sim flames
+.PHONY: test test-long test-tools tidy test-rust test-python test-hosts test-kube compat sim fuzz flames
 .PHONY: bench bench-proxy bench-console bench-transforms
 # test-python is mostly idle, so the Rust checks run in parallel with it.
 test: build test-tools docs ## run the checks required before merging (see also test-hosts)
@@ -109,7 +109,8 @@ tidy: build test-tools ## check formatting, lints, types and repository conventi
 	shellcheck $$(git ls-files -co --exclude-standard | xargs -r -d '\n' grep -lsE \
 		'^#!.*\b(ba)?sh\b' -- | grep -v '\.j2$$')
 	$(PY) -m pytest tests/tidy
-	cd $(ENGINE) && $(CARGO) clippy --release --locked --all-targets -- -D warnings
+	cd $(ENGINE) && $(CARGO) clippy --release --locked --all-targets \
+		--features headrace-fuzz/libfuzzer -- -D warnings
 	CARGO_TARGET_DIR=$(HEADRACE_CACHE)/rdkafka $(CARGO) clippy --release --locked \
 		--manifest-path tests/clients/rdkafka/Cargo.toml -- -D warnings
 	CARGO_TARGET_DIR=$(HEADRACE_CACHE)/rdkafka $(CARGO) clippy --release --locked \
@@ -144,7 +145,7 @@ test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster 
 	@# Repeat two tests on IPv6-only hosts.
 	HEADRACE_KUBE_IPV6=1 $(PY) -m pytest tests/kube -k 'default_values or deleted_pods'
 
-test-long: build ## run long fault tests and randomized tests with a fresh seed (about an hour)
+test-long: build ## run long fault tests, randomized tests with a fresh seed and fuzzing (75 min)
 	@tools/setup test
 	@export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}; \
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
@@ -152,6 +153,11 @@ test-long: build ## run long fault tests and randomized tests with a fresh seed 
 	{ $(PY) -m pytest tests -m 'long or random' && cd $(ENGINE) && \
 		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 cargo test --release --locked --workspace; } || \
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
+	@$(MAKE) --no-print-directory fuzz
+
+fuzz: setup ## fuzz the parsers and log recovery; FUZZ=TARGET selects one, FUZZ_SECONDS=60 for each
+	$(call heading,fuzz (the first build takes about 5 minutes))
+	@tools/fuzz
 
 compat: build ## download third-party client test suites and run them against Headrace (slow)
 	@tools/setup test

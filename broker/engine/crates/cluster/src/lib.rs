@@ -32,3 +32,13 @@ pub use partition::{
 };
 pub use rpc::transport::RpcTls;
 pub use shard::{PartitionHandle, ReadResult};
+
+/// The RPC encodings, exported for the fuzz targets only.
+#[doc(hidden)]
+pub mod rpc_codec {
+    pub use crate::rpc::frame::{kind, read_frame, write_frame, MAX_FRAME_BYTES, PREFACE};
+    pub use crate::rpc::gossip::Gossip;
+    pub use crate::rpc::heartbeat;
+    pub use crate::rpc::hello::{receive as receive_hello, Hello};
+    pub use crate::rpc::messages::{Request, Response};
+}

@@ -15,9 +15,9 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 
 /// The connection preface: `HRR` and the protocol version.
-pub(crate) const PREFACE: &[u8; 4] = b"HRR\x01";
+pub const PREFACE: &[u8; 4] = b"HRR\x01";
 /// Must not change, because all releases have to agree on it.
-pub(crate) const MAX_FRAME_BYTES: usize = 136 << 20;
+pub const MAX_FRAME_BYTES: usize = 136 << 20;
 const _: () = assert!(crate::MAX_REPLICATED_BATCH_BYTES < MAX_FRAME_BYTES);
 /// A write fails if it makes no progress for this long.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
@@ -29,7 +29,7 @@ const HEADER_BYTES: usize = 8;
 /// Parts up to this size are coalesced before they are written.
 const GATHER_BYTES: usize = 4 << 10;
 
-pub(crate) mod kind {
+pub mod kind {
     pub const HELLO: u8 = 1;
     pub const WELCOME: u8 = 2;
     pub const REJECTED: u8 = 3;
@@ -58,7 +58,7 @@ fn invalid(reason: String) -> io::Error {
 ///
 /// # Errors
 /// `InvalidData` for an oversized or corrupt frame, or a socket error.
-pub(crate) async fn read_frame(
+pub async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
 ) -> io::Result<(u8, Bytes)> {
@@ -171,7 +171,7 @@ impl Buf for Chunks {
 }
 
 /// Writes one frame and returns its size.
-pub(crate) async fn write_frame(
+pub async fn write_frame(
     stream: &mut (impl AsyncWrite + Unpin),
     kind: u8,
     parts: &[Bytes],

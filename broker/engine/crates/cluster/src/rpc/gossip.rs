@@ -18,7 +18,7 @@ const MAX_IN_SYNC: u64 = 1024;
 const MAX_REASON_BYTES: usize = 1024;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Gossip {
+pub struct Gossip {
     /// The sender must not be given leadership.
     pub draining: bool,
     /// `leaders` lists every group that the sender leads. Nodes before 0.3.0 never set it.

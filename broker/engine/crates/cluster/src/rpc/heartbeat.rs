@@ -4,7 +4,7 @@ use bytes::Bytes;
 use headrace_raft::{DecodeError, FrameDecoder, FrameWriter};
 
 /// Encodes the sender's shard index and shard count.
-pub(crate) fn encode(shard: u64, shards: u64) -> Vec<Bytes> {
+pub fn encode(shard: u64, shards: u64) -> Vec<Bytes> {
     let mut out = FrameWriter::new();
     out.put_varint(shard);
     out.put_varint(shards);
@@ -15,7 +15,7 @@ pub(crate) fn encode(shard: u64, shards: u64) -> Vec<Bytes> {
 ///
 /// # Errors
 /// [`DecodeError`] if it is truncated.
-pub(crate) fn decode(body: Bytes) -> Result<(u64, u64), DecodeError> {
+pub fn decode(body: Bytes) -> Result<(u64, u64), DecodeError> {
     let mut input = FrameDecoder::new(body);
     Ok((input.varint()?, input.varint()?))
 }

@@ -12,7 +12,7 @@ use crate::image::{HostPort, NodeId};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Purpose {
+pub enum Purpose {
     /// One-way Raft traffic and gossip from the caller.
     Link,
     /// Request-response traffic.
@@ -21,7 +21,7 @@ pub(crate) enum Purpose {
 
 /// The handshake message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Hello {
+pub struct Hello {
     pub purpose: Purpose,
     pub node_uuid: Uuid,
     pub node_id: Option<NodeId>,
@@ -62,7 +62,7 @@ pub(crate) async fn initiate(
 }
 
 /// Reads the caller's hello. Fails with `InvalidData` if it uses another protocol.
-pub(crate) async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
+pub async fn receive(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Hello> {
     let mut preface = [0u8; PREFACE.len()];
     stream.read_exact(&mut preface).await?;
     if &preface != PREFACE {

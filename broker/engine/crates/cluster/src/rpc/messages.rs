@@ -11,7 +11,7 @@ use crate::partition::{Progress, RecoverableLog};
 
 /// The response to a discovery request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct DiscoveryInfo {
+pub struct DiscoveryInfo {
     pub node_uuid: Uuid,
     /// The assigned node ID.
     pub node_id: Option<NodeId>,
@@ -35,7 +35,7 @@ pub(crate) struct DiscoveryInfo {
 
 /// The response to a successful join.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Joined {
+pub struct Joined {
     pub node_id: NodeId,
     pub cluster_uuid: Uuid,
     #[serde(rename = "founders")]
@@ -44,7 +44,7 @@ pub(crate) struct Joined {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Request {
+pub enum Request {
     /// Requests the peer's identity and cluster.
     Discover,
     /// Joins the peer's cluster.
@@ -70,7 +70,7 @@ pub(crate) enum Request {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(crate) enum Response {
+pub enum Response {
     #[serde(rename = "about")]
     Discovery(Box<DiscoveryInfo>),
     Joined(Box<Joined>),

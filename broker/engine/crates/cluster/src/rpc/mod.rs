@@ -8,7 +8,7 @@ pub(crate) mod client;
 mod deadline;
 pub(crate) mod frame;
 pub(crate) mod gossip;
-pub(crate) mod heartbeat;
+pub mod heartbeat;
 pub(crate) mod hello;
 pub(crate) mod link;
 pub(crate) mod messages;
