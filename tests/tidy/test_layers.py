@@ -28,6 +28,7 @@ ALLOWED_DEPENDENCIES = {
     "server": {"access", "cluster", "coordinators", "env", "groups", "kafka", "transforms", "wire"},
     "sim": {"cluster", "env", "log", "raft", "wire"},
     "sim-nodes": {"cluster", "env", "history", "server", "wire"},
+    "fuzz": {"cluster", "env", "log", "raft", "server", "wire"},
     "pybridge": {"access", "cluster", "env", "groups", "server", "tls", "transforms", "wire"},
 }
 PURE = ("wire", "raft", "controller", "groups", "txn")

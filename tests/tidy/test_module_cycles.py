@@ -16,7 +16,6 @@ CRATES = Path(__file__).parents[2] / "broker/engine/crates"
 
 # A parent module, and those of its children that may import each other. Do not add entries.
 PERMITTED_CYCLES = [
-    ("cluster::node", "controller inner reconcile repair successor topic_metrics voters"),
     ("cluster::shard", "replica throttle"),
     ("controller", "command image"),
     ("env", "direct real"),

@@ -13,7 +13,6 @@ use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::machine::StateMachine;
-use super::space::FreeSpace;
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
@@ -25,6 +24,19 @@ use crate::queue::{queue, Receiver, Sender, TrySendError};
 const MAX_QUEUED: usize = 8 * 1024;
 /// Maximum queued bytes of batches and frames.
 const MAX_QUEUED_BYTES: usize = 256 << 20;
+
+/// The free space level of the data volume.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum FreeSpace {
+    /// All writes are accepted.
+    #[default]
+    Sufficient,
+    /// Client records are rejected. Transaction markers and internal topics are still written.
+    Low,
+    /// All batches are rejected. Raft metadata and controller commands are still written, so topics
+    /// can be deleted or reconfigured.
+    Critical,
+}
 
 /// The part of the metadata that configures a replica. The node and the shard share one value.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -41,9 +41,10 @@ use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role
 use headrace_wire::batch::BatchHeader;
 
 pub use handle::{PartitionHandle, ReadResult};
-pub use input::{shard_queue, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender};
+pub use input::{
+    shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender,
+};
 pub use machine::StateMachine;
-pub use space::FreeSpace;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};
 

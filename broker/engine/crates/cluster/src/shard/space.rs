@@ -6,22 +6,10 @@
 use headrace_raft::{Body, Payload};
 use headrace_wire::batch::BatchHeader;
 
+use super::input::FreeSpace;
 use super::Shard;
 use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
-
-/// The free space level of the data volume.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FreeSpace {
-    /// All writes are accepted.
-    #[default]
-    Sufficient,
-    /// Client records are rejected. Transaction markers and internal topics are still written.
-    Low,
-    /// All batches are rejected. Raft metadata and controller commands are still written, so topics
-    /// can be deleted or reconfigured.
-    Critical,
-}
 
 impl Shard {
     /// Rejects a batch if free space is too low.

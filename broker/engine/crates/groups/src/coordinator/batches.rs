@@ -3,22 +3,13 @@
 
 use headrace_wire::ErrorCode;
 
-use super::migrate::Conversion;
-use super::writes::Completion;
+use super::completion::{Batch, Completion};
 use super::{Context, Coordinator};
 use crate::api::WriteError;
 use crate::group::{Group, GroupState};
 use crate::modern::{GroupContext, PendingResponse, QueuedRequest};
 use crate::record::Record;
 use crate::rejection::Rejection;
-
-/// The type of group whose batch is being written.
-#[derive(Debug)]
-pub(super) enum Batch {
-    /// Includes the protocol migration that takes effect once the records are written.
-    Consumers(Option<Conversion>),
-    Streams,
-}
 
 impl Context {
     pub(super) fn view<'a>(&'a self, group_id: &'a str, now_ms: i64) -> GroupContext<'a> {

@@ -5,7 +5,7 @@ use std::iter::repeat;
 use headrace_wire::messages::OffsetCommitRequest;
 use headrace_wire::ErrorCode;
 
-use super::writes::Completion;
+use super::completion::{CommitAction, Completion};
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, WriteError};
 use crate::config::Config;
@@ -19,15 +19,6 @@ use crate::responses::commit_response;
 const MAX_REWRITE_INTERVAL_MS: i64 = 60 * 1000;
 /// The first OffsetCommit version that supports GROUP_ID_NOT_FOUND (KIP-848).
 const GROUP_ID_NOT_FOUND_FROM: i16 = 9;
-
-/// What a commit does with one partition.
-#[derive(Debug)]
-pub(super) enum CommitAction {
-    Write(OffsetValue),
-    /// The same offset was written recently, so the write is skipped.
-    Unchanged,
-    Rejected(ErrorCode),
-}
 
 impl CommitAction {
     /// Writes the offset unless its metadata is too large.

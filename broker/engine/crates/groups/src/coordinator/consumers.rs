@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headrace_wire::messages::ConsumerGroupHeartbeatRequest;
 use headrace_wire::ErrorCode;
 
-use super::batches::Batch;
+use super::completion::Batch;
 use super::migrate::Conversion;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Request, WriteError};

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use headrace_wire::messages::OffsetDeleteRequest;
 use headrace_wire::ErrorCode;
 
-use super::writes::Completion;
+use super::completion::Completion;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response};
 use crate::group::{Group, GroupState};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use uuid::Uuid;
 
-use super::writes::Completion;
+use super::completion::Completion;
 use super::{Context, Coordinator};
 use crate::api::Effect;
 use crate::group::{Group, GroupState};

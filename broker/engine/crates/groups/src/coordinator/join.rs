@@ -6,7 +6,7 @@ use headrace_wire::messages::{JoinGroupRequest, JoinGroupResponse};
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::writes::Completion;
+use super::completion::Completion;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response};
 use crate::config::{Config, MAX_NAME_BYTES, NEW_MEMBER_JOIN_TIMEOUT_MS};

@@ -6,6 +6,7 @@
 mod admin;
 mod batches;
 mod commit;
+mod completion;
 mod consumers;
 mod delete_offsets;
 mod expire;
@@ -31,8 +32,9 @@ use crate::config::{Config, MAX_NAME_BYTES};
 use crate::group::{Group, GroupState};
 use crate::records::Record;
 use crate::responses::heartbeat;
+use completion::Completion;
 use transactions::{PendingOffsets, TransactionWrite};
-use writes::{Completion, Write};
+use writes::Write;
 
 /// Manages the groups of one `__consumer_offsets` partition.
 ///

@@ -2,7 +2,7 @@
 
 use headrace_wire::ErrorCode;
 
-use super::writes::Completion;
+use super::completion::Completion;
 use super::Context;
 use crate::api::Response;
 use crate::group::{Group, GroupState, JoinPhase};

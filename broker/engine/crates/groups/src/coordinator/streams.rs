@@ -5,7 +5,7 @@ use std::sync::Arc;
 use headrace_wire::messages::StreamsGroupHeartbeatRequest;
 use headrace_wire::ErrorCode;
 
-use super::batches::Batch;
+use super::completion::Batch;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Request, WriteError};
 use crate::group::GroupState;

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use headrace_wire::messages::{SyncGroupRequest, SyncGroupResponse};
 use headrace_wire::{ErrorCode, Str};
 
-use super::writes::Completion;
+use super::completion::Completion;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response, WriteError};
 use crate::group::{Group, GroupState};

@@ -7,7 +7,8 @@ use std::iter::repeat;
 use headrace_wire::marker::Marker;
 use headrace_wire::ErrorCode;
 
-use super::commit::{codes, CommitAction};
+use super::commit::codes;
+use super::completion::CommitAction;
 use super::{Context, Coordinator};
 use crate::api::{Effect, GroupRequestContext, Response, Token, TransactionalOffsets, WriteError};
 use crate::group::{Group, GroupState};

@@ -1,18 +1,12 @@
 //! In-flight writes and their completion handlers.
 
-use std::collections::BTreeMap;
-
-use bytes::Bytes;
-use headrace_wire::messages::{JoinGroupResponse, OffsetCommitRequest, OffsetDeleteRequest};
 use headrace_wire::ErrorCode;
 
-use super::batches::Batch;
-use super::commit::{codes, CommitAction};
+use super::commit::codes;
+use super::completion::Completion;
 use super::{Context, Coordinator};
 use crate::api::{Effect, Response, Token, WriteError, WriteId};
 use crate::group::GroupState;
-use crate::member::Waiter;
-use crate::modern::PendingResponse;
 use crate::offsets::TopicPartition;
 use crate::responses::{
     commit_response, delete_result, join_error, offset_delete_error, offset_delete_response,
@@ -23,32 +17,6 @@ use crate::responses::{
 pub(super) struct Write {
     pub(super) group: String,
     pub(super) completion: Completion,
-}
-
-/// The operation to finish when an append completes.
-#[derive(Debug)]
-pub(super) enum Completion {
-    /// The group became empty. No request is waiting.
-    Empty,
-    /// The leader's assignment for a generation.
-    Assignment { generation: i32, assignments: BTreeMap<String, Bytes> },
-    /// A static member got a new member ID.
-    StaticMember { waiter: Waiter, response: Box<JoinGroupResponse> },
-    /// An offset commit. `plan` has one entry per partition, in request order.
-    Commit { token: Token, request: OffsetCommitRequest, plan: Vec<CommitAction> },
-    /// Offsets expired or their topic was deleted.
-    Expire { topic_partitions: Vec<TopicPartition> },
-    /// A batch of consumer or streams group requests.
-    Batch { responses: Vec<PendingResponse>, batch: Batch },
-    /// An OffsetDelete request. `codes` has one entry per partition, in request order.
-    DeleteOffsets {
-        token: Token,
-        request: OffsetDeleteRequest,
-        codes: Vec<ErrorCode>,
-        topic_partitions: Vec<TopicPartition>,
-    },
-    /// The group was deleted on request or because it expired.
-    Delete { token: Option<Token> },
 }
 
 impl Coordinator {
