@@ -506,6 +506,10 @@ impl ReplayedLog {
             // A later leader has replaced this entry, in a round that the journal has lost.
             return Ok(false);
         }
+        if self.log.term_at(index - 1).is_some_and(|previous| previous > entry.term) {
+            // A later leader has replaced the previous entry, so this one cannot follow it.
+            return Ok(self.record_missing(index));
+        }
         let entries = [entry];
         let headers = match self.log.check(&entries) {
             Ok(headers) => headers,

@@ -519,3 +519,21 @@ fn an_index_file_that_points_outside_its_segment_is_ignored() {
     let (store, report) = open(&sim);
     assert_eq!((report.damaged, records(&store)), (vec![], all_but(|_| false)));
 }
+
+#[test]
+fn a_lost_truncation_marker_does_not_put_an_older_term_after_a_newer_one() {
+    let sim = populated_env();
+    let (mut store, _) = open(&sim);
+    store.stage(LOG, vec![entry(ENTRIES + 1, END.offset)], None).unwrap();
+    round(&mut store);
+    let mut batch = entry(ENTRIES, END.offset - 2).batch.to_vec();
+    stamp(&mut batch, END.offset - 2, TERM as i32 + 1);
+    let conflict = LogEntry { index: ENTRIES, term: TERM + 1, batch: batch.into() };
+    store.stage(LOG, vec![conflict], None).unwrap();
+    drop(store);
+    sim.disk.kill();
+    sim.disk.remove_file(&log_dir().join("cut")).unwrap();
+    let (store, _) = open(&sim);
+    assert_eq!(store.log(LOG).unwrap().end(), LogEnd { term: TERM + 1, ..END });
+    assert!(store.damage(LOG).is_some());
+}
