@@ -125,11 +125,16 @@ fn check_recompress(header: &BatchHeader, batch: &Bytes, records: &[Record], tar
 }
 
 fn check_retain(header: &BatchHeader, batch: &Bytes, records: &[Record]) {
+    // The leader's clock sets an append time, so it is never below -1.
+    if header.is_log_append_time() && header.max_timestamp_ms < -1 {
+        return;
+    }
     let keep = |record: &Record| record.key.is_some();
     let retained = records::retain(header, batch, keep).expect("a valid batch can be compacted");
     let retained = retained.unwrap_or_else(|| batch.clone());
     assert_eq!(sealed_header(&retained).next_offset(), header.next_offset());
-    assert_eq!(records::read_all(retained), Ok(records.iter().cloned().filter(keep).collect()));
+    let expected = records.iter().filter(|record| keep(record)).cloned().collect();
+    assert_eq!(records::read_all(retained), Ok(expected));
 }
 
 pub fn seeds() -> Vec<Vec<u8>> {

@@ -109,13 +109,15 @@ fn check_agreement(first: Option<Recovered>, second: Option<Recovered>, faults: 
     assert_eq!(first.is_some(), second.is_some(), "only one recovery has the log");
     let Some((first, second)) = first.zip(second) else { return };
     assert_eq!((first.start, first.hard_state), (second.start, second.hard_state));
-    let may_shrink = faults.count(FileKind::Segment) > 0 && second.damage.is_some();
-    if !may_shrink {
+    let is_corrupt = faults.count(FileKind::Segment) > 0;
+    if !is_corrupt || second.damage.is_none() {
         assert_eq!((first.end, first.damage), (second.end, second.damage));
     }
     assert!(second.end.index <= first.end.index);
     for (first, second) in first.entries.iter().zip(&second.entries) {
-        assert!(first == second || may_shrink && first.is_none(), "{first:?}, then {second:?}");
+        // Whether a read passes over a corrupt batch depends on the tail cache and the index.
+        let is_unreadable = is_corrupt && (first.is_none() || second.is_none());
+        assert!(first == second || is_unreadable, "{first:?}, then {second:?}");
     }
 }
 
