@@ -151,6 +151,11 @@ fn epochs(data: &[u8], units: &[Range<usize>]) -> Vec<Option<i32>> {
     units.iter().map(epoch).collect()
 }
 
+/// A batch does not store its index, so only a unique base offset reveals that it is misplaced.
+fn shares_base_offset(history: &History, batch: &[u8]) -> bool {
+    history.written.iter().filter(|entry| entry.batch.get(..8) == batch.get(..8)).count() > 1
+}
+
 /// Applies the faults in the rest of the input. A fault is a code, a file, a unit, a 16-bit
 /// position and an argument.
 pub fn apply(history: &History, input: &mut Input, reseal: bool) -> Faults {
@@ -178,8 +183,7 @@ pub fn apply(history: &History, input: &mut Input, reseal: bool) -> Faults {
             fault::TRUNCATE => data.truncate(position),
             fault::MISPLACE => {
                 let source = data[units[usize::from(argument) % units.len()].clone()].to_vec();
-                // A batch does not store its index, so only its base offset identifies its place.
-                if kind != FileKind::Segment || source.get(..8) != data[unit.start..].get(..8) {
+                if kind != FileKind::Segment || !shares_base_offset(history, &source) {
                     data.resize(data.len().max(unit.start + source.len()), 0);
                     data[unit.start..][..source.len()].copy_from_slice(&source);
                 }
