@@ -125,7 +125,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     let responses = [
         json!({"about": {
-            "node_uuid": uuid, "founders": [], "seeds": [address], "empty_seed_starts_cluster": true,
+            "node_uuid": uuid, "founders": [], "seeds": [address],
+            "empty_seed_starts_cluster": true,
         }}),
         json!({"load": {"disk_bytes": 9, "replicas": [{"g": 4, "b": 3, "r": 2, "e": 1}]}}),
         json!({"not_leader": {"leader": 2}}),
