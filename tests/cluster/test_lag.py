@@ -170,3 +170,5 @@ def test_interfaces_agree(dev_cluster, unique):
     cli("cluster", "reassign", topic, 1, "1", "-a", nodes[0]["admin"])
     cli("cluster", "reassignments", "--watch", "-a", nodes[0]["admin"])
     assert metric(nodes, "headrace_topic_records_total", topic=topic) == counters
+    # Partitions with one replica would keep later tests from draining that node.
+    cli("topic", "delete", topic, "-b", bootstrap)

@@ -16,10 +16,8 @@ CRATES = Path(__file__).parents[2] / "broker/engine/crates"
 
 # A parent module, and those of its children that may import each other. Do not add entries.
 PERMITTED_CYCLES = [
-    ("cluster::shard", "replica throttle"),
     ("controller", "command image"),
     ("env", "direct real"),
-    ("groups", "consumer group streams"),
     ("log", "checkpoint clean damage frame journal log reader recovery repair segment store walk"),
     ("raft", "cached group"),
     ("raft", "entry source"),

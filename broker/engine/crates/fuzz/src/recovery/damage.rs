@@ -3,15 +3,15 @@
 //! Positions are relative to a unit (a header, a journal round or a batch), so that mutations hit
 //! fields rather than padding, and so that intact units can end up in the wrong place.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode, DIRECT_BLOCK_BYTES};
 use headrace_wire::batch::{self, BatchHeader};
 
-use super::history::{shard_dir, History, LOG};
+use super::files::{read_files, FileKind};
+use super::history::History;
 use super::trace;
 use crate::input::Input;
 
@@ -36,25 +36,7 @@ pub mod fault {
     pub const COUNT: u8 = 7;
 }
 
-pub type Files = BTreeMap<PathBuf, Vec<u8>>;
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FileKind {
-    Journal,
-    Segment,
-    /// An index, start or marker file, which ends with its checksum.
-    Metadata,
-}
-
 impl FileKind {
-    pub fn of(path: &Path) -> FileKind {
-        match path.extension().and_then(|extension| extension.to_str()) {
-            Some("wal") => FileKind::Journal,
-            Some("log") => FileKind::Segment,
-            _ => FileKind::Metadata,
-        }
-    }
-
     /// Returns the ranges that have a checksum each. The first one is the file's header.
     fn units(self, data: &[u8]) -> Vec<Range<usize>> {
         let header_bytes = match self {
@@ -95,18 +77,6 @@ impl FileKind {
             batch::seal(unit);
         }
     }
-}
-
-pub fn read_files(sim: &SimEnv) -> Files {
-    let mut files = Files::new();
-    for dir in [shard_dir().join("journal"), shard_dir().join(format!("groups/{LOG:016x}"))] {
-        for name in sim.disk.list(&dir).unwrap_or_default() {
-            let file = sim.disk.open(&dir.join(&name), OpenMode::Read).expect("listed");
-            let data = file.len().and_then(|len| file.read_vec_at(len as usize, 0));
-            files.insert(dir.join(name), data.expect("the disk works"));
-        }
-    }
-    files
 }
 
 fn replace_file(sim: &SimEnv, path: &Path, data: Option<&[u8]>) {

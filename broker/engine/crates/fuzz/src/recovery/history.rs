@@ -12,12 +12,10 @@ use headrace_log::{
 use headrace_wire::batch;
 use headrace_wire::records::BatchBuilder;
 
-use super::damage::{read_files, FileKind, Files};
+use super::files::{read_files, FileKind, Files, DATA_DIR, LOG};
 use super::trace;
 use crate::input::Input;
 
-pub const LOG: LogId = 9;
-const DATA_DIR: &str = "/data";
 const MAX_STEPS: usize = 48;
 
 /// The operation codes of the input. All other values append a batch.
@@ -52,10 +50,6 @@ pub struct History {
     pub closed_cleanly: bool,
     /// Earlier versions of the files.
     pub backup: Files,
-}
-
-pub fn shard_dir() -> PathBuf {
-    Path::new(DATA_DIR).join("shard-0")
 }
 
 /// Opens the store with limits that a few entries reach.

@@ -2,6 +2,7 @@
 //! by damage to the files (`damage.rs`).
 
 mod damage;
+mod files;
 mod history;
 
 use std::fmt::Arguments;
@@ -14,8 +15,9 @@ use headrace_wire::records::{read_all, Record};
 
 use crate::input::Input;
 use crate::memory;
-use damage::{fault, Faults, FileKind};
-use history::{shutdown, step, History, LOG};
+use damage::{fault, Faults};
+use files::{FileKind, LOG};
+use history::{shutdown, step, History};
 
 /// Covers the fixed read buffers and the simulated disk, whose files are on the heap.
 const RECOVERY_BYTES: usize = 8 << 20;
