@@ -87,6 +87,15 @@ fn io_error<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> StartE
     }
 }
 
+/// The errors of an ancestor that the node may not open, or whose file system has no fsync, such as
+/// a read-only root image. Any other error is a disk failure.
+const CANNOT_SYNC: [io::ErrorKind; 4] = [
+    io::ErrorKind::PermissionDenied,
+    io::ErrorKind::ReadOnlyFilesystem,
+    io::ErrorKind::InvalidInput,
+    io::ErrorKind::Unsupported,
+];
+
 fn lock(disk: &dyn Disk, dir: &Path) -> Result<Arc<dyn DiskFile>, StartError> {
     let unusable = io_error("use the data directory", dir);
     disk.create_dir_all(dir).map_err(&unusable)?;
@@ -96,8 +105,7 @@ fn lock(disk: &dyn Disk, dir: &Path) -> Result<Arc<dyn DiskFile>, StartError> {
             // The last ancestor of a relative path is empty.
             let parent = if parent.as_os_str().is_empty() { Path::new(".") } else { parent };
             match disk.sync_dir(parent) {
-                // The node did not create a directory that it may not open.
-                Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {}
+                Err(error) if CANNOT_SYNC.contains(&error.kind()) => {}
                 synced => synced.map_err(io_error("sync", parent))?,
             }
         }
