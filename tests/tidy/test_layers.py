@@ -16,7 +16,7 @@ ALLOWED_DEPENDENCIES = {
     "history": set(),
     "tls": {"env"},
     "log": {"env", "wire"},
-    "raft": {"wire"},
+    "raft": {"log", "wire"},
     "controller": {"log", "wire"},
     "cluster": {"controller", "env", "log", "raft", "tls", "wire"},
     "groups": {"wire"},

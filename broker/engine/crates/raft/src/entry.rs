@@ -6,10 +6,11 @@
 //! 8 bytes, big-endian.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use headrace_log::LogEntry;
 use headrace_wire::batch::{self, BatchHeader, HEADER_BYTES};
 use raft::eraftpb::{ConfChange, ConfChangeType, Entry, EntryType};
 
-use crate::source::{SourceError, StoredEntry};
+use crate::source::SourceError;
 use crate::PeerId;
 
 const KIND_EMPTY: u8 = batch::NO_CHANGE[0];
@@ -198,7 +199,7 @@ fn decode_start(data: &[u8]) -> Option<Payload> {
 }
 
 /// Converts a stored entry to a raft-rs entry.
-pub(crate) fn from_stored(stored: &StoredEntry) -> Result<Entry, SourceError> {
+pub(crate) fn from_stored(stored: &LogEntry) -> Result<Entry, SourceError> {
     let (payload, _) = Payload::from_batch(&stored.batch)?;
     Ok(payload.into_entry(stored.index, stored.term))
 }

@@ -9,13 +9,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use headrace_log::{HardState, LogEntry};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
 
 use crate::cached::{Ballots, CachedIndexes, Doubt};
 use crate::entry::{Membership, Payload};
 use crate::message::{Body, RaftMessage};
-use crate::source::{Adapter, ConfState, EntrySource, HardState, SourceError, StoredEntry};
+use crate::source::{Adapter, ConfState, EntrySource, SourceError};
 use crate::{logger, timeout, PeerId};
 
 #[derive(Clone, Debug)]
@@ -104,7 +105,7 @@ pub struct GroupReady {
     /// Install this before staging the entries.
     pub snapshot: Option<InstallSnapshot>,
     /// Stage these, first truncating the log if they overlap it.
-    pub entries: Vec<StoredEntry>,
+    pub entries: Vec<LogEntry>,
     /// Stage this if `must_sync` is set.
     pub hard_state: HardState,
     /// Whether a sync is required before sending `messages_after_persist`.
@@ -661,7 +662,7 @@ impl RaftGroup {
         &self,
         entries: Vec<Entry>,
         snapshot: Option<&InstallSnapshot>,
-    ) -> Result<Vec<StoredEntry>, SourceError> {
+    ) -> Result<Vec<LogEntry>, SourceError> {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
         let mut offset = match snapshot {
             // `step` drops appends while a snapshot is pending.
@@ -678,7 +679,7 @@ impl RaftGroup {
             let header = headrace_wire::batch::BatchHeader::parse(&batch)
                 .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
             offset = header.next_offset();
-            stored.push(StoredEntry { index: entry.index, term: entry.term, batch });
+            stored.push(LogEntry { index: entry.index, term: entry.term, batch });
         }
         Ok(stored)
     }

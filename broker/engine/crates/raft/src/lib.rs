@@ -21,7 +21,7 @@ pub use group::{
     ProposeError, RaftError, RaftGroup, Role, Status, Token,
 };
 pub use message::{Body, RaftEntry, RaftMessage};
-pub use source::{ConfState, EntrySource, HardState, Snapshot, SourceError, StoredEntry};
+pub use source::{ConfState, EntrySource, Snapshot, SourceError};
 pub use timeout::election_timeout_ticks;
 
 /// A member of a group; never 0.

@@ -3,23 +3,12 @@
 use std::cell::Cell;
 
 use bytes::Bytes;
+use headrace_log::{HardState, LogEntry};
 use raft::eraftpb::{self, Entry};
 use raft::{GetEntriesContext, RaftState, Storage, StorageError};
 
 use crate::entry;
 use crate::PeerId;
-
-/// Raft's persistent state (figure 2: currentTerm, votedFor), plus the commit index so that a
-/// restart can apply entries without waiting for a leader.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HardState {
-    /// The highest term seen.
-    pub term: u64,
-    /// The peer voted for in that term, or 0.
-    pub vote: u64,
-    /// The highest index known to be committed.
-    pub commit: u64,
-}
 
 /// A group's members.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -51,14 +40,6 @@ impl ConfState {
     pub fn contains(&self, peer: PeerId) -> bool {
         self.voters.contains(&peer) || self.learners.contains(&peer)
     }
-}
-
-/// An entry in its stored form, a record batch.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredEntry {
-    pub index: u64,
-    pub term: u64,
-    pub batch: Bytes,
 }
 
 /// The state at the start of a log, for a follower that is behind it.
@@ -101,8 +82,7 @@ pub trait EntrySource {
     /// # Errors
     /// Replication and apply retry unreadable entries. Elsewhere, any error other than `Compacted`
     /// fences the group.
-    fn entries(&self, low: u64, high: u64, max_bytes: u64)
-        -> Result<Vec<StoredEntry>, SourceError>;
+    fn entries(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, SourceError>;
     /// Returns a batch's end offset. Must be defined for `first_index - 1 ..= last_index`.
     fn end_offset_at(&self, index: u64) -> i64;
     /// Builds a snapshot of the state just before `first_index`. Failures are retried later.

@@ -3,13 +3,15 @@
 use std::cell::RefCell;
 use std::rc::Rc;
 
+use headrace_log::{HardState, LogEntry};
+
 use crate::*;
 
 const ELECTION_TICKS: usize = 10;
 
 /// A log of Raft-only entries.
 #[derive(Clone, Default)]
-struct MemoryLog(Rc<RefCell<Vec<StoredEntry>>>);
+struct MemoryLog(Rc<RefCell<Vec<LogEntry>>>);
 
 impl EntrySource for MemoryLog {
     fn first_index(&self) -> u64 {
@@ -25,7 +27,7 @@ impl EntrySource for MemoryLog {
         Some(self.0.borrow().get(position)?.term)
     }
 
-    fn entries(&self, low: u64, high: u64, _: u64) -> Result<Vec<StoredEntry>, SourceError> {
+    fn entries(&self, low: u64, high: u64, _: u64) -> Result<Vec<LogEntry>, SourceError> {
         Ok(self.0.borrow()[low as usize - 1..high as usize - 1].to_vec())
     }
 

@@ -142,9 +142,7 @@ impl Shard {
         let hard = self.store.borrow().hard_state(group);
         let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let source = LogSource { log: log.clone(), app: app.clone() };
-        let HardState { term, vote, commit } = hard;
-        let hard_state = headrace_raft::HardState { term, vote, commit };
-        let durable = PersistedState { hard_state, members: state.members.clone(), applied };
+        let durable = PersistedState { hard_state: hard, members: state.members.clone(), applied };
         // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
         let in_doubt =
             new.settings.config.write_caching && (self.boot.cache_lost || lost_log.is_some());

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::Moment;
-use headrace_log::{LogEntry, LogReader, Store};
+use headrace_log::{HardState, LogEntry, LogReader, Store};
 use headrace_raft::{
-    Committed, ConfState, HardState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage,
-    Role, Status, StoredEntry, Token,
+    Committed, ConfState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage, Role, Status,
+    Token,
 };
 use headrace_wire::batch::BatchHeader;
 
@@ -237,7 +237,7 @@ impl Replica {
             offset,
             app: state.encode(),
         };
-        store.reset_log(self.group, start, stored(hard)).map_err(|e| e.to_string())?;
+        store.reset_log(self.group, start, hard).map_err(|e| e.to_string())?;
         let aborted = self.shared.aborted().clone();
         *self.app.borrow_mut() = AppState::open(&state, self.machine.is_some(), aborted)?;
         if let Some(machine) = &mut self.machine {
@@ -253,17 +253,13 @@ impl Replica {
     pub fn stage(
         &mut self,
         store: &mut Store,
-        entries: Vec<StoredEntry>,
+        entries: Vec<LogEntry>,
         hard: HardState,
     ) -> Result<(), String> {
         let Positions { applied, saved_commit, .. } = self.positions;
         assert!(entries.first().is_none_or(|e| e.index > applied), "applied entries are final");
         assert!(hard.commit >= saved_commit, "the saved commit index must not decrease");
-        let entries =
-            entries.into_iter().map(|e| LogEntry { index: e.index, term: e.term, batch: e.batch });
-        store
-            .stage(self.group, entries.collect(), Some(stored(hard)))
-            .map_err(|e| e.to_string())?;
+        store.stage(self.group, entries, Some(hard)).map_err(|e| e.to_string())?;
         self.positions.saved_commit = hard.commit;
         Ok(())
     }
@@ -486,9 +482,4 @@ pub(super) fn scan_after(
         entries.iter().try_for_each(|entry| visit(&entry.batch))?;
     }
     Ok(())
-}
-
-/// Converts Raft's hard state to the log's type.
-fn stored(HardState { term, vote, commit }: HardState) -> headrace_log::HardState {
-    headrace_log::HardState { term, vote, commit }
 }

@@ -4,7 +4,7 @@ use std::cell::RefCell;
 use std::rc::Rc;
 
 use headrace_log::LogReader;
-use headrace_raft::{ConfState, EntrySource, Snapshot, SourceError, StoredEntry};
+use headrace_raft::{ConfState, EntrySource, Snapshot, SourceError};
 
 use super::replica::AppState;
 use super::state::{encode_snapshot, GroupState};
@@ -33,18 +33,11 @@ impl EntrySource for LogSource {
         low: u64,
         high: u64,
         max_bytes: u64,
-    ) -> Result<Vec<StoredEntry>, SourceError> {
+    ) -> Result<Vec<headrace_log::LogEntry>, SourceError> {
         if low < self.log.first_index() {
             return Err(SourceError::Compacted);
         }
-        let read = self.log.entries(low, high, max_bytes);
-        let read = read.map_err(|e| SourceError::Failed(e.to_string()))?;
-        let stored = |e: headrace_log::LogEntry| StoredEntry {
-            index: e.index,
-            term: e.term,
-            batch: e.batch,
-        };
-        Ok(read.into_iter().map(stored).collect())
+        self.log.entries(low, high, max_bytes).map_err(|e| SourceError::Failed(e.to_string()))
     }
 
     fn end_offset_at(&self, index: u64) -> i64 {

@@ -1,13 +1,13 @@
 //! Writes a log on a simulated disk and remembers what was written.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_log::{
-    Cleanable, Compaction, HardState, LogConfig, LogEntry, LogId, LogMeta, LogStart,
-    RecoveryReport, Removable, Store, StoreConfig, StoreError,
+    Cleanable, Compaction, HardState, LogConfig, LogEntry, LogMeta, LogStart, RecoveryReport,
+    Removable, Store, StoreConfig, StoreError,
 };
 use headrace_wire::batch;
 use headrace_wire::records::BatchBuilder;
