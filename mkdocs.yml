@@ -86,3 +86,4 @@ nav:
           - decisions/0012-retention-by-the-leader.md
           - decisions/0013-lag-from-the-log.md
           - decisions/0014-simulating-whole-nodes.md
+          - decisions/0015-one-coordinator-host.md
