@@ -211,7 +211,7 @@ impl JournalFile {
         self.allocated = self.allocated.max(self.position);
         let padding = usize::try_from(self.position - end).expect("less than a block");
         parts.push(Bytes::from_static(&PADDING[..padding]));
-        Round { file, path, position, parts, number, poisoned: poisoned.clone() }
+        Round { file, path, position, parts, number, poisoned: poisoned.clone(), directory: None }
     }
 
     /// Calls `apply` for each valid round, in order. With `skip_corrupt`, scans the rest of the
@@ -324,6 +324,8 @@ pub struct Round {
     parts: Vec<Bytes>,
     number: u64,
     poisoned: Arc<AtomicBool>,
+    /// A directory to sync before the round is written.
+    pub(crate) directory: Option<(Arc<dyn Disk>, PathBuf)>,
 }
 
 impl std::fmt::Debug for Round {
@@ -346,6 +348,9 @@ impl Round {
     /// thread. A failure poisons the store.
     pub fn write_and_sync(&self) -> Result<(), StoreError> {
         let write = || {
+            if let Some((disk, path)) = &self.directory {
+                disk.sync_dir(path)?;
+            }
             self.file.write_vectored_all_at(&self.parts, self.position)?;
             self.file.sync_data()
         };

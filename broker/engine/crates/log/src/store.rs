@@ -363,12 +363,17 @@ impl Store {
             && self.spare.last().is_some_and(|spare| spare.is_preallocated(limit));
         let staged = std::mem::take(&mut self.staged);
         self.round_bytes = std::mem::take(&mut self.staged_bytes);
-        if full || spare_ready {
+        // If the journal is lost, only its directory shows that a log had entries and votes.
+        let creates_log = staged.iter().any(|(_, change)| matches!(change, Change::Create(_)));
+        let mut round = if full || spare_ready {
             let rotated = self.rotate_journal();
             self.poison_on_io_error(rotated)?;
-            return Ok(Some(self.build_baseline_round(staged)));
-        }
-        Ok(Some(self.build_round(staged)))
+            self.build_baseline_round(staged)
+        } else {
+            self.build_round(staged)
+        };
+        round.directory = creates_log.then(|| (self.disk.clone(), self.dir.join("groups")));
+        Ok(Some(round))
     }
 
     fn rounds_in_flight(&self) -> u64 {

@@ -537,3 +537,20 @@ fn a_lost_truncation_marker_does_not_put_an_older_term_after_a_newer_one() {
     assert_eq!(store.log(LOG).unwrap().end(), LogEnd { term: TERM + 1, ..END });
     assert!(store.damage(LOG).is_some());
 }
+
+#[test]
+fn a_new_log_is_damaged_if_a_power_loss_and_a_lost_journal_leave_no_entries() {
+    for seed in 0..20 {
+        let sim = SimEnv::new(seed);
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), LogConfig::default()).unwrap();
+        store.stage(LOG, vec![entry(1, 0)], None).unwrap();
+        round(&mut store);
+        drop(store);
+        sim.disk.crash(sim.env.random.as_ref());
+        sim.disk.remove_dir_all(&log_dir().parent().unwrap().with_file_name("journal")).unwrap();
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), LogConfig::default()).unwrap();
+        assert!(store.damage(LOG).is_some(), "seed {seed}");
+    }
+}
