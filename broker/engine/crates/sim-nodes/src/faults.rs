@@ -143,9 +143,10 @@ impl Faults {
             Fault::PowerLossEverywhere => {
                 machines.iter_mut().for_each(|machine| machine.stop(Stop::PowerLoss))
             }
-            _ => self
-                .repairs
-                .extend(disturb(fault, machines, node, end_ms).map(|repair| (end_ms, repair))),
+            _ => self.repairs.extend(
+                disturb(fault, machines, node, hosts[0] == self.unlucky_node, end_ms)
+                    .map(|repair| (end_ms, repair)),
+            ),
         }
     }
 
@@ -162,13 +163,24 @@ impl Faults {
 }
 
 /// Applies a fault that concerns a single machine.
-fn disturb(fault: Fault, machines: &mut [Machine], node: usize, end_ms: u64) -> Option<Repair> {
+fn disturb(
+    fault: Fault,
+    machines: &mut [Machine],
+    node: usize,
+    is_unlucky: bool,
+    end_ms: u64,
+) -> Option<Repair> {
     let machine = &mut machines[node];
     let disk = machine.sim.disk.clone();
     match fault {
         Fault::Pause => machine.paused_until_ms = end_ms,
         Fault::ClockJump => {
+            // Retention rightly deletes what a majority of clocks considers old, and what a slow
+            // clock has stamped. So only one clock jumps beyond the retention time, and only ahead.
+            let limit_ms = if is_unlucky { i64::MAX } else { HOUR_MS };
             let by_ms = pick(&[5_000, HOUR_MS, 30 * 24 * HOUR_MS]) * pick(&[1, -1]);
+            let by_ms = by_ms.clamp(-HOUR_MS, limit_ms);
+            tracing::warn!(node, by_ms, "shifting a clock");
             shift_clock(machine, by_ms);
             return Some(Repair::Clock { node, by_ms: -by_ms });
         }

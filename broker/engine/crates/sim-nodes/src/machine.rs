@@ -65,6 +65,10 @@ pub struct Machine {
     pub paused_until_ms: u64,
     /// Deletes the journals before the next start.
     pub loses_journal: bool,
+    /// Some partitions may have no other replica.
+    pub has_only_replicas: bool,
+    /// The power has failed since the node last started, so unsynced segments are incomplete.
+    lost_page_cache: bool,
 }
 
 impl Machine {
@@ -98,6 +102,8 @@ impl Machine {
             stopped_until_ms: 0,
             paused_until_ms: 0,
             loses_journal: false,
+            has_only_replicas: false,
+            lost_page_cache: false,
         }
     }
 
@@ -145,6 +151,7 @@ impl Machine {
         self.sim.disk.cut_power_after(0);
         if stop == Stop::PowerLoss {
             self.network.set_power(self.host, false);
+            self.lost_page_cache = true;
         }
         self.running = None;
         match stop {
@@ -156,7 +163,8 @@ impl Machine {
     }
 
     fn start(&mut self) -> Result<(), String> {
-        if std::mem::take(&mut self.loses_journal) {
+        let needs_journal = self.has_only_replicas && self.lost_page_cache;
+        if std::mem::take(&mut self.loses_journal) && !needs_journal {
             let journal =
                 format!("{DATA_DIR}/shard-{}/journal", random().below(self.config.shards as u64));
             let deleted = self.sim.disk.remove_dir_all(Path::new(&journal));
@@ -182,6 +190,7 @@ impl Machine {
         let terminate = Arc::new(Notify::new());
         handle.spawn(answer_schema_lookups(server.schemas()));
         let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
+        self.lost_page_cache = false;
         self.running = Some(Running { node, main, terminate, process });
         Ok(())
     }

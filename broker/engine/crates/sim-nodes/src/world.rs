@@ -54,6 +54,7 @@ impl World {
         let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
         let end_ms = now_ms() + FAULT_PHASE_MS;
         let has_single_replicas = one_in(3);
+        self.machines[usize::from(faults.unlucky_node)].has_only_replicas = has_single_replicas;
         let (single_replica, reassign_until_ms) = match has_single_replicas {
             true => (Some(faults.unlucky_node.into()), end_ms - FAULT_PHASE_MS / 2),
             false => (None, pick(&[0, end_ms])),
