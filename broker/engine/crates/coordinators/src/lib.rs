@@ -160,6 +160,21 @@ impl<M: StateMachine> HostSet<M> {
         hosts.get(&partition).ok_or(ErrorCode::NotCoordinator)?.jobs()
     }
 
+    /// Returns whether the host that coordinates `key` has every write acknowledged so far. A
+    /// deposed leader serves until it notices, which takes up to two election timeouts.
+    async fn is_current(&self, key: &str) -> bool {
+        let confirm = || {
+            let image = self.node.image();
+            let index = topic::partition_for_key(&image, self.topic.name, key)?;
+            let epoch =
+                self.hosts.read().unwrap_or_else(PoisonError::into_inner).get(&index)?.epoch;
+            let partition = image.topic(self.topic.name)?.partitions.get(index as usize)?;
+            Some(self.node.partition(partition.group)?.confirm_leadership(epoch))
+        };
+        let Some(confirmed) = confirm() else { return false };
+        confirmed.await.is_ok()
+    }
+
     fn all_jobs(&self) -> Vec<Result<JobSender<M>, ErrorCode>> {
         let hosts = self.hosts.read().unwrap_or_else(PoisonError::into_inner);
         hosts.values().map(Host::jobs).collect()

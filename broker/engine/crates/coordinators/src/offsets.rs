@@ -133,7 +133,12 @@ impl GroupCoordinators {
             true => Request::StableOffsetFetch(group),
             false => Request::OffsetFetch(group),
         };
-        match self.route(caller, request).await {
+        // Consumers resume from stable offsets, so stale ones would make them repeat records.
+        let response = match stable && !self.0.is_current(&group_id).await {
+            true => request.error_response(caller.api_version, ErrorCode::NotCoordinator),
+            false => self.route(caller, request).await,
+        };
+        match response {
             Response::OffsetFetch(mut response) => {
                 if by_id {
                     resolve_topic_ids(&image, &mut response.topics);

@@ -41,12 +41,11 @@ struct Waiter {
     reply: AppendReply,
 }
 
-/// A fatal producer error that waits for a barrier.
-struct Rejection {
+/// A response that waits for a barrier.
+struct Confirmation {
     /// The barrier's index, once it is proposed.
     barrier: Option<u64>,
-    error: PartitionError,
-    reply: AppendReply,
+    respond: Box<dyn FnOnce(Result<(), PartitionError>) + Send>,
 }
 
 /// The replica's status at the time of an append.
@@ -93,7 +92,7 @@ pub(crate) struct Leader {
     queued_waiters: Vec<Waiter>,
     waiters: VecDeque<Waiter>,
     bytes: usize,
-    rejections: VecDeque<Rejection>,
+    confirmations: VecDeque<Confirmation>,
     /// Pending deletions with their log indexes.
     deletions: VecDeque<(u64, DeleteReply)>,
     /// The last log start offset proposed by retention.
@@ -134,7 +133,7 @@ impl Leader {
             queued_waiters: Vec::new(),
             waiters: VecDeque::new(),
             bytes: 0,
-            rejections: VecDeque::new(),
+            confirmations: VecDeque::new(),
             deletions: VecDeque::new(),
             retention_start: 0,
             transactional_end: next_offset,
@@ -187,11 +186,11 @@ impl Leader {
                 });
                 return;
             }
-            Ok(ProducerCheck::Fatal(error)) if !status.sole_voter => {
-                self.rejections.push_back(Rejection { barrier: None, error, reply });
-                return;
+            Ok(ProducerCheck::Fatal(error)) => {
+                let reject = |result: Result<(), _>| drop(reply.send(result.and(Err(error))));
+                return self.confirm(options.expected_epoch, status, reject);
             }
-            Ok(ProducerCheck::Fatal(error)) | Err(error) => return drop(reply.send(Err(error))),
+            Err(error) => return drop(reply.send(Err(error))),
         }
         let stamped = self.stamp(batch, config, status.now.wall_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
@@ -205,6 +204,36 @@ impl Leader {
         let (end_offset, bytes) = (self.next_offset, stamped.len());
         self.queued.push(stamped);
         self.queued_waiters.push(Waiter { end_offset, bytes, acks: options.acks, appended, reply });
+    }
+
+    /// Calls `respond` once it is known whether this replica was still the leader at this call.
+    pub fn confirm(
+        &mut self,
+        expected_epoch: Option<i32>,
+        status: &LeaderStatus,
+        respond: impl FnOnce(Result<(), PartitionError>) + Send + 'static,
+    ) {
+        match self.check_role(expected_epoch, status) {
+            Ok(()) if self.waiting() >= self.limits.appends => {
+                respond(Err(PartitionError::Overloaded));
+            }
+            Ok(()) if !status.sole_voter => {
+                let respond = Box::new(respond);
+                self.confirmations.push_back(Confirmation { barrier: None, respond });
+            }
+            result => respond(result),
+        }
+    }
+
+    fn check_role(&self, epoch: Option<i32>, status: &LeaderStatus) -> Result<(), PartitionError> {
+        if !status.established || status.transferring {
+            return Err(PartitionError::NotLeader { leader: None });
+        }
+        match epoch {
+            Some(epoch) if epoch < self.epoch => Err(PartitionError::FencedEpoch),
+            Some(epoch) if epoch > self.epoch => Err(PartitionError::UnknownEpoch),
+            _ => Ok(()),
+        }
     }
 
     /// Checks the batch's sequence number, producer epoch and transaction state.
@@ -313,14 +342,7 @@ impl Leader {
         config: &PartitionConfig,
         status: &LeaderStatus,
     ) -> Result<BatchHeader, PartitionError> {
-        if !status.established || status.transferring {
-            return Err(PartitionError::NotLeader { leader: None });
-        }
-        match options.expected_epoch {
-            Some(epoch) if epoch < self.epoch => return Err(PartitionError::FencedEpoch),
-            Some(epoch) if epoch > self.epoch => return Err(PartitionError::UnknownEpoch),
-            _ => {}
-        }
+        self.check_role(options.expected_epoch, status)?;
         if options.expected_end.is_some_and(|end| end != self.next_offset) {
             return Err(PartitionError::EndMoved);
         }
@@ -355,7 +377,7 @@ impl Leader {
         batch.freeze()
     }
 
-    /// Proposes all queued batches to Raft, and one barrier for all new rejections.
+    /// Proposes all queued batches to Raft, and one barrier for all new confirmations.
     ///
     /// # Errors
     /// If Raft rejects the proposal. The leader state must then be discarded.
@@ -363,10 +385,10 @@ impl Leader {
         if !self.queued.is_empty() {
             raft.propose(std::mem::take(&mut self.queued))?;
         }
-        if self.rejections.back().is_some_and(|rejection| rejection.barrier.is_none()) {
+        if self.confirmations.back().is_some_and(|new| new.barrier.is_none()) {
             let barrier = Some(raft.propose_barrier()?);
-            let new = self.rejections.iter_mut().rev().take_while(|r| r.barrier.is_none());
-            new.for_each(|rejection| rejection.barrier = barrier);
+            let new = self.confirmations.iter_mut().rev().take_while(|c| c.barrier.is_none());
+            new.for_each(|new| new.barrier = barrier);
         }
         for waiter in self.queued_waiters.drain(..) {
             if waiter.acks == Acks::None {
@@ -400,17 +422,18 @@ impl Leader {
         }
     }
 
-    /// Sends the rejections whose barriers a majority has replicated, up to `index`.
-    pub fn confirm_rejections(&mut self, index: u64) {
-        while self.rejections.front().and_then(|r| r.barrier).is_some_and(|entry| entry <= index) {
-            let Some(Rejection { error, reply, .. }) = self.rejections.pop_front() else { return };
-            let _ = reply.send(Err(error));
+    /// Sends the confirmations whose barriers a majority has replicated, up to `index`.
+    pub fn confirm_barriers(&mut self, index: u64) {
+        while self.confirmations.front().and_then(|c| c.barrier).is_some_and(|entry| entry <= index)
+        {
+            let Some(confirmation) = self.confirmations.pop_front() else { return };
+            (confirmation.respond)(Ok(()));
         }
     }
 
-    /// Returns the number of appends that await their response.
+    /// Returns the number of requests that await their response.
     fn waiting(&self) -> usize {
-        self.waiters.len() + self.queued_waiters.len() + self.rejections.len()
+        self.waiters.len() + self.queued_waiters.len() + self.confirmations.len()
     }
 
     /// Returns whether no request is pending.
@@ -461,9 +484,11 @@ impl Leader {
         for (_, reply) in self.deletions {
             let _ = reply.send(Err(error.clone()));
         }
-        let appends = self.waiters.into_iter().chain(self.queued_waiters).map(|w| w.reply);
-        for reply in appends.chain(self.rejections.into_iter().map(|r| r.reply)) {
-            let _ = reply.send(Err(error.clone()));
+        for waiter in self.waiters.into_iter().chain(self.queued_waiters) {
+            let _ = waiter.reply.send(Err(error.clone()));
+        }
+        for confirmation in self.confirmations {
+            (confirmation.respond)(Err(error.clone()));
         }
     }
 }

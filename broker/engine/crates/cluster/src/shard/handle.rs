@@ -293,6 +293,15 @@ impl PartitionHandle {
         self.call(move |group, reply| Input::Verify { group, producer_id, producer_epoch, reply })
     }
 
+    /// Succeeds if a majority confirms that no leader after `epoch` had committed anything at this
+    /// call. Costs one replicated write, which concurrent calls share.
+    pub fn confirm_leadership(
+        &self,
+        epoch: i32,
+    ) -> impl Future<Output = Result<(), PartitionError>> + Send + 'static {
+        self.call(move |group, reply| Input::Confirm { group, epoch, reply })
+    }
+
     /// Deletes the records below `before_offset`, or all committed records for -1. Leader only.
     ///
     /// Resolves to the log start offset, which may be higher than requested, once the change is

@@ -138,6 +138,12 @@ pub enum Input {
         group: ReplicaGroupId,
         reply: oneshot::Sender<Result<Vec<ProducerInfo>, PartitionError>>,
     },
+    /// Confirms that the replica is still the leader in `epoch`.
+    Confirm {
+        group: ReplicaGroupId,
+        epoch: i32,
+        reply: oneshot::Sender<Result<(), PartitionError>>,
+    },
     /// Starts a transaction verification. Leader only.
     Verify {
         group: ReplicaGroupId,

@@ -289,6 +289,7 @@ impl Shard {
             Input::Producers { group, reply } => {
                 let _ = reply.send(self.producers(group));
             }
+            Input::Confirm { group, epoch, reply } => self.confirm(group, epoch, reply),
             Input::Verify { group, producer_id, producer_epoch, reply } => {
                 let guard = match self.replicas.get_mut(&group).and_then(|r| r.leader.as_mut()) {
                     Some(leader) => leader.verify(producer_id, producer_epoch, now.monotonic_ms),
@@ -315,6 +316,22 @@ impl Shard {
             Input::Stop { reply } => {
                 let _ = reply.send(());
             }
+        }
+    }
+
+    fn confirm(
+        &mut self,
+        group: ReplicaGroupId,
+        epoch: i32,
+        reply: tokio::sync::oneshot::Sender<Result<(), PartitionError>>,
+    ) {
+        self.touch(group);
+        let now = self.now;
+        match self.replicas.get_mut(&group).map(|r| (r.leader_status(now), r.leader.as_mut())) {
+            Some((status, Some(leader))) => {
+                leader.confirm(Some(epoch), &status, |result| drop(reply.send(result)));
+            }
+            _ => drop(reply.send(Err(self.unavailable_error(group)))),
         }
     }
 

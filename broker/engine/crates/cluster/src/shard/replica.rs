@@ -393,7 +393,7 @@ impl Replica {
             replicas_at: &replicas_at,
         };
         leader.acknowledge(&self.settings.config, &progress);
-        leader.confirm_rejections(acknowledged);
+        leader.confirm_barriers(acknowledged);
         let app = self.app.borrow();
         let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
         let matched =

@@ -179,6 +179,30 @@ fn responses_queued_during_a_pause_do_not_confirm_a_deposed_leader() {
 }
 
 #[test]
+fn only_the_current_leader_confirms_its_leadership() {
+    let confirm = |shards: &mut Shards, node: usize, epoch: i32| {
+        let (reply, response) = tokio::sync::oneshot::channel();
+        shards.handle(node, Input::Confirm { group: GROUP, epoch, reply });
+        shards.settle();
+        response
+    };
+    let mut shards = Shards::new();
+    let epoch = shards.offsets(0).epoch;
+    assert_eq!(confirm(&mut shards, 0, epoch).try_recv(), Ok(Ok(())));
+    assert_eq!(confirm(&mut shards, 0, epoch - 1).try_recv(), Ok(Err(PartitionError::FencedEpoch)));
+    assert!(matches!(confirm(&mut shards, 1, epoch).try_recv(), Ok(Err(_))));
+
+    shards.holding = Some(0);
+    shards.tick(&[1, 2], 100);
+    assert!(shards.offsets(0).is_leader, "node 0 has not noticed the election");
+    let mut stale = confirm(&mut shards, 0, epoch);
+    assert_eq!(stale.try_recv(), Err(TryRecvError::Empty));
+    shards.holding = None;
+    shards.tick(&[0, 1, 2], 5);
+    assert!(matches!(stale.try_recv(), Ok(Err(PartitionError::NotLeader { .. }))));
+}
+
+#[test]
 fn fatal_producer_errors_share_a_barrier_and_count_as_in_flight() {
     let mut shards = Shards::new();
     shards.append(0, idempotent_batch(7, 0, 0));
