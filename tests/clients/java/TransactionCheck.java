@@ -63,7 +63,16 @@ public class TransactionCheck {
 
     public static void main(String[] args) {
         bootstrap = args[0];
-        String source = args[1], target = args[2], name = args[3];
+        try {
+            check(args[1], args[2], args[3]);
+        } catch (RuntimeException error) {
+            // The source launcher fails on exceptions whose cause is from another thread.
+            error.printStackTrace();
+            System.exit(1);
+        }
+    }
+
+    static void check(String source, String target, String name) {
         KafkaProducer<String, String> writer = producer(name);
         List<String> committed = new ArrayList<>();
         for (int n = 0; n < 20; n++) {
@@ -75,8 +84,10 @@ public class TransactionCheck {
                     committed.add(value);
                 }
             }
+            // Without a flush, the client's sender thread occasionally sends EndTxn before the
+            // records, and the coordinator rejects the commit of a transaction that is not open.
+            writer.flush();
             if (n % 3 == 0) {
-                writer.flush();
                 writer.abortTransaction();
             } else {
                 writer.commitTransaction();
