@@ -6,6 +6,7 @@ mod shards;
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Instant;
 
 use common::{batch, free_port, idempotent_batch, local, read_values, Cluster};
 use headrace_cluster::{
@@ -243,6 +244,28 @@ async fn single_node_cluster_serves_reads_and_writes() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_announced_leader_has_a_handle() {
+    // The simulated disk syncs at once, so elections finish while replicas are still being opened.
+    let mut cluster = Cluster::new(1, true);
+    cluster.start_in(0, Env { disk: Arc::new(SimDisk::new()), ..headrace_env::real() });
+    cluster.ready().await;
+    let node = cluster.node(0);
+    for topic in 0..50 {
+        let mut pending = cluster.create_topic(0, &format!("t{topic}"), 10, 1, &[]).await;
+        let deadline = Instant::now() + common::WAIT;
+        while !pending.is_empty() {
+            assert!(Instant::now() < deadline, "no leader for {pending:?}");
+            pending.retain(|&group| {
+                let is_led = node.leader(group).is_some();
+                assert!(!is_led || node.partition(group).is_some(), "{group} has no handle");
+                !is_led
+            });
+        }
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_journal_failed_is_not_ready() {
     // The disk is simulated, because a real one cannot fail an fsync on demand.
     let disk = SimDisk::new();
@@ -280,7 +303,10 @@ async fn only_a_permission_error_is_ignored_when_syncing_the_parent_directory() 
         let error = start(data_dir, parent, ErrorKind::Other).expect_err("not durable").to_string();
         assert!(error.contains(&format!("cannot sync {parent}:")), "{error}");
     }
-    let node = start("/srv/a/data", "/srv/a", ErrorKind::PermissionDenied).expect("starts");
-    node.wait_ready(common::WAIT).await.expect("gets ready");
-    node.shutdown().await;
+    use ErrorKind::{InvalidInput, PermissionDenied, ReadOnlyFilesystem, Unsupported};
+    for kind in [PermissionDenied, ReadOnlyFilesystem, InvalidInput, Unsupported] {
+        let node = start("/srv/a/data", "/srv/a", kind).expect("starts");
+        node.wait_ready(common::WAIT).await.expect("gets ready");
+        node.shutdown().await;
+    }
 }

@@ -293,14 +293,21 @@ fn prepare(local_id: NodeId, group: ReplicaGroupId, desired: &DesiredReplica) ->
     }
 }
 
-async fn open(inner: &Inner, replica: NewReplica) -> Result<(), String> {
+async fn open(inner: &Arc<Inner>, replica: NewReplica) -> Result<(), String> {
     let (group, settings, replica) = (replica.group, replica.settings.clone(), Box::new(replica));
     let to_text = |error: PartitionError| error.to_string();
-    let shard = inner.shards.owner(group).map_err(to_text)?;
-    let opened = inner.shards.call(group, |reply| Input::Open { replica, reply }).await;
-    let handle = PartitionHandle::new(opened.map_err(to_text)?.map_err(to_text)?, shard);
-    inner.replicas.insert(HostedReplica { handle, settings });
-    Ok(())
+    let (shard, node) = (inner.shards.owner(group).map_err(to_text)?, Arc::downgrade(inner));
+    // The shard thread registers the handle. This task could run after the replica has been
+    // announced as leader, and requests would fail until then.
+    let register = move |shared| {
+        let handle = PartitionHandle::new(shared, shard);
+        node.upgrade().inspect(|inner| inner.replicas.insert(HostedReplica { handle, settings }));
+    };
+    let opened = inner.shards.call(group, |reply| Input::Open {
+        replica,
+        on_open: Box::new(move |opened| drop(reply.send(opened.map(register)))),
+    });
+    opened.await.map_err(to_text)?.map_err(to_text)
 }
 
 fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {

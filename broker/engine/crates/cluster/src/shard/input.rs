@@ -74,7 +74,7 @@ pub struct NewReplica {
     pub provisional: bool,
 }
 
-/// The reply to [`Input::Open`].
+/// The outcome of [`Input::Open`].
 pub type OpenResult = Result<Arc<PartitionShared>, PartitionError>;
 
 /// A message to a shard.
@@ -99,7 +99,11 @@ pub enum Input {
     /// The connection to a node broke.
     Unreachable { node: NodeId },
     /// Opens a replica. Idempotent.
-    Open { replica: Box<NewReplica>, reply: oneshot::Sender<OpenResult> },
+    Open {
+        replica: Box<NewReplica>,
+        /// Runs on the shard thread, before the replica reports any leadership.
+        on_open: Box<dyn FnOnce(OpenResult) + Send>,
+    },
     /// Closes a replica and deletes its files.
     Remove {
         group: ReplicaGroupId,

@@ -259,9 +259,7 @@ impl Shard {
                 self.shard_heartbeat(from, shard, shards)
             }
             Input::Unreachable { node } => self.unreachable(node),
-            Input::Open { replica, reply } => {
-                let _ = reply.send(self.open_replica(*replica));
-            }
+            Input::Open { replica, on_open } => on_open(self.open_replica(*replica)),
             Input::Remove { group, moved, reply } => {
                 let _ = reply.send(self.remove(group, moved));
             }

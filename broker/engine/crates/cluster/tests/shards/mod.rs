@@ -292,7 +292,7 @@ fn panic_fences_only_its_replica() {
     let members = ConfState { voters: vec![1], learners: Vec::new() };
     let machine = Some(Box::new(Panicking) as _);
     let replica = Box::new(NewReplica { group: 2, members, machine, ..replica(0) });
-    shards.handle(0, Input::Open { replica, reply: oneshot::channel().0 });
+    shards.handle(0, Input::Open { replica, on_open: Box::new(drop) });
     shards.settle();
     assert_eq!(shards.nodes[0].1.fenced(2), Some("internal error: violated"));
     let mut response = shards.append(0, batch("x"));
