@@ -105,12 +105,12 @@ impl CleanJob {
 
     /// Returns the records that can supersede older ones. Control, aborted and unreadable batches
     /// have none.
-    fn live_records(&self, header: &BatchHeader, batch: &Bytes) -> Vec<Record> {
-        if header.is_control() || self.is_aborted(header) {
-            return Vec::new();
-        }
-        let records = RecordIter::new(*header, batch).and_then(Iterator::collect);
-        records.unwrap_or_default()
+    fn live_records(&self, header: &BatchHeader, batch: &Bytes) -> impl Iterator<Item = Record> {
+        let is_live = !header.is_control() && !self.is_aborted(header);
+        let records = is_live.then(|| RecordIter::new(*header, batch).ok()).flatten();
+        // Two passes, because the decoded records can be much larger than their batch.
+        let readable = records.filter(|records| records.clone().all(|record| record.is_ok()));
+        readable.into_iter().flatten().flatten()
     }
 
     fn is_aborted(&self, header: &BatchHeader) -> bool {

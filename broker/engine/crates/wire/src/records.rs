@@ -131,8 +131,18 @@ const RECORD_MIN_BYTES: usize = 7;
 /// The minimum record header size: two lengths.
 const RECORD_HEADER_MIN_BYTES: usize = 2;
 
+/// Validates a record's header count. A decoded header takes 32 times its minimum size, so without
+/// a limit a small compressed batch could need gigabytes.
+pub(crate) fn header_count(count: i32) -> Result<usize, DecodeError> {
+    match usize::try_from(count) {
+        Ok(count @ ..=1_000_000) => Ok(count),
+        Ok(_) => Err(DecodeError::Record("a record has more than 1,000,000 headers")),
+        Err(_) => Err(DecodeError::Length(i64::from(count))),
+    }
+}
+
 /// Iterates over the records of a batch. Decompresses the whole batch up front.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct RecordIter {
     header: BatchHeader,
     body: Bytes,
@@ -191,8 +201,7 @@ impl RecordIter {
         };
         let key = read_sized(&mut body)?;
         let value = read_sized(&mut body)?;
-        let count = body.varint()?;
-        let count = usize::try_from(count).map_err(|_| DecodeError::Length(i64::from(count)))?;
+        let count = header_count(body.varint()?)?;
         if count.saturating_mul(RECORD_HEADER_MIN_BYTES) > body.remaining() {
             return Err(DecodeError::Record("header count exceeds the record size"));
         }

@@ -155,11 +155,7 @@ impl<'a> Scan<'a> {
         let timestamp_ms = timestamp_ms.ok_or(DecodeError::Record("timestamp overflows"))?;
         let has_key = self.skip_sized()?;
         self.skip_sized()?;
-        let headers = self.varint()?;
-        if headers < 0 {
-            return Err(DecodeError::Length(i64::from(headers)));
-        }
-        for _ in 0..headers {
+        for _ in 0..crate::records::header_count(self.varint()?)? {
             if !self.skip_sized()? {
                 return Err(DecodeError::UnexpectedNull);
             }

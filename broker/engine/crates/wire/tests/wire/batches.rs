@@ -3,6 +3,7 @@
 use bytes::{Bytes, BytesMut};
 use headrace_wire::batch::{BatchHeader, HEADER_BYTES};
 use headrace_wire::records::{batches, read_all, BatchBuilder, BuildError, RecordIter};
+use headrace_wire::scan::Scan;
 use headrace_wire::Records;
 use proptest::prelude::*;
 
@@ -117,4 +118,14 @@ fn equality_ignores_chunk_boundaries() {
     assert_eq!((cut.len(), cut.chunks().len()), (batch.len(), 2));
     assert_eq!(cut.into_bytes(), batch);
     assert!(Records::empty().is_empty() && Records::from(Bytes::new()).is_empty());
+}
+
+#[test]
+fn validation_and_decoding_share_the_header_limit() {
+    for (count, is_valid) in [(1_000_000, true), (1_000_001, false)] {
+        let batch = build(&[(0, None, None, vec![(String::new(), None); count])]);
+        let header = BatchHeader::parse(&batch).unwrap();
+        assert_eq!(Scan::new(header, &batch).unwrap().all(|record| record.is_ok()), is_valid);
+        assert_eq!(read_all(batch).is_ok(), is_valid);
+    }
 }
