@@ -46,7 +46,7 @@ mod transactions;
 mod watch;
 mod writer;
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use headrace_cluster::Node;
@@ -162,17 +162,23 @@ impl<M: StateMachine> HostSet<M> {
 
     /// Returns whether the host that coordinates `key` has every write acknowledged so far. A
     /// deposed leader serves until it notices, which takes up to two election timeouts.
-    async fn is_current(&self, key: &str) -> bool {
+    /// `checked` holds the answers for the current request, by partition.
+    async fn is_current(&self, key: &str, checked: &mut BTreeMap<i32, bool>) -> bool {
+        let image = self.node.image();
+        let Some(index) = topic::partition_for_key(&image, self.topic.name, key) else {
+            return false;
+        };
+        if let Some(&is_current) = checked.get(&index) {
+            return is_current;
+        }
         let confirm = || {
-            let image = self.node.image();
-            let index = topic::partition_for_key(&image, self.topic.name, key)?;
             let epoch =
                 self.hosts.read().unwrap_or_else(PoisonError::into_inner).get(&index)?.epoch;
             let partition = image.topic(self.topic.name)?.partitions.get(index as usize)?;
             Some(self.node.partition(partition.group)?.confirm_leadership(epoch))
         };
         let Some(confirmed) = confirm() else { return false };
-        confirmed.await.is_ok()
+        *checked.entry(index).or_insert(confirmed.await.is_ok())
     }
 
     fn all_jobs(&self) -> Vec<Result<JobSender<M>, ErrorCode>> {

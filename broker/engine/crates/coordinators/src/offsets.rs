@@ -1,5 +1,7 @@
 //! OffsetCommit and OffsetFetch, normalized across request versions.
 
+use std::collections::BTreeMap;
+
 use headrace_cluster::image::{Image, Topic};
 use headrace_groups::{Request, Response};
 use headrace_wire::messages::offset_commit::{
@@ -67,6 +69,7 @@ impl GroupCoordinators {
         request: OffsetFetchRequest,
         authorize: AuthorizeDescribe<'_>,
     ) -> OffsetFetchResponse {
+        let (stable, checked) = (request.require_stable, &mut BTreeMap::new());
         if caller.api_version < MULTIPLE_GROUPS_SINCE {
             let version = caller.api_version;
             let topics = request.topics.map(|topics| {
@@ -83,12 +86,12 @@ impl GroupCoordinators {
                 ..Default::default()
             };
             let requested = group.topics.clone().unwrap_or_default();
-            let fetched = self.fetch_group(&caller, group, request.require_stable, authorize).await;
+            let fetched = self.fetch_group(&caller, group, stable, checked, authorize).await;
             return flatten(version, requested, fetched);
         }
         let mut groups = Vec::with_capacity(request.groups.len());
         for group in request.groups {
-            groups.push(self.fetch_group(&caller, group, request.require_stable, authorize).await);
+            groups.push(self.fetch_group(&caller, group, stable, checked, authorize).await);
         }
         OffsetFetchResponse { groups, ..Default::default() }
     }
@@ -98,6 +101,7 @@ impl GroupCoordinators {
         caller: &Caller,
         mut group: OffsetFetchRequestGroup,
         stable: bool,
+        checked: &mut BTreeMap<i32, bool>,
         authorize: AuthorizeDescribe<'_>,
     ) -> OffsetFetchResponseGroup {
         if let Err(code) = (authorize.group)(&group.group_id) {
@@ -134,7 +138,7 @@ impl GroupCoordinators {
             false => Request::OffsetFetch(group),
         };
         // Consumers resume from stable offsets, so stale ones would make them repeat records.
-        let response = match stable && !self.0.is_current(&group_id).await {
+        let response = match stable && !self.0.is_current(&group_id, checked).await {
             true => request.error_response(caller.api_version, ErrorCode::NotCoordinator),
             false => self.route(caller, request).await,
         };
@@ -286,6 +290,8 @@ fn flatten(
 mod tests {
     use headrace_cluster::controller::command::{NewTopic, NodeRegistration};
     use headrace_cluster::controller::{ControllerCommand, State, FEATURE_LEVEL_MAX};
+    use std::collections::BTreeMap;
+
     use headrace_cluster::image::HostPort;
     use headrace_wire::messages::offset_commit::OffsetCommitRequestPartition;
     use uuid::Uuid;
