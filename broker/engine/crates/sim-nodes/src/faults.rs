@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 use headrace_env::Clock;
 
 use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES};
-use crate::network::{Host, SimNetwork};
+use crate::network::{Host, RequestStalls, SimNetwork};
 use crate::system::{between, now_ms, one_in, pick, random, sample};
 
 const HOUR_MS: i64 = 3_600_000;
@@ -31,6 +31,8 @@ faults! {
     Isolate,
     CutClient,
     StallConnections,
+    /// Holds a request until its sender has given up, and then delivers it.
+    StallRequests,
     Pause,
     ClockJump,
     Restart,
@@ -140,6 +142,13 @@ impl Faults {
         match fault {
             Fault::StallConnections if one_in(3) => network.stall(pick(&self.clients), duration_ms),
             Fault::StallConnections => network.stall(hosts[0], duration_ms),
+            Fault::StallRequests => {
+                hosts.extend(self.clients.iter().filter(|_| one_in(8)));
+                // Stalls are rare, so that work continues between them.
+                let (one_in, until_ms) = (pick(&[8, 25]), now_ms() + 30_000);
+                self.last_end_ms = self.last_end_ms.max(until_ms);
+                network.stall_requests(RequestStalls { hosts, one_in, until_ms });
+            }
             Fault::PowerLossEverywhere => {
                 machines.iter_mut().for_each(|machine| machine.stop(Stop::PowerLoss))
             }
@@ -148,6 +157,12 @@ impl Faults {
                     .map(|repair| (end_ms, repair)),
             ),
         }
+    }
+
+    /// Kills all nodes, so that the audit reads what recovery makes of the disks.
+    pub fn kill_all(&self, machines: &mut [Machine]) {
+        machines[usize::from(self.unlucky_node)].loses_journal = !one_in(4);
+        machines.iter_mut().for_each(|machine| machine.stop(Stop::Kill));
     }
 
     fn routes_to_cut(&self, fault: Fault, hosts: &[Host]) -> Vec<(Host, Host)> {

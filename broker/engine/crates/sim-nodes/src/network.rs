@@ -23,6 +23,8 @@ pub type Host = u8;
 
 /// Unread bytes per direction at which the writer has to wait.
 const WINDOW_BYTES: usize = 256 << 10;
+/// The longest time that a request stalls if its sender keeps waiting.
+const MAX_REQUEST_STALL_MS: u64 = 30_000;
 const MIN_RETRANSMIT_MS: u64 = 200;
 const MAX_RETRANSMIT_MS: u64 = 12_800;
 
@@ -47,6 +49,11 @@ struct End {
     /// Bytes written that the other end has not read.
     unread_bytes: usize,
     stalled_until_ms: u64,
+    /// The stall ends shortly after this end is closed.
+    stalls_until_closed: bool,
+    /// How often the other end has answered, that is, sent data after this end did.
+    answers: u64,
+    sent_last: bool,
     backoff_ms: u64,
     received: BytesMut,
     is_established: bool,
@@ -73,6 +80,17 @@ struct State {
     /// One entry per fault, so that overlapping faults end independently.
     cut_routes: Vec<(Host, Host)>,
     powered_off: BTreeSet<Host>,
+    request_stalls: RequestStalls,
+}
+
+/// Makes some connections stall at their next request. One-way streams, such as Raft's, keep
+/// working, so nodes keep their roles.
+#[derive(Default)]
+pub struct RequestStalls {
+    /// Only connections between these hosts are affected.
+    pub hosts: Vec<Host>,
+    pub one_in: u64,
+    pub until_ms: u64,
 }
 
 /// The network of all hosts. Cheap to clone.
@@ -94,9 +112,31 @@ impl State {
         self.sending.insert(id);
     }
 
+    fn send_data(&mut self, id: u64, data: Vec<u8>) {
+        let (route, stalls) =
+            ([self.ends[&id].host, self.ends[&(id ^ 1)].host], &self.request_stalls);
+        // The connecting end has the even ID. Its first exchange is a handshake.
+        let is_request = id % 2 == 0 && !self.ends[&id].sent_last && self.ends[&id].answers > 1;
+        let stalls = now_ms() < stalls.until_ms
+            && is_request
+            && route.iter().all(|host| stalls.hosts.contains(host))
+            && one_in(stalls.one_in);
+        let end = self.end(id);
+        if stalls {
+            (end.stalled_until_ms, end.stalls_until_closed) =
+                (now_ms() + MAX_REQUEST_STALL_MS, true);
+        }
+        end.sent_last = true;
+        end.unread_bytes += data.len();
+        self.send(id, Segment::Data(data));
+    }
+
     fn close(&mut self, id: u64, on_close: OnClose) {
         let end = self.end(id);
         end.is_closed = true;
+        if end.stalls_until_closed {
+            end.stalled_until_ms = end.stalled_until_ms.min(now_ms() + between(0, 2_000));
+        }
         let is_graceful =
             on_close == OnClose::Deliver && end.is_established && end.received.is_empty();
         if !is_graceful {
@@ -154,7 +194,10 @@ impl State {
             },
             Segment::Accept | Segment::Data(_) if end.is_closed => self.send(id, Segment::Reset),
             Segment::Accept => end.is_established = true,
-            Segment::Data(data) => end.received.extend_from_slice(&data),
+            Segment::Data(data) => {
+                end.answers += u64::from(std::mem::take(&mut end.sent_last));
+                end.received.extend_from_slice(&data);
+            }
             Segment::Finish => end.is_finished = true,
             Segment::Reset => {
                 end.is_reset = true;
@@ -198,6 +241,10 @@ impl SimNetwork {
         for end in self.state().ends.values_mut().filter(|end| end.host == host && one_in(2)) {
             end.stalled_until_ms = now_ms() + duration_ms;
         }
+    }
+
+    pub fn stall_requests(&self, stalls: RequestStalls) {
+        self.state().request_stalls = stalls;
     }
 
     /// A host without power neither sends nor answers, and does not close its connections.
@@ -369,8 +416,7 @@ impl AsyncWrite for SimSocket {
             data.truncate(between(1, data.len() as u64) as usize);
         }
         let len = data.len();
-        end.unread_bytes += len;
-        state.send(self.id, Segment::Data(data));
+        state.send_data(self.id, data);
         Poll::Ready(Ok(len))
     }
 

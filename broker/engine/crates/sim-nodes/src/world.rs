@@ -53,21 +53,23 @@ impl World {
         let running: Vec<_> = workload.map(|(name, run)| self.spawn(name, run)).collect();
         let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
         let end_ms = now_ms() + FAULT_PHASE_MS;
-        let has_single_replicas = one_in(3);
+        let has_single_replicas = one_in(2);
         self.machines[usize::from(faults.unlucky_node)].has_only_replicas = has_single_replicas;
-        let (single_replica, reassign_until_ms) = match has_single_replicas {
-            true => (Some(faults.unlucky_node.into()), end_ms - FAULT_PHASE_MS / 2),
-            false => (None, pick(&[0, end_ms])),
+        let middle_ms = end_ms - FAULT_PHASE_MS / 2;
+        let (single_replica, period_ms) = match has_single_replicas {
+            true => (Some(faults.unlucky_node.into()), pick(&[0..middle_ms, middle_ms..end_ms])),
+            false => (None, 0..pick(&[0, end_ms])),
         };
         let (_, operator) = self.spawn("operator", |client| {
-            clients::admin::run_reassignments(client, single_replica, reassign_until_ms)
+            clients::admin::run_reassignments(client, single_replica, period_ms)
         });
+        // On the way to or from a single replica, a partition has two voters. If one loses its
+        // journal then, the partition stays offline until an operator recovers it.
+        let mut tolerates_journal_loss = !has_single_replicas;
         while now_ms() < end_ms || !faults.are_over() {
             if now_ms() < end_ms {
-                // On the way to or from a single replica, a partition has two voters. If one loses
-                // its journal then, the partition stays offline until an operator recovers it.
-                let tolerates_journal_loss =
-                    !has_single_replicas || (operator.is_finished() && !self.is_reassigning());
+                tolerates_journal_loss = tolerates_journal_loss
+                    || (operator.is_finished() && self.unsettled_partition().is_none());
                 faults.inject(&mut self.machines, &self.network, tolerates_journal_loss);
             }
             faults.repair(&self.machines, &self.network);
@@ -76,6 +78,13 @@ impl World {
         self.recorder.end_faults();
         self.wait("the cluster did not recover", World::unhealthy_node)?;
         self.wait_for_clients(&running)?;
+        let unsettled = |world: &World| match operator.is_finished() {
+            true => world.unsettled_partition(),
+            false => Some("the operator is still running".to_owned()),
+        };
+        self.wait("the partitions did not settle", unsettled)?;
+        faults.kill_all(&mut self.machines);
+        self.wait("the cluster did not restart", World::unhealthy_node)?;
         let audit = self.spawn("audit", clients::consumer::read_all_replicas);
         self.wait_for_clients(&[audit])?;
         self.wait("the cluster did not recover", World::unhealthy_node)?;
@@ -137,12 +146,19 @@ impl World {
         })
     }
 
-    /// Returns true if a stopped node might know of a reassignment.
-    fn is_reassigning(&self) -> bool {
-        let is_settled = |node: &Node| {
-            node.is_ready() && !node.image().partitions().any(Partition::is_reassigning)
+    /// Returns `None` if every node sees every partition with a full ISR and no reassignment. The
+    /// ISR matters because a cancelled reassignment may have removed a voter.
+    fn unsettled_partition(&self) -> Option<String> {
+        let unsettled = |node: &Node| {
+            let is_unsettled = |partition: &&Partition| {
+                let in_sync = node.leader(partition.group).map_or(0, |info| info.in_sync.len());
+                partition.is_reassigning() || in_sync != partition.replicas.len()
+            };
+            let describe = |p: &Partition| format!("{p:?} with {:?}", node.leader(p.group));
+            node.image().partitions().find(is_unsettled).map(describe)
         };
-        !self.machines.iter().all(|machine| machine.node().is_some_and(is_settled))
+        let mut nodes = self.machines.iter().filter_map(Machine::node);
+        self.unhealthy_node().or_else(|| nodes.find_map(unsettled))
     }
 
     fn unhealthy_node(&self) -> Option<String> {

@@ -1,5 +1,8 @@
 //! Creates the topics and reassigns their partitions.
 
+use std::ops::Range;
+use std::time::Duration;
+
 use headrace_history::Action;
 use headrace_wire::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
@@ -49,10 +52,15 @@ pub async fn create_topics(mut client: Client) {
     client.coordinator(Coordinator::Transaction("any")).await;
 }
 
-/// Moves partitions, including those of coordinators, until `end_ms`. If `single_replica` is set,
+/// Moves partitions, including those of coordinators, during a period. If `single_replica` is set,
 /// some partitions are reduced to that node.
-pub async fn run_reassignments(mut client: Client, single_replica: Option<i32>, end_ms: u64) {
-    while now_ms() < end_ms {
+pub async fn run_reassignments(
+    mut client: Client,
+    single_replica: Option<i32>,
+    period_ms: Range<u64>,
+) {
+    tokio::time::sleep(Duration::from_millis(period_ms.start.saturating_sub(now_ms()))).await;
+    while now_ms() < period_ms.end {
         sleep_between(0, 4_000).await;
         let topic = pick(&client.metadata().await.topics);
         if topic.partitions.is_empty() {

@@ -61,11 +61,12 @@ type Run = fn(Client) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Returns the clients of a run. Rivals share a transactional ID and fence each other.
 pub fn workload() -> Vec<(&'static str, Run)> {
     use transactional::Protocol::{V1, V2};
-    let always: [(_, Run); 11] = [
+    let always: [(_, Run); 12] = [
         ("plain", |client| Box::pin(producer::run_plain(client))),
         ("idempotent", |client| Box::pin(producer::run_idempotent(client))),
         ("transactional-v1", |client| Box::pin(transactional::run(client, "one", V1))),
         ("transactional-v1-b", |client| Box::pin(transactional::run(client, "three", V1))),
+        ("transactional-v1-c", |client| Box::pin(transactional::run(client, "four", V1))),
         ("transactional-v2", |client| Box::pin(transactional::run(client, "two", V2))),
         ("read-committed", |client| Box::pin(consumer::run(client, true))),
         ("read-uncommitted", |client| Box::pin(consumer::run(client, false))),
