@@ -16,8 +16,9 @@ const UNCLAIMED_GRACE_MS: i64 = 500;
 #[derive(Debug)]
 pub(crate) struct Leaders {
     by_group: RwLock<HashMap<ReplicaGroupId, LeaderInfo>>,
-    /// Groups that this node serves as leader, with their epochs.
-    serving: Mutex<BTreeMap<ReplicaGroupId, i32>>,
+    /// This node's claims. Gossip is built only from these: it names no leader but its sender, and
+    /// `by_group` may already hold a successor.
+    serving: Mutex<BTreeMap<ReplicaGroupId, LeaderInfo>>,
     /// Groups of this node whose leadership changed since the last gossip.
     changed: Mutex<BTreeSet<ReplicaGroupId>>,
     /// Groups that this node stopped leading and that have no known successor.
@@ -70,19 +71,18 @@ impl Leaders {
         serving: bool,
         epoch: i32,
     ) -> bool {
+        let claim = info.clone().filter(|_| serving);
+        let mut table = self.serving.lock().unwrap_or_else(|e| e.into_inner());
         match info {
-            Some(info) => self.update(group, info),
+            Some(info) => self.record(group, info),
             None => self.clear_local(local_id, group),
         }
-        let mut table = self.serving.lock().unwrap_or_else(|e| e.into_inner());
-        let before = table.get(&group).copied();
-        let after = serving.then_some(epoch);
-        if serving {
-            table.insert(group, epoch);
-        } else {
-            table.remove(&group);
-        }
+        let before = match claim {
+            Some(claim) => table.insert(group, claim),
+            None => table.remove(&group),
+        };
         drop(table);
+        let (before, after) = (before.map(|claim| claim.epoch), serving.then_some(epoch));
         if let Some(epoch) = before.filter(|_| before != after) {
             let _ = self.events.send(LeadershipEvent { group, epoch, is_leader: false });
         }
@@ -114,8 +114,17 @@ impl Leaders {
         }
     }
 
-    /// Records a group's leader, unless a newer epoch is known.
+    /// Records a peer's claim. A deposed leader of an older release can claim its successor's
+    /// epoch, which must not replace this node's own entry.
     pub fn update(&self, group: ReplicaGroupId, info: LeaderInfo) {
+        let serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
+        if serving.get(&group).is_none_or(|own| own.epoch < info.epoch) {
+            self.record(group, info);
+        }
+    }
+
+    /// Records a group's leader, unless a newer epoch is known.
+    fn record(&self, group: ReplicaGroupId, info: LeaderInfo) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         match table.get_mut(&group) {
             Some(current) if info.epoch < current.epoch => {}
@@ -203,7 +212,7 @@ impl Leaders {
         self.orphans.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
         self.by_group.write().unwrap_or_else(|e| e.into_inner()).remove(&group);
         let mut serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
-        if let Some(epoch) = serving.remove(&group) {
+        if let Some(LeaderInfo { epoch, .. }) = serving.remove(&group) {
             let _ = self.events.send(LeadershipEvent { group, epoch, is_leader: false });
         }
     }
@@ -215,24 +224,18 @@ impl Leaders {
 
     /// Returns all groups that this node leads.
     pub fn served(&self) -> Vec<(ReplicaGroupId, LeaderInfo)> {
-        let serving =
-            self.serving.lock().unwrap_or_else(|e| e.into_inner()).keys().copied().collect();
-        self.with_infos(serving)
+        let serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
+        serving.iter().map(|(&group, claim)| (group, claim.clone())).collect()
     }
 
     /// Returns the locally led groups that changed since the last call.
     pub fn take_changed(&self) -> Vec<(ReplicaGroupId, LeaderInfo)> {
         let changed = std::mem::take(&mut *self.changed.lock().unwrap_or_else(|e| e.into_inner()));
-        let serving = {
-            let serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
-            changed.into_iter().filter(|group| serving.contains_key(group)).collect()
-        };
-        self.with_infos(serving)
-    }
-
-    fn with_infos(&self, serving: Vec<ReplicaGroupId>) -> Vec<(ReplicaGroupId, LeaderInfo)> {
-        let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
-        serving.into_iter().filter_map(|g| Some((g, table.get(&g)?.clone()))).collect()
+        let serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
+        changed
+            .into_iter()
+            .filter_map(|group| Some((group, serving.get(&group)?.clone())))
+            .collect()
     }
 }
 
@@ -292,6 +295,26 @@ mod tests {
         assert_eq!(led(), [1, 2, 3, 4]);
         leaders.expire_unclaimed(0, None, UNCLAIMED_GRACE_MS);
         assert_eq!(led(), [1, 2, 4]);
+    }
+
+    #[test]
+    fn a_deposed_leader_never_claims_its_successors_epoch() {
+        let leaders = Leaders::new();
+        leaders.update_local(3, 5, Some(info(3, 6, &[3])), true, 6);
+        leaders.update(5, info(2, 8, &[2]));
+        assert_eq!(leaders.get(5), Some(info(2, 8, &[2])));
+        assert_eq!(leaders.served(), [(5, info(3, 6, &[3]))]);
+        assert_eq!(leaders.take_changed(), leaders.served());
+    }
+
+    #[test]
+    fn a_false_claim_does_not_displace_the_local_leader() {
+        let leaders = Leaders::new();
+        leaders.update_local(2, 5, Some(info(2, 8, &[2])), true, 8);
+        leaders.update(5, info(3, 8, &[2]));
+        leaders.expire_unclaimed(3, Some(&[]), 0);
+        leaders.expire_unclaimed(3, None, UNCLAIMED_GRACE_MS);
+        assert_eq!(leaders.get(5), Some(info(2, 8, &[2])));
     }
 
     #[test]
