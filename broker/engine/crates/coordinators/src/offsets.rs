@@ -290,7 +290,6 @@ fn flatten(
 mod tests {
     use headrace_cluster::controller::command::{NewTopic, NodeRegistration};
     use headrace_cluster::controller::{ControllerCommand, State, FEATURE_LEVEL_MAX};
-
     use headrace_cluster::image::HostPort;
     use headrace_wire::messages::offset_commit::OffsetCommitRequestPartition;
     use uuid::Uuid;
