@@ -5,6 +5,7 @@ Metric names end in their unit. Higher is better for rates, and lower for everyt
 
 from __future__ import annotations
 
+import os
 import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
@@ -32,6 +33,7 @@ WARM_WINDOW = 3
 MAX_WARM_ROUNDS = 40
 # Small enough for three replicas to fit in the page cache.
 BACKLOG_BYTES = 3_000_000_000
+CONSUMED_BYTES = 1_000_000_000
 
 
 @dataclass
@@ -130,6 +132,38 @@ def java(run: Run, topic: str, records: int) -> Metrics:
         "java produce mb_s": loads.java_produce(bootstrap, topic, records, size),
         "java consume mb_s": loads.java_consume(bootstrap, topic, records),
     }
+
+
+def one_producer(run: Run) -> Metrics:
+    """Measure one producer's throughput with few partitions, by record size."""
+    metrics: Metrics = {}
+    for partitions, size in ((1, 100), (1, 1024), (1, 100_000), (10, 1024)):
+        stats = run.write(run.topic(f"o{partitions}-{size}", partitions), bytes=size)
+        metrics[f"{partitions} partitions {size} bytes mb_s"] = stats["mb_s"]
+        run.clean()
+    return metrics
+
+
+def consume(run: Run) -> Metrics:
+    """Measure both consumers and the brokers' CPU time, from the page cache and from disk."""
+    topic, size = run.topic("n", 12), run.plan.record_bytes
+    records = CONSUMED_BYTES // size
+    run.write(topic, records=records, seconds=600, warm_seconds=0)
+    # Writeback would compete with the first consumer.
+    os.sync()
+    consumers: dict[str, Callable[[], float]] = {
+        "librdkafka": lambda: run.load("read", topic, records=records)["mb_s"],
+        "java": lambda: loads.java_consume(run.cluster.bootstrap, topic, records),
+    }
+    metrics: Metrics = {}
+    for source in ("page cache", "disk"):
+        for name, read in consumers.items():
+            if source == "disk":
+                evict_page_cache(run.cluster.data_dirs)
+            with run.cluster.sampled() as usage:
+                metrics[f"{name} {source} mb_s"] = read()
+            metrics[f"{name} {source} cpu_s_per_gb"] = usage["cpu_s"] / (CONSUMED_BYTES / 1e9)
+    return metrics
 
 
 def ladder(run: Run) -> Metrics:
@@ -284,6 +318,8 @@ def backlog(run: Run) -> Metrics:
 # In execution order.
 STANDARD: dict[str, Callable[[Run], Metrics]] = {
     "throughput": throughput,
+    "one_producer": one_producer,
+    "consume": consume,
     "ladder": ladder,
     "small": small,
     "catch_up": catch_up,
