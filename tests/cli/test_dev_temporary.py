@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import pty
 import signal
 import socket
 import subprocess
@@ -30,10 +31,10 @@ def start(tmp_path, monkeypatch):
     environment = {**os.environ, "TMPDIR": str(tmp_path), "PYTHONPATH": str(ROOT / "broker")}
     with contextlib.ExitStack() as stack:
 
-        def start(*arguments):
+        def start(*arguments, **streams):
             command = ["env", "--default-signal", *HEADRACE, "dev", *arguments]
             process = subprocess.Popen(
-                command, env=environment, text=True, start_new_session=True, **PIPES
+                command, env=environment, text=True, start_new_session=True, **PIPES | streams
             )
             stack.enter_context(process)
             stack.callback(process.kill)
@@ -63,6 +64,14 @@ def test_dev_serves_everything_and_ctrl_c_leaves_nothing(start, tmp_path, capfd)
     process.send_signal(signal.SIGINT)
     assert (process.communicate()[1], process.returncode) == ("", 0)
     assert not list(tmp_path.iterdir())
+
+
+def test_nothing_is_logged_to_a_terminal(start):
+    screen, device = pty.openpty()
+    with os.fdopen(screen, "rb") as reader, os.fdopen(device, "w") as terminal:
+        assert start("run", "true", stderr=terminal).wait() == 0
+        print("end", file=terminal, flush=True)
+        assert reader.readline() == b"end\r\n"
 
 
 def test_killed_cluster_stops_and_the_next_start_deletes_only_its_data(start, tmp_path):

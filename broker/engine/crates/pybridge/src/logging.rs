@@ -1,6 +1,6 @@
 //! Logging to standard error as text or JSON, including panics.
 
-use std::io::{self, IsTerminal, Write};
+use std::io::{self, Write};
 use std::os::unix::fs::MetadataExt;
 use std::sync::Once;
 
@@ -51,7 +51,7 @@ pub fn start(config: &LogConfig) {
         let _ = if config.format == "json" {
             builder.json().flatten_event(true).try_init()
         } else {
-            builder.with_ansi(io::stderr().is_terminal()).try_init()
+            builder.with_ansi(false).try_init()
         };
         log_panics();
     });
