@@ -134,7 +134,8 @@ impl KafkaService {
         let malformed = |error: DecodeError| format!("malformed {api} v{version}: {error}");
         let header_version = api::request_header_version(api, version);
         let header = RequestHeader::decode(&mut body, header_version).map_err(malformed)?;
-        cx.client_id = header.client_id;
+        // A slice would share the frame, and a produced batch could not be stamped in place.
+        cx.client_id = header.client_id.map(|id| id.detach());
         // Only Produce is pipelined. Other requests must observe the effects of earlier ones.
         let pipelined = api == ApiKey::Produce && handlers::produce::can_pipeline(version, &body);
         let metered = cx.quota(QuotaType::Request).map(|_| cx.clone());

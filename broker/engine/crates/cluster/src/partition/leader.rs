@@ -368,7 +368,6 @@ impl Leader {
     }
 
     fn stamp(&self, batch: Bytes, config: &PartitionConfig, now_ms: i64) -> Bytes {
-        // Usually copies, because the batch shares its buffer with the rest of the request.
         let mut batch = batch.try_into_mut().unwrap_or_else(|b| BytesMut::from(&b[..]));
         batch::stamp(&mut batch, self.next_offset, self.epoch);
         if config.log_append_time {

@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::task::Poll;
 use std::time::Duration;
 
+use bytes::Bytes;
 use headrace_cluster::{AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
 use headrace_txn::Producer;
 use headrace_wire::{ErrorCode, Str};
@@ -63,6 +64,9 @@ impl<'i> Append<'i> {
             true => self.checked.batch.clone(),
             false => std::mem::take(&mut self.checked.batch),
         };
+        // The shard stamps the batch in place if nothing shares its buffer. Otherwise copy it here,
+        // where the copy delays no other partition.
+        let batch = if batch.is_unique() { batch } else { Bytes::copy_from_slice(&batch) };
         self.state = State::Submitted(Box::pin(self.handle.append(batch, self.options)));
     }
 

@@ -286,7 +286,6 @@ async fn read_all(
     topics: &[ResolvedTopic],
     mut limits: ReadLimits,
 ) -> (FetchResponse, ResponseSize) {
-    let allowed = limits.bytes_left;
     let mut total = ResponseSize::default();
     let mut hints = lookup::LeaderHints::default();
     let mut responses = Vec::with_capacity(topics.len());
@@ -303,7 +302,9 @@ async fn read_all(
             total.read += size;
             total.credited += if is_full { size.max(capacity) } else { size };
             total.max = total.max.saturating_add(max);
-            limits.bytes_left = allowed.saturating_sub(total.read);
+            // Once a batch does not fit in the response, reading other partitions would be wasted.
+            let exhausted = is_full && capacity == limits.bytes_left && !limits.first;
+            limits.bytes_left = if exhausted { 0 } else { limits.bytes_left.saturating_sub(size) };
             partitions.push(data);
         }
         responses.push(FetchableTopicResponse {

@@ -153,7 +153,7 @@ fn check_topic<'i>(
             Err(code) => rejected(code.into()),
         }
     });
-    PendingTopic { partitions: partitions.collect(), name: data.name, id: data.topic_id }
+    PendingTopic { partitions: partitions.collect(), name: data.name.detach(), id: data.topic_id }
 }
 
 fn find_topic<'i>(
