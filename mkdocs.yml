@@ -81,7 +81,7 @@ nav:
           - decisions/0007-segments-through-the-page-cache.md
           - decisions/0008-allocator.md
           - decisions/0009-small-tails-cold-reads.md
-          - decisions/0010-batches-are-written-twice.md
+          - decisions/0010-large-batches-are-written-once.md
           - decisions/0011-staggered-checkpoints.md
           - decisions/0012-retention-by-the-leader.md
           - decisions/0013-lag-from-the-log.md

@@ -67,6 +67,7 @@ def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
         "heartbeat_ms": node.raft_heartbeat_interval_ms,
         "journal_bytes": node.journal_bytes,
         "tail_cache_bytes": node.tail_cache_bytes,
+        "write_once_bytes": node.write_once_bytes,
         "disk_reserve_bytes": node.disk_reserve_bytes,
         "version": __version__,
         "config_hash": digest,

@@ -202,6 +202,16 @@ class NodeSettings(Model):
         ge=MIB,
         le=64 * GIB,
     )
+    write_once_bytes: int = prop(
+        96 * 1024,
+        "A partition that appends at least this much in one journal round is synced in its segment "
+        "instead of being copied to the journal. That halves the bytes written but adds a sync. "
+        "The node uses at least 400 kB per millisecond of its fastest sync. Raise the value if the "
+        "disk is limited by operations per second rather than by bandwidth.",
+        unit="bytes",
+        ge=4096,
+        le=4 * GIB,
+    )
     disk_reserve_bytes: int | None = prop(
         None,
         "Free space to reserve on the volume of `data_directory`. Below it, producers get the "

@@ -52,8 +52,8 @@ class Measurement:
         if self.write_bytes_per_second < BANDWIDTH_MIN_BYTES:
             rate = self.write_bytes_per_second / MIB
             advice.append(
-                f"the disk writes {rate:.0f} MiB/s and records are written twice, so this node can "
-                f"accept about {rate / 2:.0f} MiB/s including replication: provision more "
+                f"the disk writes {rate:.0f} MiB/s and small batches are written twice, so this "
+                f"node can accept about {rate / 2:.0f} MiB/s including replication: provision more "
                 "throughput or stripe several disks"
             )
         return advice

@@ -50,6 +50,8 @@ pub struct NodeConfig {
     pub journal_bytes: u64,
     /// Memory for the newest batches, per shard.
     pub tail_cache_bytes: usize,
+    /// A partition that appends this much in one journal round is synced in its segment instead.
+    pub write_once_bytes: u64,
     /// Disk space to keep free. Defaults to a fraction of the volume plus space for journal files.
     pub disk_reserve_bytes: Option<u64>,
     /// A follower that has not caught up for this long is not in sync (`replica.lag.time.max.ms`).
@@ -90,6 +92,7 @@ impl Default for NodeConfig {
             heartbeat_ms: 150,
             journal_bytes: 128 << 20,
             tail_cache_bytes: 8 << 20,
+            write_once_bytes: 96 << 10,
             disk_reserve_bytes: None,
             replica_lag_ms: 10_000,
             leader_balancing: true,

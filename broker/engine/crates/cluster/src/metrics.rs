@@ -2,20 +2,28 @@
 
 use std::collections::HashMap;
 use std::sync::Mutex;
+use std::time::Duration;
 
 use headrace_env::Space;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
+use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::metrics::histogram::{exponential_buckets, Histogram};
 use prometheus_client::registry::{Registry, Unit};
 use uuid::Uuid;
+
+/// Longer work on a shard thread is a stall.
+const STALL: Duration = Duration::from_millis(10);
+
+type Stalls = Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>;
 
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
     pub(crate) rounds: Counter,
     pub(crate) round_seconds: Histogram,
+    shard_stalls: Stalls,
     pub(crate) appended_batches: Counter,
     pub(crate) appended_bytes: Counter,
     /// Records appended as leader, by topic ID.
@@ -40,6 +48,13 @@ pub struct Metrics {
     pub(crate) leaderless: Gauge,
 }
 
+fn register_stalls(registry: &mut Registry) -> Stalls {
+    let stalls = Stalls::new_with_constructor(|| Histogram::new(exponential_buckets(0.02, 4.0, 5)));
+    let help = "Work that occupied a shard thread for more than 10 ms";
+    registry.register_with_unit("shard_stall", help, Unit::Seconds, stalls.clone());
+    stalls
+}
+
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("headrace");
@@ -62,6 +77,7 @@ impl Default for Metrics {
         );
         let r = &mut registry;
         Metrics {
+            shard_stalls: register_stalls(r),
             round_seconds,
             topic_records: Mutex::default(),
             rounds: counter(r, "journal_rounds", "Journal rounds written and fsynced"),
@@ -122,6 +138,14 @@ impl Metrics {
         self.disk_reserve_bytes.set(bytes(reserve));
     }
 
+    pub(crate) fn record_shard_work(&self, activity: &'static str, elapsed: Duration) {
+        if elapsed > STALL {
+            self.shard_stalls
+                .get_or_create(&[("activity", activity)])
+                .observe(elapsed.as_secs_f64());
+        }
+    }
+
     /// Records a dropped outgoing frame.
     pub(crate) fn record_dropped_frame(&self, bytes: usize) {
         self.rpc_dropped_frames.inc();
@@ -140,6 +164,16 @@ impl Metrics {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_work_above_ten_milliseconds_is_a_stall() {
+        let metrics = Metrics::default();
+        metrics.record_shard_work("timers", STALL);
+        metrics.record_shard_work("log_write", 3 * STALL);
+        let text = metrics.text();
+        assert!(text.contains("headrace_shard_stall_seconds_count{activity=\"log_write\"} 1"));
+        assert!(!text.contains("timers"), "{text}");
+    }
 
     #[test]
     fn text_has_no_eof_marker() {

@@ -59,8 +59,9 @@ impl Drop for AlignedBuffer {
 
 /// Only writes use the direct handle; the kernel keeps the two handles coherent.
 pub(crate) struct DirectFile {
-    file: RealFile,
     direct: File,
+    /// Dropped last, because it closes a removed file in the background.
+    file: RealFile,
 }
 
 impl DirectFile {

@@ -134,7 +134,8 @@ pub trait DiskFile: Send + Sync {
     /// return them. A successful retry proves nothing.
     fn sync_data(&self) -> io::Result<()>;
 
-    /// Starts asynchronous writeback of a range. Does not guarantee durability.
+    /// Starts asynchronous writeback of a range, or of the rest of the file if `len` is 0. Does not
+    /// guarantee durability.
     fn start_writeback(&self, position: u64, len: u64);
 
     /// Hints that a range will be read soon.

@@ -4,6 +4,7 @@
 //! or stored data takes an [`Env`] instead of calling the operating system, so tests can advance
 //! the clock, replay a seed, or cut the power between two writes.
 
+mod closer;
 mod direct;
 mod disk;
 mod network;

@@ -3,7 +3,7 @@
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::mem::MaybeUninit;
+use std::mem::{ManuallyDrop, MaybeUninit};
 use std::num::NonZeroU64;
 use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
@@ -20,6 +20,7 @@ use crate::{Clock, Disk, DiskFile, FileTimes, OpenMode, Random, Space};
 
 /// Maximum number of buffers per `pwritev` (Linux's `UIO_MAXIOV`).
 const MAX_PARTS: usize = 1024;
+const MAX_REMOVAL_RETRIES: usize = 8;
 
 /// The host's clocks.
 #[derive(Debug)]
@@ -71,7 +72,7 @@ pub struct RealDisk;
 
 impl Disk for RealDisk {
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = RealFile(open(path, mode)?);
+        let file = RealFile(ManuallyDrop::new(open(path, mode)?));
         if mode != OpenMode::Direct {
             return Ok(Arc::new(file));
         }
@@ -85,7 +86,7 @@ impl Disk for RealDisk {
         if status != 0 {
             return Err(io::Error::last_os_error());
         }
-        Ok(Arc::new(RealFile(file)))
+        Ok(Arc::new(RealFile(ManuallyDrop::new(file))))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -110,6 +111,13 @@ impl Disk for RealDisk {
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        // A checkpoint may be adding its last few files to the directory.
+        for _ in 0..MAX_REMOVAL_RETRIES {
+            match fs::remove_dir_all(dir) {
+                Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
+                result => return result,
+            }
+        }
         fs::remove_dir_all(dir)
     }
 
@@ -170,7 +178,14 @@ fn open(path: &Path, mode: OpenMode) -> io::Result<File> {
     options.open(path)
 }
 
-pub(crate) struct RealFile(File);
+pub(crate) struct RealFile(ManuallyDrop<File>);
+
+impl Drop for RealFile {
+    fn drop(&mut self) {
+        // SAFETY: the file is not used again.
+        crate::closer::close(unsafe { ManuallyDrop::take(&mut self.0) });
+    }
+}
 
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
@@ -212,7 +227,7 @@ impl DiskFile for RealFile {
         let mut data = Vec::with_capacity(len);
         while data.len() < len {
             let from = position + data.len() as u64;
-            match rustix::io::pread(&self.0, spare_capacity(&mut data), from) {
+            match rustix::io::pread(&*self.0, spare_capacity(&mut data), from) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
@@ -251,7 +266,7 @@ impl DiskFile for RealFile {
     fn prefetch(&self, position: u64, len: u64) {
         let Some(len) = NonZeroU64::new(len) else { return };
         // Only a hint: the actual read reports any error.
-        let _ = rustix::fs::fadvise(&self.0, position, Some(len), rustix::fs::Advice::WillNeed);
+        let _ = rustix::fs::fadvise(&*self.0, position, Some(len), rustix::fs::Advice::WillNeed);
     }
 }
 

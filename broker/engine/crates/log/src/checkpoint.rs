@@ -98,9 +98,7 @@ impl CheckpointJob {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        for (segment, _, _) in &self.segments {
-            segment.file.sync_data().map_err(StoreError::io("sync", &segment.path))?;
-        }
+        self.segments.iter().try_for_each(|(segment, ..)| segment.sync())?;
         for start in &self.starts {
             self.ignore_if_removed(start.write(&*self.disk), start.dir())?;
         }
@@ -110,6 +108,9 @@ impl CheckpointJob {
         }
         // Journal files may be retired only after everything above is durable.
         self.retired.iter_mut().try_for_each(JournalFile::retire)?;
+        for (segment, body, generation) in &self.segments {
+            segment.write_index(&*self.disk, body, *generation)?;
+        }
         self.spare.as_mut().map_or(Ok(()), |file| file.preallocate(self.journal_bytes))
     }
 
@@ -125,14 +126,9 @@ impl CheckpointJob {
         result
     }
 
-    /// Writes the index files and returns the journal files that can be reused.
-    pub(crate) fn finish(self, disk: &dyn Disk) -> Result<Vec<JournalFile>, StoreError> {
+    /// Returns the journal files that can be reused.
+    pub(crate) fn finish(self) -> Result<Vec<JournalFile>, StoreError> {
         self.result.unwrap_or(Err(StoreError::Poisoned))?;
-        for (segment, body, generation) in self.segments {
-            if segment.generation() == generation && disk.exists(&segment.path) {
-                segment.write_index(disk, &body)?;
-            }
-        }
         Ok(self.spare.into_iter().chain(self.retired).collect())
     }
 }

@@ -96,6 +96,7 @@ impl Log {
 
     /// Quarantines the unreadable entry at `index` and everything after it.
     fn quarantine_from(&mut self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
+        self.invalidate_segments();
         let end = self.end();
         let segments = self.with(|state| state.segments.clone());
         let from = segments.partition_point(|segment| segment.next_index() <= index);

@@ -22,12 +22,20 @@ pub(crate) enum Change {
     /// Advances the log start for retention, keeping the application state.
     Retain(LogStart),
     /// The state of the log at the beginning of a journal file.
-    Baseline {
-        meta: LogMeta,
-        hard: HardState,
-        start: LogStart,
-        end: LogEnd,
-    },
+    Baseline(Summary),
+    /// Replaces the round's appends, which were synced in the segments with all earlier entries.
+    /// It is encoded as a baseline in any round but a file's first. Releases that do not know this
+    /// still recover the entries, because they keep valid batches beyond the journal.
+    Synced(Summary),
+}
+
+/// A log's state without its entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Summary {
+    pub(crate) meta: LogMeta,
+    pub(crate) hard: HardState,
+    pub(crate) start: LogStart,
+    pub(crate) end: LogEnd,
 }
 
 /// Legacy baseline that records only the last index. No longer written.
@@ -43,7 +51,7 @@ impl Change {
             Change::Reset(..) => 5,
             Change::Start(_) => 6,
             Change::Retain(_) => 7,
-            Change::Baseline { .. } => 9,
+            Change::Baseline(_) | Change::Synced(_) => 9,
         }
     }
 
@@ -67,11 +75,11 @@ impl Change {
             }
             Change::Start(start) => codec::put_start(out, start),
             Change::Retain(start) => codec::put_start_position(out, start),
-            Change::Baseline { meta, hard, start, end } => {
-                codec::put_meta(out, *meta);
-                codec::put_hard_state(out, *hard);
-                codec::put_start_position(out, start);
-                codec::put_end(out, *end);
+            Change::Baseline(summary) | Change::Synced(summary) => {
+                codec::put_meta(out, summary.meta);
+                codec::put_hard_state(out, summary.hard);
+                codec::put_start_position(out, &summary.start);
+                codec::put_end(out, summary.end);
             }
         }
         None
@@ -91,7 +99,7 @@ impl Change {
             5 => Change::Reset(codec::start(input)?, codec::hard_state(input)?),
             6 => Change::Start(codec::start(input)?),
             7 => Change::Retain(codec::start_position(input)?),
-            SHORT_BASELINE | 9 => Change::Baseline {
+            SHORT_BASELINE | 9 => Change::Baseline(Summary {
                 meta: codec::meta(input)?,
                 hard: codec::hard_state(input)?,
                 start: codec::start_position(input)?,
@@ -101,7 +109,7 @@ impl Change {
                     }
                     _ => codec::end(input)?,
                 },
-            },
+            }),
             _ => return Err(Malformed),
         };
         Ok((log_id, change))
@@ -135,12 +143,12 @@ mod tests {
             Change::Reset(start.clone(), hard),
             Change::Start(start),
             Change::Retain(position.clone()),
-            Change::Baseline {
+            Change::Baseline(Summary {
                 meta,
                 hard,
                 start: position,
                 end: LogEnd { index: 8, term: 3, offset: 20 },
-            },
+            }),
             Change::Remove,
         ];
         let mut payload = Vec::new();
@@ -170,8 +178,7 @@ mod tests {
         out.put_u64(8);
         let (log_id, change) = Change::decode(&mut out.freeze()).unwrap();
         let end = LogEnd { index: 8, term: UNKNOWN_TERM, offset: -1 };
-        let end_matches =
-            matches!(change, Change::Baseline { end: decoded_end, .. } if decoded_end == end);
+        let end_matches = matches!(&change, Change::Baseline(summary) if summary.end == end);
         assert!(log_id == 5 && end_matches, "{change:?}");
     }
 }

@@ -8,6 +8,7 @@
 //! Writes bypass the page cache: the journal is read only at startup, and copying into fresh pages
 //! would cost more than the rest of the round (docs/decisions/0006).
 
+use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -17,6 +18,8 @@ use headrace_env::{Disk, DiskFile, OpenMode, DIRECT_BLOCK_BYTES};
 
 use crate::codec;
 use crate::frame::Change;
+use crate::segment::Segment;
+use crate::sync_cost::SyncCost;
 use crate::{LogId, StoreError};
 
 const MAGIC: &[u8; 8] = b"HRJOURNL";
@@ -110,13 +113,17 @@ impl JournalFile {
 
     /// Returns the sequence number that the first round carries, or 0 if that round is invalid.
     pub(crate) fn first_round_seq(&self) -> Result<u64, StoreError> {
-        let mut seq = [0; 8];
-        if self.file.read_exact_at(&mut seq, self.layout.first + 8).is_err() {
-            return Ok(0);
+        let first = self.read_round(self.layout.first, self.allocated, &(1..=u64::MAX))?;
+        Ok(first.map_or(0, |round| round.seq))
+    }
+
+    /// Whether a round after the first carries `seq` or a later sequence number. Such a round was
+    /// written only after the file's header was durable.
+    pub(crate) fn was_active_since(&self, seq: u64) -> Result<bool, StoreError> {
+        if (1..seq).contains(&self.first_round_seq()?) {
+            return Ok(false);
         }
-        let seq = u64::from_be_bytes(seq);
-        let probe = JournalFile { path: self.path.clone(), file: self.file.clone(), seq, ..*self };
-        Ok(probe.read_round(self.layout.first, self.allocated)?.map_or(0, |_| seq))
+        Ok(self.next_valid_round(self.layout.first, self.allocated, &(seq..=u64::MAX))?.is_some())
     }
 
     fn read_header(head: Bytes) -> Option<(Layout, u64)> {
@@ -211,7 +218,8 @@ impl JournalFile {
         self.allocated = self.allocated.max(self.position);
         let padding = usize::try_from(self.position - end).expect("less than a block");
         parts.push(Bytes::from_static(&PADDING[..padding]));
-        Round { file, path, position, parts, number, poisoned: poisoned.clone(), directory: None }
+        let (poisoned, first) = (poisoned.clone(), Prerequisites::default());
+        Round { file, path, position, parts, number, poisoned, first, sync_cost: None }
     }
 
     /// Calls `apply` for each valid round, in order. With `skip_corrupt`, scans the rest of the
@@ -224,19 +232,27 @@ impl JournalFile {
         let len = self.file.len().map_err(StoreError::io("read", &self.path))?;
         let mut rounds = ReplaySummary::default();
         let mut position = self.layout.first;
+        let seq = self.seq..=self.seq;
         loop {
-            let Some((number, payload)) = self.read_round(position, len)? else {
+            let Some(StoredRound { number, payload, .. }) = self.read_round(position, len, &seq)?
+            else {
                 // Only one round is in flight at a time, so a later valid round rules out a torn
                 // write.
-                let next = if skip_corrupt { self.next_valid_round(position, len)? } else { None };
+                let next =
+                    if skip_corrupt { self.next_valid_round(position, len, &seq)? } else { None };
                 let Some(next) = next else { return Ok(rounds) };
                 rounds.damaged_at.get_or_insert(position);
                 position = next;
                 continue;
             };
             let size = payload.len() as u64;
-            let changes = Change::decode_all(payload)
+            let mut changes = Change::decode_all(payload)
                 .map_err(|_| StoreError::NewerFormat(self.path.clone()))?;
+            for (_, change) in changes.iter_mut().filter(|_| position > self.layout.first) {
+                if let Change::Baseline(summary) = change {
+                    *change = Change::Synced(summary.clone());
+                }
+            }
             if rounds.next.is_some_and(|next| next != number) {
                 rounds.damaged_at.get_or_insert(position);
             }
@@ -247,7 +263,13 @@ impl JournalFile {
         }
     }
 
-    fn read_round(&self, position: u64, len: u64) -> Result<Option<(u64, Bytes)>, StoreError> {
+    /// Reads the round at `position` if it is valid and carries one of `seqs`.
+    fn read_round(
+        &self,
+        position: u64,
+        len: u64,
+        seqs: &RangeInclusive<u64>,
+    ) -> Result<Option<StoredRound>, StoreError> {
         if position + ROUND_HEADER_BYTES > len {
             return Ok(None);
         }
@@ -264,7 +286,7 @@ impl JournalFile {
         })();
         let Ok((magic, crc, seq, number, size)) = fields else { return Ok(None) };
         let fits = position + ROUND_HEADER_BYTES + u64::from(size) <= len;
-        if magic != ROUND_MAGIC || seq != self.seq || !fits {
+        if magic != ROUND_MAGIC || !seqs.contains(&seq) || !fits {
             return Ok(None);
         }
         let mut payload = vec![0; size as usize];
@@ -272,11 +294,16 @@ impl JournalFile {
             return Err(read(error));
         }
         let actual_crc = crc32c::crc32c_append(crc32c::crc32c(&head[8..]), &payload);
-        Ok((actual_crc == crc).then(|| (number, Bytes::from(payload))))
+        Ok((actual_crc == crc).then(|| StoredRound { seq, number, payload: payload.into() }))
     }
 
     /// Returns the position of the next valid round after `from`.
-    fn next_valid_round(&self, from: u64, len: u64) -> Result<Option<u64>, StoreError> {
+    fn next_valid_round(
+        &self,
+        from: u64,
+        len: u64,
+        seqs: &RangeInclusive<u64>,
+    ) -> Result<Option<u64>, StoreError> {
         const CHUNK_BYTES: u64 = 1 << 20;
         let magic = ROUND_MAGIC.to_be_bytes();
         let step = usize::try_from(self.layout.block).expect("the block size fits in usize");
@@ -289,7 +316,7 @@ impl JournalFile {
             for offset in (0..size).step_by(step) {
                 let candidate = position + offset as u64;
                 let has_magic = candidate > from && chunk[offset..size].starts_with(&magic);
-                if has_magic && self.read_round(candidate, len)?.is_some() {
+                if has_magic && self.read_round(candidate, len, seqs)?.is_some() {
                     return Ok(Some(candidate));
                 }
             }
@@ -302,6 +329,31 @@ impl JournalFile {
     pub(crate) fn quarantine(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let renamed = disk.rename(&self.path, &self.path.with_extension("damaged"));
         renamed.map_err(StoreError::io("rename", &self.path))
+    }
+}
+
+struct StoredRound {
+    seq: u64,
+    number: u64,
+    payload: Bytes,
+}
+
+/// Files that must be durable before a round is written.
+#[derive(Default)]
+pub(crate) struct Prerequisites {
+    pub(crate) segments: Vec<Arc<Segment>>,
+    pub(crate) directories: Vec<(Arc<dyn Disk>, PathBuf)>,
+}
+
+impl Prerequisites {
+    fn sync(&self) -> Result<(), StoreError> {
+        // The other segments are written while the first sync waits.
+        self.segments.iter().skip(1).for_each(|segment| segment.file.start_writeback(0, 0));
+        self.segments.iter().try_for_each(|segment| segment.sync())?;
+        for (disk, path) in &self.directories {
+            disk.sync_dir(path).map_err(StoreError::io("sync", path))?;
+        }
+        Ok(())
     }
 }
 
@@ -324,8 +376,8 @@ pub struct Round {
     parts: Vec<Bytes>,
     number: u64,
     poisoned: Arc<AtomicBool>,
-    /// A directory to sync before the round is written.
-    pub(crate) directory: Option<(Arc<dyn Disk>, PathBuf)>,
+    pub(crate) first: Prerequisites,
+    pub(crate) sync_cost: Option<Arc<SyncCost>>,
 }
 
 impl std::fmt::Debug for Round {
@@ -348,16 +400,13 @@ impl Round {
     /// thread. A failure poisons the store.
     pub fn write_and_sync(&self) -> Result<(), StoreError> {
         let write = || {
-            if let Some((disk, path)) = &self.directory {
-                disk.sync_dir(path)?;
-            }
             self.file.write_vectored_all_at(&self.parts, self.position)?;
             self.file.sync_data()
         };
-        write().map_err(|error| {
-            self.poisoned.store(true, Ordering::Release);
-            StoreError::io("write", &self.path)(error)
-        })
+        let write = || self.sync_cost.as_ref().map_or_else(write, |cost| cost.measure(write));
+        let synced = self.first.sync();
+        let written = synced.and_then(|()| write().map_err(StoreError::io("write", &self.path)));
+        written.inspect_err(|_| self.poisoned.store(true, Ordering::Release))
     }
 }
 

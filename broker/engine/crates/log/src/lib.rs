@@ -19,6 +19,7 @@ mod repair;
 mod salvage;
 mod segment;
 mod store;
+mod sync_cost;
 mod types;
 mod walk;
 

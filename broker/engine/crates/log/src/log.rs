@@ -5,11 +5,11 @@
 
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, RwLock, Weak};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_env::{Disk, OpenMode};
-use headrace_wire::batch::BatchHeader;
+use headrace_wire::batch::{self, BatchHeader};
 
 use crate::reader::{LogReader, LogState, TailBatch};
 use crate::segment::{Header, Segment, TermStart};
@@ -69,6 +69,8 @@ pub struct Log {
     /// The round with the latest creation, reset or truncation. Until it is durable, a restart may
     /// discard staged entries.
     pub(crate) barrier_round: u64,
+    /// The active segment when a round last synced the directory.
+    durably_named: Weak<Segment>,
     /// The previous log end, while the log is damaged.
     pub(crate) damage: Option<LogEnd>,
     /// Offset ranges that are permanently lost.
@@ -117,6 +119,7 @@ impl Log {
             last_index: 0,
             end_offset: 0,
             tail: Default::default(),
+            evicted: Default::default(),
         };
         let reader = LogReader {
             log_id,
@@ -136,6 +139,7 @@ impl Log {
             cleaned_before: 0,
             truncation: None,
             barrier_round: 0,
+            durably_named: Weak::new(),
             damage: None,
             missing: Vec::new(),
         };
@@ -267,6 +271,23 @@ impl Log {
         state.segments.clear();
         state.terms.clear();
         state.tail.clear();
+        state.evicted.clear();
+    }
+
+    /// Stops jobs in flight from touching the log's files, which are about to be moved or removed.
+    pub(crate) fn invalidate_segments(&self) {
+        let segments = self.with(|state| state.segments.clone());
+        segments.iter().for_each(|segment| segment.invalidate());
+    }
+
+    /// Returns the segments, and the directory if needed, whose sync makes the whole log durable.
+    pub(crate) fn take_unsynced(&mut self) -> (Vec<Arc<Segment>>, Option<PathBuf>) {
+        let (segments, active) = self.with(|state| {
+            let unsynced = state.segments.iter().filter(|segment| segment.needs_sync());
+            (unsynced.cloned().collect(), state.segments.last().map(Arc::downgrade))
+        });
+        let before = std::mem::replace(&mut self.durably_named, active.unwrap_or_default());
+        (segments, (!before.ptr_eq(&self.durably_named)).then(|| self.dir.clone()))
     }
 
     /// Returns a reader that other threads can use.
@@ -424,11 +445,13 @@ impl Log {
         while state.tail.back().is_some_and(|batch| batch.index >= index) {
             state.tail.pop_back();
         }
+        state.evicted.retain(|(evicted, _)| *evicted < index);
         Ok(())
     }
 
     /// Replaces the log with an empty one that begins at `start`.
     pub(crate) fn reset(&mut self, disk: &dyn Disk, start: LogStart) -> Result<(), StoreError> {
+        self.invalidate_segments();
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
         let is_removable = |name: &&String| *name != START_FILE && !damage::survives_reset(name);
         for name in names.iter().filter(is_removable) {
@@ -466,7 +489,7 @@ impl Log {
         let renamed = disk.rename(&Segment::rewrite_path(&new.path), &new.path);
         renamed.map_err(StoreError::io("rename", &new.path))?;
         disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
-        new.write_index(disk, &new.body())?;
+        new.write_index(disk, &new.body(), new.generation())?;
         let next_index = new.next_index();
         let mut state = self.write();
         state.segments[position] = Arc::new(new);
@@ -542,12 +565,31 @@ impl Log {
         removed
     }
 
-    /// Evicts the oldest cached batch if it is at `index`, and returns the bytes freed.
-    pub(crate) fn evict(&mut self, index: u64) -> usize {
+    /// Evicts the oldest cached batch if it is at `index`, and returns whether it did. Its header
+    /// stays in memory until [`Log::forget_header`].
+    pub(crate) fn evict(&mut self, index: u64) -> bool {
         let mut state = self.write();
-        let oldest = state.tail.front().is_some_and(|batch| batch.index == index);
-        let removed = if oldest { state.tail.pop_front() } else { None };
-        removed.map_or(0, |batch| batch.batch.len())
+        if state.tail.front().is_none_or(|batch| batch.index != index) {
+            return false;
+        }
+        let TailBatch { header, batch, .. } = state.tail.pop_front().expect("just checked");
+        // A copy, because a slice would pin the buffer of a whole request.
+        let kept = if header.is_control() { batch.to_vec() } else { batch::header_only(&batch) };
+        state.evicted.push_back((index, kept.into()));
+        true
+    }
+
+    /// Drops the oldest header of an evicted batch.
+    pub(crate) fn forget_header(&mut self) {
+        let mut state = self.write();
+        state.evicted.pop_front();
+        if state.evicted.len() < state.evicted.capacity() / 8 {
+            state.evicted.shrink_to_fit();
+        }
+    }
+
+    pub(crate) fn clear_cache(&mut self) {
+        self.write().tail.clear();
     }
 
     fn read_start(&self, disk: &dyn Disk) -> Option<LogStart> {

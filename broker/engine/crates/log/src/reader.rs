@@ -39,6 +39,9 @@ pub(crate) struct LogState {
     pub(crate) end_offset: i64,
     /// The newest batches, without gaps up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
+    /// Index and header of the batches that left the tail last, in order. Control batches are
+    /// complete.
+    pub(crate) evicted: VecDeque<(u64, Bytes)>,
 }
 
 impl LogState {
@@ -60,6 +63,12 @@ impl LogState {
     fn tail_at(&self, index: u64) -> Option<&TailBatch> {
         let first = self.tail.front()?.index;
         self.tail.get(usize::try_from(index.checked_sub(first)?).ok()?)
+    }
+
+    fn evicted_at(&self, index: u64) -> Option<(BatchHeader, &Bytes)> {
+        let position = self.evicted.binary_search_by_key(&index, |(evicted, _)| *evicted).ok()?;
+        let batch = &self.evicted[position].1;
+        Some((BatchHeader::parse(batch).ok()?, batch))
     }
 
     /// The segments that may hold entries at or after an index.
@@ -188,7 +197,8 @@ impl LogReader {
             } else if index <= s.start.index {
                 Some(s.start.offset)
             } else {
-                s.tail_at(index).map(|t| t.header.next_offset())
+                let header = s.tail_at(index).map(|t| t.header);
+                header.or_else(|| Some(s.evicted_at(index)?.0)).map(|h| h.next_offset())
             };
             let first = cached
                 .is_none()
@@ -221,6 +231,23 @@ impl LogReader {
         max_bytes: u64,
     ) -> Result<Vec<LogEntry>, StoreError> {
         self.despite_truncation(|| self.try_entries(low, high, max_bytes))
+    }
+
+    /// Whether [`LogReader::entries`] can start at `index` without reading from disk.
+    pub fn is_cached(&self, index: u64) -> bool {
+        self.with(|s| s.tail_at(index).is_some())
+    }
+
+    /// Returns a prefix of `low..high` if those entries have recently left the tail cache, and
+    /// otherwise nothing. Except for control batches, the entries have a header but no records.
+    pub fn evicted_headers(&self, low: u64, high: u64) -> Vec<LogEntry> {
+        self.with(|s| {
+            let entry = |index| {
+                let (header, batch) = s.evicted_at(index)?;
+                Some(LogEntry { index, term: header.leader_epoch as u64, batch: batch.clone() })
+            };
+            (low..high).map_while(entry).collect()
+        })
     }
 
     fn try_entries(

@@ -10,6 +10,8 @@
 //! 4. A log that has a gap or ends before its last durable index is damaged. It keeps its valid
 //!    prefix, and the rest is quarantined (`damage.rs`).
 //! 5. A damaged journal may be older than the segments, so it never truncates them.
+//! 6. Entries before a `Synced` frame are never replayed, because that could overwrite later
+//!    entries that only the segments have. If they are missing, the log is damaged.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -18,7 +20,7 @@ use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 
 use crate::damage::{self, DamagedSuffix, UNKNOWN_TERM};
-use crate::frame::Change;
+use crate::frame::{Change, Summary};
 use crate::journal::JournalFile;
 use crate::log::{log_dir, Log, OpenedLog, TruncationMarker};
 use crate::types::{Damage, HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
@@ -85,12 +87,18 @@ impl Journal {
         for name in names.iter().filter(|name| name.ends_with(".wal")) {
             files.push(JournalFile::open(disk, dir.join(name))?);
         }
-        let (broken, files): (Vec<_>, Vec<_>) =
+        let (mut broken, files): (Vec<_>, Vec<_>) =
             files.into_iter().partition(|file| file.is_damaged && file.seq == 0);
-        let (mut live, mut spare): (Vec<_>, Vec<_>) = files.into_iter().partition(|f| f.seq != 0);
+        let (mut live, blank): (Vec<_>, Vec<_>) = files.into_iter().partition(|f| f.seq != 0);
         live.sort_by_key(|file| file.seq);
         let gap = live.windows(2).find(|pair| pair[1].seq != pair[0].seq + 1);
         let gap = gap.map(|pair| format!("the file after {} is missing", pair[0].path.display()));
+        // A file whose header was overwritten with zeros looks like a spare.
+        let (next_seq, mut spare) = (live.last().map_or(1, |file| file.seq + 1), Vec::new());
+        for mut file in blank {
+            file.is_damaged = file.was_active_since(next_seq)?;
+            if file.is_damaged { &mut broken } else { &mut spare }.push(file);
+        }
         let header = live.iter().chain(&broken).find(|file| file.is_damaged);
         let header = header.map(|file| format!("{} has a corrupt header", file.path.display()));
         // After a failed sync, directory entries and cleared headers may exist only in the page
@@ -212,6 +220,8 @@ struct ReplayPlan {
     has_app: bool,
     frames: usize,
     skip: usize,
+    /// The last `Synced` frame.
+    synced: usize,
     /// Frames processed in the second pass.
     seen: usize,
     /// Index of the last appended entry.
@@ -243,9 +253,10 @@ impl ReplayPlan {
                 let app = self.start.take().map(|start| start.app).unwrap_or_default();
                 self.start = Some(LogStart { app, ..position.clone() });
             }
-            Change::Baseline { start, .. } if self.baseline_start.is_none() => {
-                self.baseline_start = Some(start.clone());
+            Change::Baseline(summary) if self.baseline_start.is_none() => {
+                self.baseline_start = Some(summary.start.clone());
             }
+            Change::Synced(_) => self.synced = self.frames,
             _ => {}
         }
         self.frames += 1;
@@ -258,6 +269,7 @@ impl ReplayPlan {
         self.seen += 1;
         match change {
             Change::Append(_) | Change::Hard(_) if frame < self.skip => true,
+            Change::Append(_) if frame < self.synced => true,
             Change::Append(entry) => self
                 .truncations
                 .iter()
@@ -297,11 +309,9 @@ impl Replay<'_> {
                 continue;
             }
             match change {
-                Change::Baseline { meta, hard, end, .. } if baselines => {
-                    self.baseline(id, meta, hard, end)?;
-                }
+                Change::Baseline(summary) if baselines => self.baseline(id, summary)?,
                 // Later baselines only repeat state that was already replayed.
-                Change::Baseline { .. } => {}
+                Change::Baseline(_) => {}
                 Change::Create(meta) => self.open(id, meta)?,
                 Change::Remove => {
                     self.replayed.remove(&id);
@@ -350,13 +360,8 @@ impl Replay<'_> {
         Ok(())
     }
 
-    fn baseline(
-        &mut self,
-        id: LogId,
-        meta: LogMeta,
-        hard: HardState,
-        end: LogEnd,
-    ) -> Result<(), StoreError> {
+    fn baseline(&mut self, id: LogId, summary: Summary) -> Result<(), StoreError> {
+        let Summary { meta, hard, end, .. } = summary;
         self.open(id, meta)?;
         let state = self.replayed.get_mut(&id).expect("just opened");
         state.log.hard = hard;
@@ -390,7 +395,12 @@ impl Replay<'_> {
                     state.end = end_of(&start);
                 }
             }
-            Change::Baseline { .. } | Change::Create(_) | Change::Remove => {}
+            // Skipped appends may have truncated the log, so the end can move back.
+            Change::Synced(Summary { end, .. }) => {
+                let start = state.log.start();
+                state.end = if end.index > start.index { end } else { end_of(&start) };
+            }
+            Change::Baseline(_) | Change::Create(_) | Change::Remove => {}
         }
         Ok(())
     }
@@ -466,7 +476,8 @@ fn entries_of(
                         *entries = entries.split_off(&(start.index + 1));
                     }
                     Change::Reset(..) | Change::Remove => entries.clear(),
-                    Change::Hard(_) | Change::Create(_) | Change::Baseline { .. } => {}
+                    Change::Hard(_) | Change::Create(_) => {}
+                    Change::Baseline(_) | Change::Synced(_) => {}
                 }
             }
             Ok(())
@@ -603,12 +614,8 @@ impl ReplayedLog {
             }
         }
         self.adopt_last_term();
-        let count = self.log.with(|state| state.tail.len());
-        for _ in 0..count {
-            // Replayed batches would pin the buffers of entire rounds.
-            let oldest = self.log.with(|state| state.tail.front().map(|batch| batch.index));
-            self.log.evict(oldest.expect("the tail has `count` batches"));
-        }
+        // Replayed batches would pin the buffers of entire rounds.
+        self.log.clear_cache();
         Ok(None)
     }
 }

@@ -198,7 +198,7 @@ impl Log {
             let headers = self.check(entries)?;
             self.append(disk, entries, &headers)?;
             // Keep salvaged entries out of the tail cache.
-            entries.iter().for_each(|entry| _ = self.evict(entry.index));
+            self.clear_cache();
             Ok(())
         };
         let mut salvager = Salvager::new(from, term, &mut write);
@@ -206,7 +206,7 @@ impl Log {
         let missing = salvager.missing;
         for segment in self.with(|state| state.segments.clone()) {
             if segment.is_dirty() {
-                segment.file.sync_data().map_err(StoreError::io("sync", &segment.path))?;
+                segment.sync()?;
             }
         }
         disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;

@@ -3,7 +3,7 @@
 //! After [`Store::open`], each journal round calls [`Store::stage`], [`Store::take_round`],
 //! [`Round::write_and_sync`] (on the journal thread) and [`Store::round_done`].
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -12,22 +12,26 @@ use bytes::Bytes;
 use headrace_env::{Disk, Env};
 
 use crate::checkpoint::CheckpointJob;
-use crate::frame::Change;
-use crate::journal::{JournalFile, Round};
+use crate::frame::{Change, Summary};
+use crate::journal::{JournalFile, Prerequisites, Round};
 use crate::log::{log_dir, Log, TruncationMarker};
 use crate::repair::Scrub;
 use crate::segment::Segment;
+use crate::sync_cost::SyncCost;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
 use crate::{recovery, LogId, RecoveryReport, StoreError};
 
 /// Maximum number of full journal files awaiting a checkpoint. Beyond it, the shard blocks on the
 /// checkpoint, which applies backpressure.
 const RETIRED_MAX: usize = 3;
+/// Evicted batches whose headers stay in memory, so that applying them needs no disk read.
+const EVICTED_HEADERS_MAX: usize = 8192;
 
 /// Files to remove once a round is durable.
 enum Cleanup {
     Segment(Arc<Segment>),
-    Directory(PathBuf),
+    /// The segments stay open, so that removing them does not wait for their blocks to be freed.
+    Directory(PathBuf, Vec<Arc<Segment>>),
 }
 
 /// The durable state of one shard.
@@ -42,6 +46,10 @@ pub struct Store {
     /// Bytes of the round in flight.
     round_bytes: u64,
     journal: JournalFile,
+    /// Bytes that bypassed the active journal file. They count toward its size, because only a
+    /// checkpoint saves recovery from scanning them.
+    bypassed_bytes: u64,
+    sync_cost: Arc<SyncCost>,
     spare: Vec<JournalFile>,
     retired: Vec<JournalFile>,
     next_journal_seq: u64,
@@ -59,6 +67,8 @@ pub struct Store {
     /// Log ID, index and size of every cached batch, oldest first.
     tail: VecDeque<(LogId, u64, usize)>,
     tail_bytes: usize,
+    /// The log of every evicted batch whose header is in memory, oldest first.
+    evicted: VecDeque<LogId>,
 }
 
 impl std::fmt::Debug for Store {
@@ -73,6 +83,11 @@ impl std::fmt::Debug for Store {
 /// slow down every quorum.
 fn staggered(journal_bytes: u64, random: u64) -> u64 {
     journal_bytes - random % (journal_bytes / 4).max(1)
+}
+
+fn summary(log: &Log) -> Summary {
+    let start = LogStart { app: Bytes::new(), ..log.start() };
+    Summary { meta: log.meta, hard: log.hard, start, end: log.end() }
 }
 
 impl Store {
@@ -107,6 +122,8 @@ impl Store {
             staged: Vec::new(),
             staged_bytes: 0,
             round_bytes: 0,
+            bypassed_bytes: 0,
+            sync_cost: Arc::new(SyncCost::new(env.clock.clone())),
             spare: recovered.spare,
             retired: recovered.old,
             next_journal_seq: recovered.next_journal_seq,
@@ -120,6 +137,7 @@ impl Store {
             poisoned: Arc::new(AtomicBool::new(false)),
             tail: VecDeque::new(),
             tail_bytes: 0,
+            evicted: VecDeque::new(),
         };
         // Sync the recovered data and free the old journal files.
         store.write_baseline_and_checkpoint()?;
@@ -211,9 +229,11 @@ impl Store {
     pub fn remove_log(&mut self, id: LogId) -> Result<(), StoreError> {
         self.check_usable()?;
         let log = self.logs.remove(&id).ok_or(StoreError::UnknownLog(id))?;
+        log.invalidate_segments();
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
-        self.cleanups.push_back((self.next_round, Cleanup::Directory(log.dir.clone())));
+        let segments = log.with(|state| state.segments.clone());
+        self.cleanups.push_back((self.next_round, Cleanup::Directory(log.dir, segments)));
         Ok(())
     }
 
@@ -263,8 +283,13 @@ impl Store {
         while self.tail_bytes > self.config.tail_cache_bytes {
             let Some((log_id, index, bytes)) = self.tail.pop_front() else { break };
             self.tail_bytes -= bytes;
-            if let Some(log) = self.logs.get_mut(&log_id) {
-                log.evict(index);
+            if self.logs.get_mut(&log_id).is_some_and(|log| log.evict(index)) {
+                self.evicted.push_back(log_id);
+            }
+        }
+        while self.evicted.len() > EVICTED_HEADERS_MAX {
+            if let Some(log) = self.evicted.pop_front().and_then(|id| self.logs.get_mut(&id)) {
+                log.forget_header();
             }
         }
     }
@@ -286,8 +311,11 @@ impl Store {
         // Cancel pending removals, because new segments may reuse those names.
         let dir = log.dir.clone();
         self.cleanups.retain(|(_, cleanup)| match cleanup {
-            Cleanup::Segment(segment) => segment.path.parent() != Some(&dir),
-            Cleanup::Directory(_) => true,
+            Cleanup::Segment(segment) if segment.path.parent() == Some(&dir) => {
+                segment.invalidate();
+                false
+            }
+            Cleanup::Segment(_) | Cleanup::Directory(..) => true,
         });
         let result = log.reset(&*disk, start.clone());
         self.poison_on_io_error(result)?;
@@ -352,7 +380,7 @@ impl Store {
             return Ok(None);
         }
         let limit = self.config.journal_bytes;
-        let full = self.journal.written_bytes() + self.staged_bytes > limit;
+        let full = self.journal.written_bytes() + self.bypassed_bytes + self.staged_bytes > limit;
         if full && self.checkpoint_in_flight && self.retired.len() >= RETIRED_MAX {
             // Wait for the checkpoint, or the journal would grow without bound.
             return Ok(None);
@@ -372,7 +400,9 @@ impl Store {
         } else {
             self.build_round(staged)
         };
-        round.directory = creates_log.then(|| (self.disk.clone(), self.dir.join("groups")));
+        if creates_log {
+            round.first.directories.push((self.disk.clone(), self.dir.join("groups")));
+        }
         Ok(Some(round))
     }
 
@@ -380,21 +410,48 @@ impl Store {
         self.next_round - 1 - self.done_round
     }
 
-    fn build_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
+    fn build_round(&mut self, mut staged: Vec<(LogId, Change)>) -> Round {
         assert!(!self.journal.is_fresh(), "a journal file must begin with a baseline");
-        let round = self.journal.round(self.next_round, &staged, &self.poisoned);
+        let first = self.bypass_journal(&mut staged);
+        let mut round = self.journal.round(self.next_round, &staged, &self.poisoned);
+        (round.first, round.sync_cost) = (first, Some(self.sync_cost.clone()));
         self.next_round += 1;
         round
     }
 
-    fn build_baseline_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
-        let mut changes: Vec<(LogId, Change)> = Vec::with_capacity(self.logs.len());
-        for id in self.log_ids() {
-            let log = &self.logs[&id];
-            let start = LogStart { app: Bytes::new(), ..log.start() };
-            let (meta, hard, end) = (log.meta, log.hard, log.end());
-            changes.push((id, Change::Baseline { meta, hard, start, end }));
+    /// Replaces large runs of appends with `Synced` frames, so that their batches are written only
+    /// once. Returns the files that the round must sync instead.
+    fn bypass_journal(&mut self, staged: &mut Vec<(LogId, Change)>) -> Prerequisites {
+        let mut first = Prerequisites::default();
+        let min_bytes = self.config.write_once_bytes.max(self.sync_cost.bytes());
+        if self.round_bytes < min_bytes {
+            return first;
         }
+        let mut runs: BTreeMap<LogId, u64> = BTreeMap::new();
+        for (id, change) in staged.iter() {
+            if let Change::Append(entry) = change {
+                *runs.entry(*id).or_default() += entry.batch.len() as u64;
+            }
+        }
+        // Recovery learns of a truncation only from the appends that caused it.
+        let only_appended = |id: &LogId| self.logs[id].barrier_round < self.next_round;
+        runs.retain(|id, bytes| *bytes >= min_bytes && only_appended(id));
+        staged
+            .retain(|(id, change)| !matches!(change, Change::Append(_)) || !runs.contains_key(id));
+        for (id, bytes) in runs {
+            let log = self.logs.get_mut(&id).expect("removing a log drops its staged changes");
+            let (segments, dir) = log.take_unsynced();
+            first.segments.extend(segments);
+            first.directories.extend(dir.map(|dir| (self.disk.clone(), dir)));
+            staged.push((id, Change::Synced(summary(log))));
+            self.bypassed_bytes += bytes;
+        }
+        first
+    }
+
+    fn build_baseline_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
+        let baseline = |id| (id, Change::Baseline(summary(&self.logs[&id])));
+        let mut changes: Vec<(LogId, Change)> = self.log_ids().into_iter().map(baseline).collect();
         changes.extend(staged);
         self.baseline_round = self.next_round;
         let round = self.journal.round(self.next_round, &changes, &self.poisoned);
@@ -418,6 +475,7 @@ impl Store {
         }
         self.journal.activate(self.next_journal_seq)?;
         self.next_journal_seq += 1;
+        self.bypassed_bytes = 0;
         Ok(())
     }
 
@@ -440,7 +498,7 @@ impl Store {
             let (_, cleanup) = self.cleanups.pop_front().expect("the queue is not empty");
             let result = match cleanup {
                 Cleanup::Segment(segment) => segment.remove(&*self.disk),
-                Cleanup::Directory(dir) => {
+                Cleanup::Directory(dir, _open_segments) => {
                     let removed = self.disk.remove_dir_all(&dir);
                     removed.map_err(StoreError::io("remove", &dir))
                 }
@@ -498,7 +556,7 @@ impl Store {
     /// Completes a checkpoint. A failed checkpoint has poisoned the store and returns its error.
     pub fn checkpoint_done(&mut self, job: CheckpointJob) -> Result<(), StoreError> {
         self.checkpoint_in_flight = false;
-        let freed = job.finish(&*self.disk)?;
+        let freed = job.finish()?;
         self.spare.extend(freed);
         while self.spare.len() > 1 {
             let extra = self.spare.pop().expect("more than one");
@@ -521,7 +579,7 @@ impl Store {
     pub(crate) fn segments_pending_removal(&self) -> Vec<Arc<Segment>> {
         let segment = |cleanup: &(u64, Cleanup)| match &cleanup.1 {
             Cleanup::Segment(segment) => Some(segment.clone()),
-            Cleanup::Directory(_) => None,
+            Cleanup::Directory(..) => None,
         };
         self.cleanups.iter().filter_map(segment).collect()
     }

@@ -15,11 +15,18 @@ pub struct StoreConfig {
     pub journal_bytes: u64,
     /// Size of the tail cache, which all logs share.
     pub tail_cache_bytes: usize,
+    /// A log that appends this much in one round syncs its segments instead of journaling batches.
+    /// The threshold is higher on a disk with slow syncs.
+    pub write_once_bytes: u64,
 }
 
 impl Default for StoreConfig {
     fn default() -> Self {
-        StoreConfig { journal_bytes: 64 << 20, tail_cache_bytes: 8 << 20 }
+        StoreConfig {
+            journal_bytes: 64 << 20,
+            tail_cache_bytes: 8 << 20,
+            write_once_bytes: 96 << 10,
+        }
     }
 }
 

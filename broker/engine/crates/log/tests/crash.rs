@@ -142,8 +142,10 @@ fn config() -> LogConfig {
     }
 }
 
-fn store_config() -> StoreConfig {
-    StoreConfig { journal_bytes: 48_000, tail_cache_bytes: 3_000 }
+/// Depending on the seed, all, some or no appends bypass the journal.
+fn store_config(seed: u64) -> StoreConfig {
+    let write_once_bytes = [1, 1_500, u64::MAX][(seed % 3) as usize];
+    StoreConfig { journal_bytes: 48_000, tail_cache_bytes: 3_000, write_once_bytes }
 }
 
 fn meta(id: u64) -> LogMeta {
@@ -182,6 +184,7 @@ fn newest(model: &Model) -> BTreeMap<Bytes, Bytes> {
 /// A store and its model.
 struct Run {
     sim: SimEnv,
+    config: StoreConfig,
     store: Option<Store>,
     /// After the last synced round.
     durable: Models,
@@ -217,6 +220,7 @@ impl Run {
         let (durable, current) = (Models::new(), Models::new());
         let mut run = Run {
             sim,
+            config: store_config(seed),
             store: None,
             durable,
             current,
@@ -240,7 +244,7 @@ impl Run {
 
     fn open(&mut self) -> Vec<u64> {
         let (mut store, report) =
-            Store::open(&self.sim.env, Path::new("/data"), 0, store_config()).unwrap();
+            Store::open(&self.sim.env, Path::new("/data"), 0, self.config.clone()).unwrap();
         for id in store.log_ids() {
             store.set_config(id, config());
         }
@@ -515,7 +519,9 @@ impl Run {
             let model = Model { start: log.start(), entries, hard: log.hard_state() };
             let cleaned = Model { entries: stored, ..model.clone() };
             self.emptied += cleaned.entries.iter().filter(|(_, b)| is_emptied(b)).count();
-            assert!(newest(&cleaned) == newest(&model), "log {id} lost a live record");
+            // A damaged log may lack the records that superseded the compacted ones.
+            let is_live = store.damage(id).is_some() || newest(&cleaned) == newest(&model);
+            assert!(is_live, "log {id} lost a live record");
             models.insert(id, model);
         }
         models
@@ -610,7 +616,7 @@ fn a_clean_close_loses_nothing_and_replays_nothing() {
         let random = run.sim.random.clone();
         run.sim.disk.crash(&*random);
         let (store, report) =
-            Store::open(&run.sim.env, Path::new("/data"), 0, store_config()).unwrap();
+            Store::open(&run.sim.env, Path::new("/data"), 0, store_config(seed)).unwrap();
         assert_eq!((report.entries_replayed, report.torn_bytes), (0, 0));
         assert_eq!(report.damaged, Vec::new());
         run.store = Some(store);

@@ -439,6 +439,85 @@ fn stale_rounds_in_a_recycled_journal_file_are_never_replayed() {
 }
 
 #[test]
+fn a_zeroed_journal_header_is_damage_and_not_a_spare_file() {
+    // The header alone, or the first round too.
+    for zeroed_bytes in [4096, 8192] {
+        let sim = SimEnv::new(1);
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), config()).unwrap();
+        write_term(&mut store, 1, TERM);
+        let older = live_journal_files(&sim);
+        let mut preallocation = store.take_checkpoint().unwrap();
+        preallocation.run();
+        store.checkpoint_done(preallocation).unwrap();
+        // These rounds go to the preallocated file, while the older one is still valid.
+        for term in TERM + 1..TERM + 4 {
+            store.stage(LOG, Vec::new(), Some(HardState { term, vote: 2, commit: 0 })).unwrap();
+            round(&mut store);
+        }
+        drop(store);
+        sim.disk.kill();
+        let newest = live_journal_files(&sim).into_iter().find(|path| !older.contains(path));
+        overwrite(&sim, &newest.unwrap(), 0, &vec![0; zeroed_bytes]);
+        let (store, report) = open(&sim);
+        assert!(report.journal.is_some() && store.damage(LOG).is_some(), "{report:?}");
+        let hard = store.hard_state(LOG);
+        drop(store);
+        sim.disk.kill();
+        let (store, report) = open(&sim);
+        assert_eq!((report.journal, store.hard_state(LOG)), (None, hard));
+    }
+}
+
+/// Journals the first five entries, syncs the others in their segments, and cuts the power.
+fn written_once() -> SimEnv {
+    let sim = SimEnv::new(1);
+    let store_config = StoreConfig { write_once_bytes: 5_000, ..StoreConfig::default() };
+    let (mut store, _) = Store::open(&sim.env, Path::new("/d"), 0, store_config).unwrap();
+    store.create_log(LOG, LogMeta::default(), config()).unwrap();
+    let hard = HardState { term: TERM, vote: 1, commit: 0 };
+    let mut write = |indexes: std::ops::RangeInclusive<u64>| {
+        let entries: Vec<_> = indexes.map(|index| entry(index, 2 * (index as i64 - 1))).collect();
+        let batch_bytes = entries.iter().map(|entry| entry.batch.len()).sum::<usize>();
+        store.stage(LOG, entries, Some(hard)).unwrap();
+        let round = store.take_round().unwrap().unwrap();
+        round.write_and_sync().unwrap();
+        store.round_done(round.seq()).unwrap();
+        round.size_bytes() > batch_bytes
+    };
+    assert!(write(1..=5), "a small run is journaled");
+    assert!(!write(6..=ENTRIES), "a large run bypasses the journal");
+    sim.disk.crash(&*sim.random);
+    sim
+}
+
+#[test]
+fn entries_that_bypassed_the_journal_survive_a_power_loss() {
+    let (store, report) = open(&written_once());
+    assert_eq!((report.damaged, report.entries_replayed), (vec![], 0));
+    assert_eq!(records(&store), all_but(|_| false));
+}
+
+#[test]
+fn losing_entries_that_bypassed_the_journal_is_damage() {
+    let sim = written_once();
+    cut(&sim, segments(&sim).last().unwrap(), 100);
+    let (store, _) = open(&sim);
+    assert_eq!(store.damage(LOG), Some(END));
+}
+
+#[test]
+fn replay_does_not_overwrite_entries_that_bypassed_the_journal() {
+    let sim = written_once();
+    // The journal has a copy of the corrupt second batch, but not of the rest of its segment.
+    flip(&sim, &segments(&sim)[0], 500);
+    let (mut store, _) = open(&sim);
+    assert_eq!(store.damage(LOG), Some(END));
+    store.salvage(LOG).unwrap();
+    assert_eq!(records(&store), all_but(|index| index == 2));
+}
+
+#[test]
 fn a_new_journal_file_does_not_take_the_name_of_a_damaged_one() {
     let sim = SimEnv::new(1);
     let (mut store, _) = open(&sim);

@@ -4,6 +4,7 @@
 //! and delivers its messages, following the contract in README.md.
 
 mod cached;
+mod catch_up;
 mod codec;
 mod entry;
 mod group;
@@ -14,6 +15,7 @@ mod source;
 mod tests;
 mod timeout;
 
+pub use catch_up::ReadRequest;
 pub use codec::{decode_message, encode_message, DecodeError, FrameDecoder, FrameWriter};
 pub use entry::{Membership, Payload};
 pub use group::{

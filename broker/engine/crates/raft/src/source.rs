@@ -1,6 +1,7 @@
 //! [`EntrySource`], the read interface to a group's log, and its raft-rs adapter.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
 
 use bytes::Bytes;
 use headrace_log::{HardState, LogEntry};
@@ -83,6 +84,25 @@ pub trait EntrySource {
     /// Replication and apply retry unreadable entries. Elsewhere, any error other than `Compacted`
     /// fences the group.
     fn entries(&self, low: u64, high: u64, max_bytes: u64) -> Result<Vec<LogEntry>, SourceError>;
+    /// Like [`EntrySource::entries`], but may omit records that the application does not read.
+    ///
+    /// # Errors
+    /// See [`EntrySource::entries`].
+    fn entries_to_apply(
+        &self,
+        low: u64,
+        high: u64,
+        max_bytes: u64,
+    ) -> Result<Vec<LogEntry>, SourceError> {
+        self.entries(low, high, max_bytes)
+    }
+
+    /// Whether reading from `index` is fast. Otherwise, replication requests the entries through
+    /// [`crate::RaftGroup::take_read_request`].
+    fn is_cached(&self, _index: u64) -> bool {
+        true
+    }
+
     /// Returns a batch's end offset. Must be defined for `first_index - 1 ..= last_index`.
     fn end_offset_at(&self, index: u64) -> i64;
     /// Builds a snapshot of the state just before `first_index`. Failures are retried later.
@@ -100,6 +120,10 @@ pub(crate) struct Adapter {
     pub(crate) applying: Cell<bool>,
     /// Whether the last such read failed.
     pub(crate) unreadable: Cell<bool>,
+    /// Uncached indexes at which followers wait, oldest first.
+    pub(crate) requested: RefCell<VecDeque<u64>>,
+    /// The result of a requested read, while it is being sent.
+    pub(crate) fetched: Vec<LogEntry>,
 }
 
 impl Adapter {
@@ -108,8 +132,28 @@ impl Adapter {
         initial: HardState,
         members: ConfState,
     ) -> Adapter {
-        let (applying, unreadable) = (Cell::new(false), Cell::new(false));
-        Adapter { source, initial, members, applying, unreadable }
+        let (applying, unreadable, requested, fetched) = Default::default();
+        Adapter { source, initial, members, applying, unreadable, requested, fetched }
+    }
+
+    /// Returns entries for a follower, or `None` after requesting that they be read.
+    fn entries_to_send(
+        &self,
+        low: u64,
+        high: u64,
+        max_bytes: u64,
+    ) -> Option<Result<Vec<LogEntry>, SourceError>> {
+        if self.fetched.first().is_some_and(|first| first.index == low) {
+            return Some(Ok(self.fetched.iter().take_while(|e| e.index < high).cloned().collect()));
+        }
+        if low < self.source.first_index() || self.source.is_cached(low) {
+            return Some(self.source.entries(low, high, max_bytes));
+        }
+        let mut requested = self.requested.borrow_mut();
+        if !requested.contains(&low) {
+            requested.push_back(low);
+        }
+        None
     }
 }
 
@@ -139,12 +183,17 @@ impl Storage for Adapter {
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         let max_bytes = max_size.into().unwrap_or(u64::MAX);
-        let read = self.source.entries(low, high, max_bytes);
-        // Pause replication until the entries are repaired. raft-rs handles no other error here.
-        let wait = context.can_async() && !matches!(read, Ok(_) | Err(SourceError::Compacted));
-        if wait {
-            return Err(raft::Error::Store(StorageError::LogTemporarilyUnavailable));
-        }
+        let read = if context.can_async() {
+            // Pause replication until the entries are read or repaired. raft-rs handles no other
+            // error here.
+            let read = self.entries_to_send(low, high, max_bytes);
+            read.filter(|read| matches!(read, Ok(_) | Err(SourceError::Compacted)))
+                .ok_or(raft::Error::Store(StorageError::LogTemporarilyUnavailable))?
+        } else if self.applying.get() {
+            self.source.entries_to_apply(low, high, max_bytes)
+        } else {
+            self.source.entries(low, high, max_bytes)
+        };
         if read.is_err() && self.applying.get() {
             // Apply them after they are repaired.
             self.unreadable.set(true);

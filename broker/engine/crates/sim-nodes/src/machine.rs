@@ -87,6 +87,7 @@ impl Machine {
             cluster_properties: properties.collect(),
             shards: pick(&[1, 1, 2]),
             journal_bytes: 1 << 20,
+            write_once_bytes: pick(&[1, 200, u64::MAX]),
             tail_cache_bytes: pick(&[4 << 10, 1 << 20]),
             disk_reserve_bytes: Some(DISK_RESERVE_BYTES),
             ..NodeConfig::default()

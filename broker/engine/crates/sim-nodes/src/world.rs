@@ -83,10 +83,11 @@ impl World {
             false => Some("the operator is still running".to_owned()),
         };
         self.wait("the partitions did not settle", unsettled)?;
+        // A replica can be wrong only in memory, or only on disk.
+        self.audit()?;
         faults.kill_all(&mut self.machines);
         self.wait("the cluster did not restart", World::unhealthy_node)?;
-        let audit = self.spawn("audit", clients::consumer::read_all_replicas);
-        self.wait_for_clients(&[audit])?;
+        self.audit()?;
         self.wait("the cluster did not recover", World::unhealthy_node)?;
         Ok(format!(
             "{} nodes, {} faults of {:?}",
@@ -94,6 +95,11 @@ impl World {
             faults.injected,
             faults.enabled
         ))
+    }
+
+    fn audit(&mut self) -> Result<(), String> {
+        let audit = self.spawn("audit", clients::consumer::read_all_replicas);
+        self.wait_for_clients(&[audit])
     }
 
     fn spawn<F>(

@@ -159,7 +159,8 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         states_interval_ms: i64::MAX,
         throttle: Arc::default(),
     };
-    let store = StoreConfig { journal_bytes: 8 << 20, tail_cache_bytes: 1 << 20 };
+    let store =
+        StoreConfig { journal_bytes: 8 << 20, tail_cache_bytes: 1 << 20, ..StoreConfig::default() };
     let metrics = Arc::new(Metrics::default());
     let (mut shard, _) = Shard::open(&env.env, config, 0, store, metrics).unwrap();
     let replica = NewReplica {

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
-    FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard, ShardConfig,
-    ShardEvent, Throttle, Throttled,
+    CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
+    ShardConfig, ShardEvent, Throttle, Throttled,
 };
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
@@ -69,6 +69,8 @@ pub(crate) struct SimNode {
     compact: bool,
     /// A compaction step that is being delayed.
     cleaning: Option<CleanJob>,
+    /// A read for followers whose result is being delayed.
+    reading: Option<CatchUpJob>,
     chain: Chain,
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
@@ -141,6 +143,7 @@ impl SimNode {
             retention_ms: spec.retention_ms,
             compact: spec.compact,
             cleaning: None,
+            reading: None,
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
@@ -201,8 +204,11 @@ impl SimNode {
             states_interval_ms: 700,
             throttle: self.throttle.clone(),
         };
-        let store =
-            StoreConfig { journal_bytes: JOURNAL_BYTES, tail_cache_bytes: TAIL_CACHE_BYTES };
+        let store = StoreConfig {
+            journal_bytes: JOURNAL_BYTES,
+            tail_cache_bytes: TAIL_CACHE_BYTES,
+            write_once_bytes: [1, 300, u64::MAX][(self.seed % 3) as usize],
+        };
         let (disk, dir) = (&self.env.env.disk, self.dir());
         disk.create_dir_all(&dir).map_err(|e| e.to_string())?;
         for ancestor in dir.ancestors().skip(1) {
@@ -479,7 +485,7 @@ impl SimNode {
             self.env.disk.cut_power_after(random.below(6));
             job.run();
         }
-        self.shard = None;
+        (self.shard, self.reading) = (None, None);
     }
 
     /// Completes due journal rounds and runs timers.
@@ -539,7 +545,15 @@ impl SimNode {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
-            frames, heartbeats, round, checkpoint, clean, repair, events, ..
+            frames,
+            heartbeats,
+            round,
+            checkpoint,
+            catch_up,
+            clean,
+            repair,
+            events,
+            ..
         } = shard.run_iteration();
         self.pending_repairs.extend(events.into_iter().filter_map(|event| match event {
             ShardEvent::RepairNeeded { group, gaps } => Some((group, gaps)),
@@ -554,6 +568,13 @@ impl SimNode {
         if let Some(mut job) = checkpoint {
             job.run();
             shard.handle(Input::CheckpointDone(job), now);
+        }
+        if let Some(mut job) = catch_up {
+            job.run();
+            self.reading = Some(job);
+        }
+        if let Some(job) = self.reading.take_if(|_| random.below(3) == 0) {
+            shard.handle(Input::CatchUpDone(job), now);
         }
         self.cleaning = self.cleaning.take().or(clean);
         if let Some(mut job) = self.cleaning.take_if(|_| random.below(30) == 0) {

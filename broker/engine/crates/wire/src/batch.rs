@@ -271,6 +271,16 @@ pub fn seal(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
+/// Returns a batch's header, with a length that excludes the records. The CRC no longer matches.
+///
+/// # Panics
+/// See [`stamp`].
+pub fn header_only(batch: &[u8]) -> Vec<u8> {
+    let mut header = batch[..HEADER_BYTES].to_vec();
+    header[8..12].copy_from_slice(&((HEADER_BYTES - PREFIX_BYTES) as i32).to_be_bytes());
+    header
+}
+
 /// The payload of a Raft no-op entry.
 pub const NO_CHANGE: &[u8] = &[0];
 

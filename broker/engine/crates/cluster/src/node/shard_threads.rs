@@ -31,11 +31,11 @@ const MAX_QUIESCENCE_MS: i64 = 300_000;
 /// Starts the shards' threads, unless the node has no ID yet.
 pub(super) fn start(inner: &Arc<Inner>) -> Result<(), StartError> {
     let Some(node) = inner.node_id() else { return Ok(()) };
-    let NodeConfig { shards, journal_bytes, tail_cache_bytes, .. } = inner.config;
+    let NodeConfig { shards, journal_bytes, tail_cache_bytes, write_once_bytes, .. } = inner.config;
     let count = inner.data_dir.shard_count(shards)?;
     for index in 0..count {
         let config = shard_config(inner, node, inner.data_dir.create_shard_dir(index)?);
-        let store = StoreConfig { journal_bytes, tail_cache_bytes };
+        let store = StoreConfig { journal_bytes, tail_cache_bytes, write_once_bytes };
         let (metrics, output) = (inner.metrics.clone(), Arc::new(Output(Arc::downgrade(inner))));
         let (thread, report, groups) =
             start_shard(&inner.env, index, config, store, metrics, output)?;

@@ -18,7 +18,8 @@ use crate::image::NodeId;
 use crate::metrics::Metrics;
 use crate::queue::{queue, Sender};
 use crate::shard::{
-    shard_queue, Input, Shard, ShardConfig, ShardEvent, ShardReceiver, ShardSender, StatesFile,
+    shard_queue, CatchUpJob, Input, Shard, ShardConfig, ShardEvent, ShardReceiver, ShardSender,
+    StatesFile,
 };
 
 pub(crate) use rpc::RpcRuntime;
@@ -53,6 +54,7 @@ enum Job {
     Round(Round),
     Checkpoint(Box<CheckpointJob>),
     States(StatesFile),
+    CatchUp(CatchUpJob),
     Clean(Box<CleanJob>),
     Repair(Box<RepairJob>),
 }
@@ -62,6 +64,8 @@ struct Helpers {
     journal: Sender<Job>,
     /// Slow persistence work that must not block the journal.
     keeper: Sender<Job>,
+    /// Reads for lagging followers.
+    reader: Sender<Job>,
     /// Long-running work on closed segments, which must delay nothing else.
     cleaner: Sender<Job>,
 }
@@ -86,6 +90,7 @@ pub(crate) fn start_shard(
     let helpers = Helpers {
         journal: helper.clone().start(format!("journal-{index}"))?,
         keeper: helper.clone().start(format!("keeper-{index}"))?,
+        reader: helper.clone().start(format!("reader-{index}"))?,
         cleaner: helper.start(format!("cleaner-{index}"))?,
     };
     let last_iteration_ms = Arc::new(AtomicI64::new(i64::MAX));
@@ -94,7 +99,7 @@ pub(crate) fn start_shard(
         (&env.threads, env.clone(), last_iteration_ms.clone());
     // A shard is not `Send`, so its own thread opens it.
     spawn(threads, format!("shard-{index}"), move || {
-        let (shard, opened) = match Shard::open(&env, config, index, store, metrics) {
+        let (shard, opened) = match Shard::open(&env, config, index, store, metrics.clone()) {
             Ok((shard, report)) => {
                 let groups = shard.stored_groups();
                 (Some(shard), Ok((report, groups)))
@@ -104,9 +109,19 @@ pub(crate) fn start_shard(
         let _ = opened_tx.send(opened);
         async move {
             let Some(shard) = shard else { return };
-            Driver { shard, index, env, receiver, helpers, output, tick, iteration_started_ms }
-                .run()
-                .await;
+            Driver {
+                shard,
+                index,
+                env,
+                metrics,
+                receiver,
+                helpers,
+                output,
+                tick,
+                iteration_started_ms,
+            }
+            .run()
+            .await;
         }
     })?;
     let opened =
@@ -167,6 +182,10 @@ impl Helper {
                     Input::StatesSaved(Vec::new())
                 }
             },
+            Job::CatchUp(mut job) => {
+                job.run();
+                Input::CatchUpDone(job)
+            }
             Job::Clean(mut job) => {
                 job.run();
                 Input::CleanDone(job)
@@ -195,11 +214,23 @@ impl Drop for PanicReport {
     }
 }
 
+/// Returns the label for a stall that `input` causes.
+fn activity(input: &Input) -> &'static str {
+    match input {
+        Input::Append { .. } | Input::Peer { .. } | Input::CatchUpDone(_) => "replication",
+        Input::RoundDone { .. } | Input::CheckpointDone(_) => "file_removal",
+        Input::CleanDone(_) | Input::RepairDone(_) => "segment_replacement",
+        Input::Open { .. } | Input::Remove { .. } => "replica_change",
+        _ => "other",
+    }
+}
+
 /// A shard's event loop.
 struct Driver {
     shard: Shard,
     index: usize,
     env: Env,
+    metrics: Arc<Metrics>,
     receiver: ShardReceiver,
     helpers: Helpers,
     output: Arc<dyn ShardOutput>,
@@ -224,18 +255,20 @@ impl Driver {
             let stop = self.handle_inputs(first, moment);
             let now = Instant::now();
             if now >= next_tick {
-                self.shard.tick(moment);
+                self.timed("timers", |driver| driver.shard.tick(moment));
                 // Skip missed ticks, so that a local stall is not mistaken for a dead leader.
                 next_tick = now + self.tick;
             }
             if now >= next_maintain {
                 next_maintain = now + MAINTENANCE_INTERVAL;
                 let clock_is_confirmed = self.output.clock_is_confirmed(moment.wall_ms);
-                if let Some(states) = self.shard.maintain(moment, clock_is_confirmed) {
+                let maintain =
+                    |driver: &mut Driver| driver.shard.maintain(moment, clock_is_confirmed);
+                if let Some(states) = self.timed("housekeeping", maintain) {
                     let _ = self.helpers.keeper.send(Job::States(states));
                 }
             }
-            has_more_work = self.run_iteration();
+            has_more_work = self.timed("log_write", Driver::run_iteration);
             if let Some(reply) = stop {
                 self.stop().await;
                 // The store's files are closed by now, so the node can be started again.
@@ -243,6 +276,16 @@ impl Driver {
                 return;
             }
         }
+    }
+
+    /// Runs `work`, and records a stall if it keeps the shard from serving its partitions.
+    fn timed<T>(&mut self, activity: &'static str, work: impl FnOnce(&mut Driver) -> T) -> T {
+        let started_ns = self.env.clock.monotonic_ns();
+        let result = work(self);
+        let elapsed =
+            Duration::from_nanos(self.env.clock.monotonic_ns().saturating_sub(started_ns));
+        self.metrics.record_shard_work(activity, elapsed);
+        result
     }
 
     /// Handles `first` and the inputs queued behind it. Returns the reply to a stop request.
@@ -254,7 +297,7 @@ impl Driver {
         for _ in 0..MAX_INPUTS {
             match first.take().or_else(|| self.receiver.try_recv())? {
                 Input::Stop { reply } => return Some(reply),
-                input => self.shard.handle(input, now),
+                input => self.timed(activity(&input), |driver| driver.shard.handle(input, now)),
             }
         }
         None
@@ -269,6 +312,9 @@ impl Driver {
         }
         if let Some(job) = output.checkpoint {
             let _ = self.helpers.keeper.send(Job::Checkpoint(Box::new(job)));
+        }
+        if let Some(job) = output.catch_up {
+            let _ = self.helpers.reader.send(Job::CatchUp(job));
         }
         if let Some(job) = output.clean {
             let _ = self.helpers.cleaner.send(Job::Clean(Box::new(job)));

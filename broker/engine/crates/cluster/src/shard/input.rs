@@ -12,6 +12,7 @@ use headrace_raft::{ConfState, Membership, RaftMessage};
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
+use super::catch_up::CatchUpJob;
 use super::machine::StateMachine;
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
@@ -168,6 +169,8 @@ pub enum Input {
     RoundDone { seq: u64, result: Result<(), String> },
     /// A checkpoint finished.
     CheckpointDone(CheckpointJob),
+    /// Entries for lagging followers were read.
+    CatchUpDone(CatchUpJob),
     /// A compaction step finished.
     CleanDone(Box<CleanJob>),
     /// A segment scrub or repair finished.

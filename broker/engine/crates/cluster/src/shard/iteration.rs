@@ -26,6 +26,8 @@ struct Processed {
     staged: bool,
     /// Raft has another ready.
     has_more_work: bool,
+    /// A follower waits for entries that are only on disk.
+    needs_read: bool,
     event: Option<ShardEvent>,
     change: Option<(Change, Arc<str>)>,
     /// An incomplete log has caught up.
@@ -56,6 +58,9 @@ impl Shard {
             if done.has_more_work {
                 unfinished.insert(group);
             }
+            if done.needs_read {
+                self.catch_up.waiting.insert(group);
+            }
             self.quiesce_follower(group);
             if done.recovered {
                 self.clear_lost_log(group);
@@ -74,7 +79,9 @@ impl Shard {
                 ..IterationOutput::default()
             };
         }
+        let catch_up = self.take_catch_up();
         IterationOutput {
+            catch_up,
             frames: self.outbox.take(),
             heartbeats: std::mem::take(&mut self.heartbeats),
             round,
@@ -174,6 +181,7 @@ fn process(
         recovered,
         staged,
         has_more_work: replica.raft.has_ready(),
+        needs_read: replica.raft.has_read_requests(),
         event,
         change: leadership_change(replica, was_leader, &status, node),
     })

@@ -5,6 +5,7 @@
 //! a thread in `runtime`, or by the simulator.
 
 mod boot;
+mod catch_up;
 mod compaction;
 mod deletion;
 mod handle;
@@ -40,6 +41,7 @@ use headrace_log::{CheckpointJob, CleanJob, RepairJob, Round, Store};
 use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role};
 use headrace_wire::batch::BatchHeader;
 
+pub use catch_up::CatchUpJob;
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{
     shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender,
@@ -157,6 +159,8 @@ pub struct IterationOutput {
     pub round: Option<Round>,
     /// To be run on a thread that may block; [`Input::CheckpointDone`] must follow.
     pub checkpoint: Option<CheckpointJob>,
+    /// Blocking reads for lagging followers; [`Input::CatchUpDone`] must follow.
+    pub catch_up: Option<CatchUpJob>,
     /// A blocking job that can take hours; [`Input::CleanDone`] must follow.
     pub clean: Option<CleanJob>,
     /// A blocking segment scrub or repair; [`Input::RepairDone`] must follow.
@@ -230,6 +234,7 @@ pub struct Shard {
     next_members_ms: i64,
     next_states_ms: i64,
     saving_states: bool,
+    catch_up: catch_up::CatchUp,
     /// A compaction job waiting to be dispatched.
     clean: Option<CleanJob>,
     cleaner: compaction::Cleaner,
@@ -300,6 +305,7 @@ impl Shard {
             }
             Input::RoundDone { seq, result } => self.round_done(seq, result),
             Input::CheckpointDone(job) => self.checkpoint_done(job),
+            Input::CatchUpDone(job) => self.catch_up_done(job),
             Input::CleanDone(job) => self.clean_done(*job),
             Input::RepairDone(job) => self.repair_done(job),
             Input::Entries { group, entries } => self.receive_entries(group, entries),

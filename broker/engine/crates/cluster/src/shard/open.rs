@@ -84,6 +84,7 @@ impl Shard {
             next_members_ms: 0,
             next_states_ms: 0,
             saving_states: false,
+            catch_up: Default::default(),
             clean: None,
             repair: None,
             pending_repair: None,

@@ -40,6 +40,26 @@ impl EntrySource for LogSource {
         self.log.entries(low, high, max_bytes).map_err(|e| SourceError::Failed(e.to_string()))
     }
 
+    fn entries_to_apply(
+        &self,
+        low: u64,
+        high: u64,
+        max_bytes: u64,
+    ) -> Result<Vec<headrace_log::LogEntry>, SourceError> {
+        // Only a state machine reads records. Producer state needs just the headers and markers.
+        if !self.log.is_cached(low) && self.app.borrow().producers().is_some() {
+            let headers = self.log.evicted_headers(low, high);
+            if !headers.is_empty() {
+                return Ok(headers);
+            }
+        }
+        self.entries(low, high, max_bytes)
+    }
+
+    fn is_cached(&self, index: u64) -> bool {
+        self.log.is_cached(index)
+    }
+
     fn end_offset_at(&self, index: u64) -> i64 {
         self.log.end_offset_at(index)
     }

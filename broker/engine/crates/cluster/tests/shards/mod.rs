@@ -27,6 +27,8 @@ struct Shards {
     /// A node that receives nothing. Its messages collect in `held`.
     holding: Option<usize>,
     held: Vec<(usize, RaftMessage)>,
+    /// Bytes read by jobs that do not run on a shard thread.
+    job_read_bytes: u64,
 }
 
 fn open(sim: &SimEnv, node: usize) -> Shard {
@@ -47,7 +49,8 @@ fn open(sim: &SimEnv, node: usize) -> Shard {
         states_interval_ms: 10_000,
         throttle: Arc::default(),
     };
-    let store = StoreConfig { journal_bytes: 128 << 10, tail_cache_bytes: 0 };
+    let store =
+        StoreConfig { journal_bytes: 128 << 10, tail_cache_bytes: 0, ..StoreConfig::default() };
     let (mut shard, _) = Shard::open(&sim.env, config, 0, store, Arc::default()).expect("opens");
     shard.open_now(replica(node), sim.env.clock.moment()).expect("opens");
     shard
@@ -83,7 +86,7 @@ impl Shards {
     fn new() -> Shards {
         let sims = (0..3).map(|node| (SimEnv::new(node as u64), node));
         let nodes = sims.map(|(sim, node)| (sim.clone(), open(&sim, node))).collect();
-        let mut shards = Shards { nodes, holding: None, held: Vec::new() };
+        let mut shards = Shards { nodes, holding: None, held: Vec::new(), job_read_bytes: 0 };
         shards.tick(&[0, 1, 2], 5);
         assert!(shards.offsets(0).is_leader);
         shards
@@ -91,6 +94,10 @@ impl Shards {
 
     fn offsets(&self, node: usize) -> Offsets {
         self.nodes[node].1.shared(GROUP).expect("not fenced").offsets()
+    }
+
+    fn read_bytes(&self) -> u64 {
+        self.nodes.iter().map(|(sim, _)| sim.disk.stats().read_bytes).sum()
     }
 
     fn handle(&mut self, node: usize, input: Input) {
@@ -131,7 +138,14 @@ impl Shards {
     /// Runs one iteration and returns whether it did anything.
     fn iterate(&mut self, node: usize) -> bool {
         let output = self.nodes[node].1.run_iteration();
-        let busy = output.has_more_work || output.round.is_some() || !output.frames.is_empty();
+        let has_jobs = output.round.is_some() || output.catch_up.is_some();
+        let busy = output.has_more_work || has_jobs || !output.frames.is_empty();
+        if let Some(mut job) = output.catch_up {
+            let before = self.read_bytes();
+            job.run();
+            self.job_read_bytes += self.read_bytes() - before;
+            self.handle(node, Input::CatchUpDone(job));
+        }
         if let Some(round) = output.round {
             let result = round.write_and_sync().map_err(|e| e.to_string());
             self.handle(node, Input::RoundDone { seq: round.seq(), result });
@@ -221,18 +235,46 @@ fn fatal_producer_errors_share_a_barrier_and_count_as_in_flight() {
 }
 
 #[test]
+fn shard_thread_reads_no_segments_to_apply_or_replicate() {
+    let mut shards = Shards::new();
+    let before = shards.read_bytes();
+    shards.holding = Some(2);
+    for sequence in 0..100 {
+        shards.append(0, idempotent_batch(7, 0, sequence));
+        shards.settle();
+    }
+    shards.holding = None;
+    shards.tick(&[0, 1, 2], 10);
+    assert_eq!([0, 1, 2].map(|node| shards.offsets(node).high_watermark), [100; 3]);
+    assert!(shards.job_read_bytes > 0, "the tail cache is empty");
+    assert_eq!(shards.read_bytes() - before, shards.job_read_bytes);
+
+    // The producer state was built from headers alone.
+    shards.holding = Some(0);
+    shards.tick(&[1, 2], 100);
+    let leader = (1..3).find(|&node| shards.offsets(node).is_leader).expect("elected");
+    let mut retry = shards.append(leader, idempotent_batch(7, 0, 99));
+    shards.settle();
+    assert_eq!(retry.try_recv().expect("completed").expect("a duplicate").base_offset, 99);
+}
+
+#[test]
 fn unreadable_batch_does_not_move_the_high_watermark_back() {
     let mut shards = Shards::new();
     for _ in 0..3 {
         shards.append(0, batch("committed"));
     }
     shards.settle();
-    // With uncommitted batches after it, the end of the last committed one is read from the disk.
+    // With this many uncommitted batches after it, the end of the last committed one is read from
+    // the disk.
     shards.holding = Some(0);
-    shards.append(0, batch("uncommitted"));
-    shards.settle();
+    for _ in 0..8_200 {
+        let (reply, options) = (oneshot::channel().0, AppendOptions::new(Acks::None));
+        shards.handle(0, Input::Append { group: GROUP, batch: batch("x"), options, reply });
+        shards.settle();
+    }
     let before = shards.offsets(0);
-    assert_eq!((before.high_watermark, before.last_stable, before.log_end), (3, 3, 4));
+    assert_eq!((before.high_watermark, before.last_stable, before.log_end), (3, 3, 8_203));
 
     let (disk, dir) = (&shards.nodes[0].0.env.disk, Path::new("/data/shard-0/groups"));
     let dir = dir.join(format!("{GROUP:016x}"));

@@ -4,10 +4,13 @@
 //! `base_index + n`. The index file (`.idx`) covers a synced prefix; if it is missing or
 //! corrupt, the segment is scanned.
 
+mod index;
+
+use std::io;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::{Arc, Mutex, RwLock};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_env::{Disk, DiskFile, OpenMode};
@@ -18,14 +21,12 @@ use crate::damage::LenientReader;
 use crate::pack::{Pack, StoredBatches};
 use crate::walk::{Frame, LogCursor, Next, Walker};
 use crate::{LogMeta, StoreError};
+pub(crate) use index::{IndexEntry, SegmentState, TermStart};
 
 const MAGIC: &[u8; 8] = b"HRSEGMNT";
-const INDEX_MAGIC: &[u8; 8] = b"HRSGINDX";
 const VERSION: u16 = 1;
 /// Bytes before the first batch.
 pub(crate) const HEADER_BYTES: u64 = 64;
-/// At this many index entries, every other one is dropped and the interval doubles.
-const MARKS_MAX: usize = 8192;
 /// Writeback is started each time this many bytes have been appended.
 const WRITEBACK_BYTES: u64 = 1 << 20;
 /// No timestamp (Raft-only batches, or none yet).
@@ -73,177 +74,6 @@ impl Header {
     }
 }
 
-/// A sparse index entry.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct IndexEntry {
-    pub(crate) index: u64,
-    pub(crate) offset: i64,
-    pub(crate) position: u64,
-    /// The largest timestamp before this batch in the segment.
-    pub(crate) max_before_ms: i64,
-}
-
-/// The first entry of a term.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TermStart {
-    pub(crate) term: u64,
-    pub(crate) index: u64,
-    pub(crate) offset: i64,
-}
-
-/// The extent and index of a segment's valid data.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SegmentState {
-    pub(crate) len: u64,
-    pub(crate) next_index: u64,
-    pub(crate) next_offset: i64,
-    pub(crate) max_timestamp_ms: i64,
-    /// Used for time-based rolling.
-    pub(crate) first_timestamp_ms: i64,
-    pub(crate) marks: Vec<IndexEntry>,
-    pub(crate) terms: Vec<TermStart>,
-    interval_bytes: u64,
-    next_mark_at: u64,
-}
-
-impl SegmentState {
-    fn empty(header: &Header, interval_bytes: u32) -> SegmentState {
-        SegmentState {
-            len: HEADER_BYTES,
-            next_index: header.base_index,
-            next_offset: header.base_offset,
-            max_timestamp_ms: NO_TIMESTAMP_MS,
-            first_timestamp_ms: NO_TIMESTAMP_MS,
-            marks: Vec::new(),
-            terms: Vec::new(),
-            interval_bytes: u64::from(interval_bytes.max(1)),
-            next_mark_at: 0,
-        }
-    }
-
-    /// Records an appended batch.
-    pub(crate) fn record_batch(&mut self, header: &BatchHeader) {
-        self.record_stored(header.size_bytes, std::slice::from_ref(header));
-    }
-
-    /// Records appended batches of one term that together occupy `bytes`.
-    fn record_stored(&mut self, bytes: usize, headers: &[BatchHeader]) {
-        let Some(first) = headers.first() else { return };
-        let term = first.leader_epoch as u64;
-        if self.terms.last().is_none_or(|last| last.term != term) {
-            let (index, offset) = (self.next_index, self.next_offset);
-            self.terms.push(TermStart { term, index, offset });
-        }
-        if self.len >= self.next_mark_at {
-            self.mark();
-        }
-        self.len += bytes as u64;
-        self.next_index += headers.len() as u64;
-        self.next_offset = headers[headers.len() - 1].next_offset();
-        for header in headers.iter().filter(|header| !header.is_raft_only()) {
-            self.max_timestamp_ms = self.max_timestamp_ms.max(header.max_timestamp_ms);
-            if self.first_timestamp_ms == NO_TIMESTAMP_MS {
-                self.first_timestamp_ms = header.max_timestamp_ms;
-            }
-        }
-    }
-
-    fn mark(&mut self) {
-        self.marks.push(IndexEntry {
-            index: self.next_index,
-            offset: self.next_offset,
-            position: self.len,
-            max_before_ms: self.max_timestamp_ms,
-        });
-        if self.marks.len() >= MARKS_MAX {
-            let mut keep = false;
-            self.marks.retain(|_| {
-                keep = !keep;
-                keep
-            });
-            self.interval_bytes *= 2;
-        }
-        self.next_mark_at = self.len + self.interval_bytes;
-    }
-
-    /// Returns the last index entry that satisfies `before`.
-    pub(crate) fn seek(&self, before: impl Fn(&IndexEntry) -> bool) -> Option<IndexEntry> {
-        let at = self.marks.partition_point(before);
-        at.checked_sub(1).map(|at| self.marks[at])
-    }
-
-    fn encode(&self) -> Bytes {
-        let mut out = BytesMut::new();
-        out.put_slice(INDEX_MAGIC);
-        out.put_u16(VERSION);
-        for number in [self.len, self.next_index, self.interval_bytes, self.next_mark_at] {
-            out.put_u64(number);
-        }
-        for number in [self.next_offset, self.max_timestamp_ms, self.first_timestamp_ms] {
-            out.put_i64(number);
-        }
-        out.put_u32(u32::try_from(self.marks.len()).expect("below MARKS_MAX"));
-        for mark in &self.marks {
-            out.put_u64(mark.index);
-            out.put_i64(mark.offset);
-            out.put_u64(mark.position);
-            out.put_i64(mark.max_before_ms);
-        }
-        out.put_u32(u32::try_from(self.terms.len()).expect("the term count fits in u32"));
-        for term in &self.terms {
-            out.put_u64(term.term);
-            out.put_u64(term.index);
-            out.put_i64(term.offset);
-        }
-        codec::with_checksum(out)
-    }
-
-    fn decode(data: Bytes) -> Decoded<SegmentState> {
-        let from = &mut codec::verify_checksum(data)?;
-        if from.len() < 8 || from.split_to(8) != INDEX_MAGIC[..] || codec::u16(from)? != VERSION {
-            return Err(Malformed);
-        }
-        let (len, next_index) = (codec::counter(from)?, codec::counter(from)?);
-        let (interval_bytes, next_mark_at) = (codec::counter(from)?, codec::counter(from)?);
-        let next_offset = codec::i64(from)?;
-        let (max_timestamp_ms, first_timestamp_ms) = (codec::i64(from)?, codec::i64(from)?);
-        let marks = (0..codec::u32(from)?)
-            .map(|_| {
-                Ok(IndexEntry {
-                    index: codec::counter(from)?,
-                    offset: codec::i64(from)?,
-                    position: codec::counter(from)?,
-                    max_before_ms: codec::i64(from)?,
-                })
-            })
-            .collect::<Decoded<Vec<_>>>()?;
-        let fits = |position| (HEADER_BYTES..=len).contains(&position);
-        if !fits(len) || marks.iter().any(|mark| !fits(mark.position) || mark.index > next_index) {
-            return Err(Malformed);
-        }
-        let terms = (0..codec::u32(from)?)
-            .map(|_| {
-                Ok(TermStart {
-                    term: codec::u64(from)?,
-                    index: codec::counter(from)?,
-                    offset: codec::i64(from)?,
-                })
-            })
-            .collect::<Decoded<Vec<_>>>()?;
-        Ok(SegmentState {
-            len,
-            next_index,
-            next_offset,
-            max_timestamp_ms,
-            first_timestamp_ms,
-            marks,
-            terms,
-            interval_bytes,
-            next_mark_at,
-        })
-    }
-}
-
 /// An open segment, shared by one writer and many readers.
 pub(crate) struct Segment {
     pub(crate) path: PathBuf,
@@ -252,6 +82,14 @@ pub(crate) struct Segment {
     pub(crate) body: RwLock<SegmentState>,
     /// Whether it was modified since the last checkpoint.
     dirty: AtomicBool,
+    /// The number of completed changes to the file, and how many of them are durable.
+    changes: AtomicU64,
+    synced_changes: AtomicU64,
+    /// Held during a sync, and true once one has failed. The kernel reports a failure to only one
+    /// of several concurrent callers.
+    sync_failed: Mutex<bool>,
+    /// Held while the index file is written or invalidated.
+    index_lock: Mutex<()>,
     /// Incremented on truncation, replacement and removal to invalidate jobs in flight.
     generation: AtomicU64,
     /// Whether a read failed.
@@ -354,8 +192,7 @@ impl Rewrite {
     pub(crate) fn finish(mut self) -> Result<Segment, StoreError> {
         self.end_pack();
         self.write()?;
-        let Segment { file, path, .. } = &self.segment;
-        file.sync_data().map_err(StoreError::io("sync", path))?;
+        self.segment.sync()?;
         self.segment.take_dirty();
         Ok(self.segment)
     }
@@ -408,9 +245,46 @@ impl Segment {
     }
 
     fn new(path: PathBuf, file: Arc<dyn DiskFile>, header: Header, body: SegmentState) -> Segment {
-        let (dirty, generation, suspect) =
-            (AtomicBool::new(true), AtomicU64::new(0), AtomicBool::new(false));
-        Segment { path, file, header, body: RwLock::new(body), dirty, generation, suspect }
+        Segment {
+            path,
+            file,
+            header,
+            body: RwLock::new(body),
+            dirty: AtomicBool::new(true),
+            changes: AtomicU64::new(1),
+            synced_changes: AtomicU64::new(0),
+            sync_failed: Mutex::new(false),
+            index_lock: Mutex::new(()),
+            generation: AtomicU64::new(0),
+            suspect: AtomicBool::new(false),
+        }
+    }
+
+    /// Whether some changes to the file may not be durable.
+    pub(crate) fn needs_sync(&self) -> bool {
+        self.changes.load(Ordering::Acquire) > self.synced_changes.load(Ordering::Acquire)
+    }
+
+    /// Makes all earlier changes durable. After one failure, every call fails.
+    pub(crate) fn sync(&self) -> Result<(), StoreError> {
+        let mut failed = self.sync_failed.lock().expect("lock poisoned");
+        if *failed {
+            return Err(StoreError::io("sync", &self.path)(io::Error::other("it failed before")));
+        }
+        let changes = self.changes.load(Ordering::Acquire);
+        if changes > self.synced_changes.load(Ordering::Acquire) {
+            let synced = self.file.sync_data().inspect_err(|_| *failed = true);
+            synced.map_err(StoreError::io("sync", &self.path))?;
+            self.synced_changes.store(changes, Ordering::Release);
+        }
+        Ok(())
+    }
+
+    /// Shortens the file to `len` bytes.
+    fn set_len(&self, len: u64) -> Result<(), StoreError> {
+        let truncated = self.file.set_len(len);
+        self.changes.fetch_add(1, Ordering::AcqRel);
+        truncated.map_err(StoreError::io("truncate", &self.path))
     }
 
     /// Whether it was written to since the last call.
@@ -469,6 +343,7 @@ impl Segment {
         let body = covered.unwrap_or_else(|| SegmentState::empty(&header, interval_bytes));
         let segment = Segment::new(path.to_path_buf(), file, header, body);
         segment.dirty.store(!synced, Ordering::Release);
+        segment.synced_changes.store(synced.into(), Ordering::Release);
         let opened = match synced {
             true => ScanResult::default(),
             false => segment.scan(file_len, &terms())?,
@@ -583,6 +458,7 @@ impl Segment {
         self.dirty.store(true, Ordering::Release);
         let position = self.len();
         let write = self.file.write_vectored_all_at(parts, position);
+        self.changes.fetch_add(1, Ordering::AcqRel);
         write.map_err(StoreError::io("write", &self.path))?;
         let mut body = self.body.write().expect("lock poisoned");
         update(&mut body);
@@ -593,9 +469,15 @@ impl Segment {
         Ok(())
     }
 
+    /// Stops jobs in flight from writing the index file or replacing the segment.
+    pub(crate) fn invalidate(&self) {
+        let _guard = self.index_lock.lock().expect("lock poisoned");
+        self.generation.fetch_add(1, Ordering::AcqRel);
+    }
+
     /// Durably removes the index file and stops checkpoints in flight from recreating it.
     pub(crate) fn remove_index(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.invalidate();
         let index_file = Self::index_path(&self.path);
         if disk.exists(&index_file) {
             disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
@@ -699,8 +581,8 @@ impl Segment {
         kept.terms = body.terms.iter().filter(|t| t.index < kept.next_index).copied().collect();
         // Sync now. Recovery keeps valid batches beyond the journal, so a power loss could
         // otherwise restore truncated batches after their replacements.
-        let truncated = self.file.set_len(kept.len).and_then(|()| self.file.sync_data());
-        truncated.map_err(StoreError::io("truncate", &self.path))?;
+        self.set_len(kept.len)?;
+        self.sync()?;
         *self.body.write().expect("lock poisoned") = kept;
         let rest: Vec<_> = rest.into_iter().map(|entry| (entry.batch, entry.header)).collect();
         let (parts, headers): (Vec<_>, Vec<_>) = rest.into_iter().unzip();
@@ -725,16 +607,21 @@ impl Segment {
 
     /// Truncates the torn tail found by the scan.
     pub(crate) fn drop_torn(&self) -> Result<(), StoreError> {
-        self.file.set_len(self.len()).map_err(StoreError::io("truncate", &self.path))
+        self.set_len(self.len())
     }
 
-    /// Writes the index file for `body`, which must be synced. The index itself is not synced,
-    /// because its checksum detects a torn write.
+    /// Writes the index file for `body`, which must be synced, unless `generation` is outdated.
+    /// The index itself is not synced, because its checksum detects a torn write.
     pub(crate) fn write_index(
         &self,
         disk: &dyn Disk,
         body: &SegmentState,
+        generation: u64,
     ) -> Result<(), StoreError> {
+        let _guard = self.index_lock.lock().expect("lock poisoned");
+        if generation != self.generation() || !disk.exists(&self.path) {
+            return Ok(());
+        }
         let index_file = Self::index_path(&self.path);
         let temporary = index_file.with_extension("idx.tmp");
         let write = || {
@@ -751,10 +638,10 @@ impl Segment {
     }
 
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.generation.fetch_add(1, Ordering::AcqRel);
+        self.invalidate();
         for path in [Self::index_path(&self.path), self.path.clone()] {
             match disk.remove_file(&path) {
-                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                Err(error) if error.kind() != io::ErrorKind::NotFound => {
                     return Err(StoreError::io("remove", &path)(error));
                 }
                 _ => {}

@@ -1,0 +1,182 @@
+//! A segment's extent and sparse index, and their encoding in the index file.
+
+use bytes::{BufMut, Bytes, BytesMut};
+use headrace_wire::batch::BatchHeader;
+
+use super::{Header, HEADER_BYTES, NO_TIMESTAMP_MS, VERSION};
+use crate::codec::{self, Decoded, Malformed};
+
+const INDEX_MAGIC: &[u8; 8] = b"HRSGINDX";
+/// At this many index entries, every other one is dropped and the interval doubles.
+const MARKS_MAX: usize = 8192;
+
+/// A sparse index entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct IndexEntry {
+    pub(crate) index: u64,
+    pub(crate) offset: i64,
+    pub(crate) position: u64,
+    /// The largest timestamp before this batch in the segment.
+    pub(crate) max_before_ms: i64,
+}
+
+/// The first entry of a term.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TermStart {
+    pub(crate) term: u64,
+    pub(crate) index: u64,
+    pub(crate) offset: i64,
+}
+
+/// The extent and index of a segment's valid data.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct SegmentState {
+    pub(crate) len: u64,
+    pub(crate) next_index: u64,
+    pub(crate) next_offset: i64,
+    pub(crate) max_timestamp_ms: i64,
+    /// Used for time-based rolling.
+    pub(crate) first_timestamp_ms: i64,
+    pub(crate) marks: Vec<IndexEntry>,
+    pub(crate) terms: Vec<TermStart>,
+    pub(super) interval_bytes: u64,
+    next_mark_at: u64,
+}
+
+impl SegmentState {
+    pub(super) fn empty(header: &Header, interval_bytes: u32) -> SegmentState {
+        SegmentState {
+            len: HEADER_BYTES,
+            next_index: header.base_index,
+            next_offset: header.base_offset,
+            max_timestamp_ms: NO_TIMESTAMP_MS,
+            first_timestamp_ms: NO_TIMESTAMP_MS,
+            marks: Vec::new(),
+            terms: Vec::new(),
+            interval_bytes: u64::from(interval_bytes.max(1)),
+            next_mark_at: 0,
+        }
+    }
+
+    /// Records an appended batch.
+    pub(crate) fn record_batch(&mut self, header: &BatchHeader) {
+        self.record_stored(header.size_bytes, std::slice::from_ref(header));
+    }
+
+    /// Records appended batches of one term that together occupy `bytes`.
+    pub(super) fn record_stored(&mut self, bytes: usize, headers: &[BatchHeader]) {
+        let Some(first) = headers.first() else { return };
+        let term = first.leader_epoch as u64;
+        if self.terms.last().is_none_or(|last| last.term != term) {
+            let (index, offset) = (self.next_index, self.next_offset);
+            self.terms.push(TermStart { term, index, offset });
+        }
+        if self.len >= self.next_mark_at {
+            self.mark();
+        }
+        self.len += bytes as u64;
+        self.next_index += headers.len() as u64;
+        self.next_offset = headers[headers.len() - 1].next_offset();
+        for header in headers.iter().filter(|header| !header.is_raft_only()) {
+            self.max_timestamp_ms = self.max_timestamp_ms.max(header.max_timestamp_ms);
+            if self.first_timestamp_ms == NO_TIMESTAMP_MS {
+                self.first_timestamp_ms = header.max_timestamp_ms;
+            }
+        }
+    }
+
+    fn mark(&mut self) {
+        self.marks.push(IndexEntry {
+            index: self.next_index,
+            offset: self.next_offset,
+            position: self.len,
+            max_before_ms: self.max_timestamp_ms,
+        });
+        if self.marks.len() >= MARKS_MAX {
+            let mut keep = false;
+            self.marks.retain(|_| {
+                keep = !keep;
+                keep
+            });
+            self.interval_bytes *= 2;
+        }
+        self.next_mark_at = self.len + self.interval_bytes;
+    }
+
+    /// Returns the last index entry that satisfies `before`.
+    pub(crate) fn seek(&self, before: impl Fn(&IndexEntry) -> bool) -> Option<IndexEntry> {
+        let at = self.marks.partition_point(before);
+        at.checked_sub(1).map(|at| self.marks[at])
+    }
+
+    pub(super) fn encode(&self) -> Bytes {
+        let mut out = BytesMut::new();
+        out.put_slice(INDEX_MAGIC);
+        out.put_u16(VERSION);
+        for number in [self.len, self.next_index, self.interval_bytes, self.next_mark_at] {
+            out.put_u64(number);
+        }
+        for number in [self.next_offset, self.max_timestamp_ms, self.first_timestamp_ms] {
+            out.put_i64(number);
+        }
+        out.put_u32(u32::try_from(self.marks.len()).expect("below MARKS_MAX"));
+        for mark in &self.marks {
+            out.put_u64(mark.index);
+            out.put_i64(mark.offset);
+            out.put_u64(mark.position);
+            out.put_i64(mark.max_before_ms);
+        }
+        out.put_u32(u32::try_from(self.terms.len()).expect("the term count fits in u32"));
+        for term in &self.terms {
+            out.put_u64(term.term);
+            out.put_u64(term.index);
+            out.put_i64(term.offset);
+        }
+        codec::with_checksum(out)
+    }
+
+    pub(super) fn decode(data: Bytes) -> Decoded<SegmentState> {
+        let from = &mut codec::verify_checksum(data)?;
+        if from.len() < 8 || from.split_to(8) != INDEX_MAGIC[..] || codec::u16(from)? != VERSION {
+            return Err(Malformed);
+        }
+        let (len, next_index) = (codec::counter(from)?, codec::counter(from)?);
+        let (interval_bytes, next_mark_at) = (codec::counter(from)?, codec::counter(from)?);
+        let next_offset = codec::i64(from)?;
+        let (max_timestamp_ms, first_timestamp_ms) = (codec::i64(from)?, codec::i64(from)?);
+        let marks = (0..codec::u32(from)?)
+            .map(|_| {
+                Ok(IndexEntry {
+                    index: codec::counter(from)?,
+                    offset: codec::i64(from)?,
+                    position: codec::counter(from)?,
+                    max_before_ms: codec::i64(from)?,
+                })
+            })
+            .collect::<Decoded<Vec<_>>>()?;
+        let fits = |position| (HEADER_BYTES..=len).contains(&position);
+        if !fits(len) || marks.iter().any(|mark| !fits(mark.position) || mark.index > next_index) {
+            return Err(Malformed);
+        }
+        let terms = (0..codec::u32(from)?)
+            .map(|_| {
+                Ok(TermStart {
+                    term: codec::u64(from)?,
+                    index: codec::counter(from)?,
+                    offset: codec::i64(from)?,
+                })
+            })
+            .collect::<Decoded<Vec<_>>>()?;
+        Ok(SegmentState {
+            len,
+            next_index,
+            next_offset,
+            max_timestamp_ms,
+            first_timestamp_ms,
+            marks,
+            terms,
+            interval_bytes,
+            next_mark_at,
+        })
+    }
+}
