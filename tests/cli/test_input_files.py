@@ -23,11 +23,11 @@ from savedas import VARIANTS
 from headrace._engine import make_certificate
 from headrace.cli import app as cli_app
 from headrace.cli import output
-from headrace.cli.clients.properties import read_properties
 from headrace.cli.cluster.backup import ACLS_PER_REQUEST
 from headrace.cli.generate_reference import commands
 from headrace.cli.kube import superuser
 from headrace.cli.security.acl import build_acl
+from headrace.client_properties import read_properties
 from headrace.settings.addresses import TlsFiles
 from headrace.web.certificate import Certificate
 

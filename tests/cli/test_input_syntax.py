@@ -15,7 +15,6 @@ from hypothesis import strategies as st
 from savedas import VARIANTS
 
 from headrace import textfile
-from headrace.cli.clients.properties import read_properties
 from headrace.cli.cluster import apply as cluster
 from headrace.cli.cluster import backup
 from headrace.cli.output import escape_lines, table
@@ -23,6 +22,7 @@ from headrace.cli.registry.commands import registry_addresses
 from headrace.cli.security import apply as security
 from headrace.cli.transform.commands import _parse_from_offset
 from headrace.cli.transform.samples import read_samples
+from headrace.client_properties import read_properties
 from headrace.dates import parse_time_ms
 from headrace.settings import ConfigError, load
 from headrace.textfile import InputError, read_lines, read_text

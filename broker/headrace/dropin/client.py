@@ -6,9 +6,9 @@ from typing import Any
 
 from confluent_kafka import KafkaError, KafkaException, admin
 
-from headrace.cli.clients.properties import read_properties
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import split_assignment
+from headrace.client_properties import read_properties
 from headrace.dropin.properties import jaas_options
 
 # Init containers rely on the tools waiting for the broker as long as Kafka's do.

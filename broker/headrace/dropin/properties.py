@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping
 from pathlib import Path
 
-from headrace.cli.clients.properties import read_java_properties
 from headrace.cli.errors import USAGE, CliError
+from headrace.client_properties import read_java_properties
 
 MOUNTED_FILES = (
     Path("/mnt/shared/config/server.properties"),

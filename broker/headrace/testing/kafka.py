@@ -21,8 +21,8 @@ from confluent_kafka import (
 from confluent_kafka.admin import AdminClient
 
 from headrace.cli.clients.kafka_admin import committed_offsets, create_topics
-from headrace.cli.clients.properties import read_properties
 from headrace.cli.dev.child import client_environment
+from headrace.client_properties import read_properties
 from headrace.cluster.topic_spec import TopicSpec
 
 TIMEOUT_S = 30.0

@@ -6,7 +6,7 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from headrace.cli.clients.properties import read_properties
+from headrace.client_properties import read_properties
 from headrace.files import write_atomically
 
 CLIENT_CONFIG_VARIABLE = "HEADRACE_CLIENT_CONFIG"

@@ -4,13 +4,15 @@ import io
 import re
 from collections.abc import Iterator
 from pathlib import Path
+from typing import NamedTuple
 
 from headrace.textfile import InputError, read_text
 
-# Only Java clients have these properties, so they identify the form of a file.
+# Only Java clients have these properties and continued lines, so they identify a file's form.
 JAVA_ONLY = re.compile(
     r"^[ \t]*(sasl\.(jaas|login|client)\.|ssl\.(truststore\.|keystore\.(type|key|cert)|protocol"
-    r"|enabled\.)|(key|value)\.(de)?serializer|default\.api\.|max\.(poll\.records|block\.ms))",
+    r"|enabled\.)|(key|value)\.(de)?serializer|default\.api\.|max\.(poll\.records|block\.ms)"
+    r"|bootstrap\.servers.*\\$)",
     re.MULTILINE,
 )
 # The Java properties that affect the connection. The others tune an application and are ignored.
@@ -40,8 +42,22 @@ ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 HOSTNAME_CHECK = "ssl.endpoint.identification.algorithm"
 
 
+class Entries(NamedTuple):
+    """The entries of a file under their own names, and the line on which each starts."""
+
+    settings: dict[str, str]
+    lines: dict[str, int]
+    is_java: bool
+
+
 def read_properties(file: Path) -> dict[str, str]:
     """Raise InputError or OSError. Errors omit values, which may be secret."""
+    settings, lines, is_java = read_entries(file)
+    return _from_java(file, settings, lines) if is_java else settings
+
+
+def read_entries(file: Path) -> Entries:
+    """Like `read_properties`, but keep the names and all properties of a Java file."""
     text = read_text(file, comment=COMMENT)
     is_java = JAVA_ONLY.search(text) is not None
     settings: dict[str, str] = {}
@@ -61,7 +77,18 @@ def read_properties(file: Path) -> dict[str, str]:
     for key, value in settings.items():
         if key.endswith(".location") and value.startswith("~/"):
             settings[key] = str(Path(value).expanduser())
-    return _from_java(file, settings, lines) if is_java else settings
+    return Entries(settings, lines, is_java)
+
+
+def parse_jaas(file: Path, jaas: str, line: int) -> dict[str, str]:
+    """Return the options of a `sasl.jaas.config` value. Raise InputError."""
+    if (module := JAAS.fullmatch(jaas)) is None:
+        reason = 'expected sasl.jaas.config=MODULE required username="NAME" password="SECRET";'
+        raise InputError(file, reason, line)
+    return {
+        name: _unescape(value[1:-1]) if value[0] in "\"'" else value
+        for name, value in JAAS_OPTION.findall(module[1])
+    }
 
 
 def read_java_properties(file: Path) -> dict[str, str]:
@@ -101,7 +128,7 @@ def _from_java(file: Path, java: dict[str, str], lines: dict[str, int]) -> dict[
     settings = {key: value for key, value in java.items() if SHARED.fullmatch(key)}
     for key, name in JAVA_NAMES.items():
         if value := java.get(key):
-            settings[name] = _restore_line_breaks(value) if name.endswith(".pem") else value
+            settings[name] = restore_line_breaks(value) if name.endswith(".pem") else value
     if keystore := java.get("ssl.keystore.location"):
         store_type = java.get("ssl.keystore.type", Path(keystore).suffix[1:]).upper()
         if store_type == "JKS":
@@ -111,19 +138,13 @@ def _from_java(file: Path, java: dict[str, str], lines: dict[str, int]) -> dict[
             del settings["ssl.keystore.location"]
             settings["ssl.certificate.location"] = settings["ssl.key.location"] = keystore
     if jaas := java.get("sasl.jaas.config"):
-        if (module := JAAS.fullmatch(jaas)) is None:
-            reason = 'expected sasl.jaas.config=MODULE required username="NAME" password="SECRET";'
-            raise InputError(file, reason, lines["sasl.jaas.config"])
-        settings |= {
-            JAAS_NAMES[name]: _unescape(value[1:-1]) if value[0] in "\"'" else value
-            for name, value in JAAS_OPTION.findall(module[1])
-            if name in JAAS_NAMES
-        }
+        options = parse_jaas(file, jaas, lines["sasl.jaas.config"])
+        settings |= {JAAS_NAMES[name]: options[name] for name in JAAS_NAMES if name in options}
     if "sasl.oauthbearer.token.endpoint.url" in settings:
         settings["sasl.oauthbearer.method"] = "oidc"
     return settings
 
 
-def _restore_line_breaks(pem: str) -> str:
+def restore_line_breaks(pem: str) -> str:
     """Undo the joining of continued lines, which Java tolerates but OpenSSL does not."""
     return "".join(f"{line}\n" for line in re.findall(r"-----[A-Z ]+-----|[\w+/=]{1,64}", pem))
