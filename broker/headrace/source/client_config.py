@@ -1,0 +1,224 @@
+"""The connection settings of a source cluster, from a Java or librdkafka client file.
+
+Properties that only tune an application are ignored. Errors never quote a value that may be secret.
+"""
+
+import re
+import ssl
+import tempfile
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import NamedTuple
+
+from headrace.acl_syntax import PLACEHOLDER
+from headrace.client_properties import (
+    HOSTNAME_CHECK,
+    parse_jaas,
+    read_entries,
+    restore_line_breaks,
+)
+from headrace.source.keystores import read_key_store, read_trust_store
+from headrace.textfile import InputError, read_pem
+from headrace.units import InvalidValueError
+from headrace.web.trust import trust
+
+DEFAULT_PORT = 9092
+PORT_MAX = 65535
+PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
+MECHANISMS = ("PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER")
+ADDRESS = re.compile(
+    r"(?:\w+://)?(?:\[([0-9a-fA-F:.]+)\]|([\w-]{1,63}(?:\.[\w-]{1,63})*\.?))(?::(\d{1,5}))?",
+    re.ASCII,
+)
+JAAS = "sasl.jaas.config"
+OAUTH = "sasl.oauthbearer"
+
+
+class Address(NamedTuple):
+    host: str
+    port: int
+
+    def __str__(self) -> str:
+        return f"[{self.host}]:{self.port}" if ":" in self.host else f"{self.host}:{self.port}"
+
+
+@dataclass(frozen=True)
+class Login:
+    """SASL credentials. With OAUTHBEARER, `username` and `password` identify the OAuth client."""
+
+    mechanism: str
+    username: str = field(repr=False)
+    password: str = field(repr=False)
+    token_url: str = field(default="", repr=False)
+    scope: str = ""
+    extensions: dict[str, str] = field(default_factory=dict, repr=False)
+
+
+@dataclass(frozen=True)
+class ClientConfig:
+    bootstrap_servers: str = ""
+    tls: ssl.SSLContext | None = None
+    login: Login | None = None
+
+
+def parse_addresses(name: str, text: str) -> list[Address]:
+    """Parse `HOST:PORT,...`. Raise InvalidValueError."""
+    if "@" in text:
+        raise InvalidValueError(f"{name}: credentials belong in the client configuration file")
+    matches = [ADDRESS.fullmatch(item) for item in text.replace(",", " ").split()]
+    addresses = [Address(m[1] or m[2], int(m[3] or DEFAULT_PORT)) for m in matches if m]
+    is_valid = len(addresses) == len(matches) and all(0 < a.port <= PORT_MAX for a in addresses)
+    if not addresses or not is_valid:
+        raise InvalidValueError(f"{name}: expected HOST:PORT,... such as kafka-1:9092,[::1]:9092")
+    return addresses
+
+
+class _Properties:
+    """The properties of a file, and the JAAS options as `jaas.NAME`."""
+
+    def __init__(self, file: Path) -> None:
+        self.file = file
+        self.values, self._lines, _ = read_entries(file)
+        if jaas := self.get(JAAS):
+            for name, value in parse_jaas(file, jaas, self._lines[JAAS]).items():
+                self.values[f"jaas.{name}"] = value
+                self._lines[f"jaas.{name}"] = self._lines[JAAS]
+
+    def get(self, *keys: str) -> str:
+        """Return the value of the first key that has one, or an empty string."""
+        for key in keys:
+            if value := self.values.get(key):
+                if PLACEHOLDER.fullmatch(value):
+                    name = key.removeprefix("jaas.")
+                    raise self.error(f"{name}: replace the placeholder with its value", key)
+                return value
+        return ""
+
+    def error(self, reason: str, *keys: str) -> InputError:
+        line = next((self._lines[key] for key in keys if key in self._lines), None)
+        return InputError(self.file, reason, line)
+
+
+def load_client_config(file: Path) -> ClientConfig:
+    """Read a client file and the stores that it names. Raise InputError or OSError."""
+    properties = _Properties(file)
+    protocol = properties.get("security.protocol").upper()
+    if not protocol and any(key.startswith(("sasl.", "ssl.")) for key in properties.values):
+        raise properties.error("has SASL or TLS settings, but no security.protocol")
+    if protocol and protocol not in PROTOCOLS:
+        reason = f"security.protocol: expected one of {', '.join(PROTOCOLS)}"
+        raise properties.error(reason, "security.protocol")
+    login = _login(properties) if protocol.startswith("SASL") else None
+    tls = _tls(properties) if protocol.endswith("SSL") else None
+    return ClientConfig(properties.get("bootstrap.servers", "metadata.broker.list"), tls, login)
+
+
+def _login(properties: _Properties) -> Login:
+    keys = ("sasl.mechanism", "sasl.mechanisms")
+    # Both client families default to Kerberos.
+    mechanism = properties.get(*keys).upper() or "GSSAPI"
+    if mechanism not in MECHANISMS:
+        known = {"GSSAPI": "Kerberos (GSSAPI, the default)", "AWS_MSK_IAM": "AWS IAM"}
+        raise properties.error(
+            f"sasl.mechanism: {known.get(mechanism, 'this mechanism')} is not supported; use a "
+            f"listener with {', '.join(MECHANISMS)} or client certificates",
+            *keys,
+        )
+    if mechanism == "OAUTHBEARER":
+        return _oauth_login(properties)
+    username = properties.get("jaas.username", "sasl.username")
+    password = properties.get("jaas.password", "sasl.password")
+    if not username or not password:
+        reason = f"{mechanism} needs a username and password in {JAAS}, or sasl.username and "
+        raise properties.error(f"{reason}sasl.password", JAAS, *keys)
+    is_delegation_token = properties.get("jaas.tokenauth").lower() == "true"
+    extensions = {"tokenauth": "true"} if is_delegation_token else {}
+    return Login(mechanism, username, password, extensions=extensions)
+
+
+def _oauth_login(properties: _Properties) -> Login:
+    """Read the names of Apache Kafka, librdkafka and Strimzi for the client credentials grant."""
+    url = properties.get(f"{OAUTH}.token.endpoint.url", "jaas.oauth.token.endpoint.uri")
+    client_id, secret = (
+        properties.get(
+            f"{OAUTH}.client.credentials.client.{name}",
+            f"{OAUTH}.client.{name}",
+            f"jaas.client{name.title()}",
+            f"jaas.oauth.client.{name}",
+        )
+        for name in ("id", "secret")
+    )
+    if not (url.startswith(("https://", "http://")) and client_id and secret):
+        reason = f"OAUTHBEARER needs an HTTP URL in {OAUTH}.token.endpoint.url, a client ID and a "
+        raise properties.error(f"{reason}client secret; other token sources are not supported")
+    pairs = (pair.partition("=") for pair in properties.get(f"{OAUTH}.extensions").split(","))
+    extensions = {name.strip(): value for name, _, value in pairs if value} | {
+        key.removeprefix("jaas.extension_"): value
+        for key, value in properties.values.items()
+        if key.startswith("jaas.extension_")
+    }
+    scope = properties.get(f"{OAUTH}.scope", "jaas.scope", "jaas.oauth.scope")
+    return Login("OAUTHBEARER", client_id, secret, url, scope, extensions)
+
+
+def _tls(properties: _Properties) -> ssl.SSLContext:
+    context = _trust(properties)
+    # As in Java, any certificate in the trust store is an anchor, even an intermediate one.
+    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
+    is_unverified = properties.get("enable.ssl.certificate.verification").lower() == "false"
+    if is_unverified or properties.get(HOSTNAME_CHECK).lower() == "none":
+        context.check_hostname = False
+    if is_unverified:
+        context.verify_mode = ssl.CERT_NONE
+    if identity := _identity(properties):
+        # OpenSSL loads keys only from files. This one has no name, and is in memory if possible.
+        memory = Path("/dev/shm")  # noqa: S108
+        with tempfile.TemporaryFile(dir=memory if memory.is_dir() else None) as file:
+            file.write(identity.encode())
+            file.flush()
+            try:
+                password = properties.get("ssl.key.password")
+                context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=lambda: password)
+            except ssl.SSLError:
+                reason = "cannot load the client certificate and its key; check that both are set "
+                raise properties.error(f"{reason}and match, and check ssl.key.password") from None
+    return context
+
+
+def _trust(properties: _Properties) -> ssl.SSLContext:
+    inline = ("ssl.truststore.certificates", "ssl.ca.pem")
+    located = ("ssl.truststore.location", "ssl.ca.location")
+    location = properties.get(*located)
+    if pem := properties.get(*inline):
+        pem = _inline_pem(pem)
+    elif location in {"", "probe"}:
+        return trust()
+    elif Path(location).is_dir():
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+        context.load_verify_locations(capath=location)
+        return context
+    else:
+        pem = read_trust_store(Path(location), properties.get("ssl.truststore.password"))
+    try:
+        # An empty string would select the system's trust store.
+        return trust(ca_pem=pem or "-")
+    except InputError:
+        reason = "the trust store contains no valid certificate"
+        raise properties.error(reason, *inline, *located) from None
+
+
+def _identity(properties: _Properties) -> str:
+    """Return the client's certificates and key as PEM, or an empty string."""
+    if store := properties.get("ssl.keystore.location"):
+        return read_key_store(Path(store), properties.get("ssl.keystore.password"))
+    parts = []
+    for kind, java_key in (("certificate", "certificate.chain"), ("key", "key")):
+        if pem := properties.get(f"ssl.keystore.{java_key}", f"ssl.{kind}.pem"):
+            parts.append(_inline_pem(pem))
+        elif location := properties.get(f"ssl.{kind}.location"):
+            parts.append(read_pem(Path(location)))
+    return "".join(parts)
+
+
+def _inline_pem(value: str) -> str:
+    return restore_line_breaks(value.replace("\\n", "\n"))

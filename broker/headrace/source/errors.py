@@ -1,0 +1,19 @@
+"""Errors of the source cluster. Their messages never contain credentials."""
+
+from headrace.errors import HeadraceError
+
+
+class SourceError(HeadraceError):
+    """A request to the source cluster failed."""
+
+
+class DisconnectedError(SourceError):
+    """The broker closed the connection."""
+
+
+class AuthenticationError(SourceError):
+    """The login failed, and would also fail at the other brokers."""
+
+
+class MalformedError(SourceError):
+    """A response does not follow the Kafka protocol."""

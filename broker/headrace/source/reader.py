@@ -1,0 +1,331 @@
+"""Collect the inventory of a source cluster. What cannot be read becomes a gap, not an error."""
+
+import asyncio
+import time
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from typing import Any, TypeVar
+
+from headrace.cluster.configs import ConfigSource, ResourceType
+from headrace.cluster.errors import KafkaError
+from headrace.cluster.kafka import EARLIEST, LATEST
+from headrace.source import messages
+from headrace.source.cluster import SourceCluster
+from headrace.source.errors import SourceError
+from headrace.source.inventory import Acl, Config, Group, Inventory, Member, Quota, Section, Topic
+from headrace.source.messages import Api
+
+T = TypeVar("T")
+# Bytes by topic, partition and broker.
+Sizes = dict[tuple[str, int, int], int]
+
+RESOURCES_PER_REQUEST = 200
+ANY = 1
+UNKNOWN_TOPIC, TOPIC_DENIED, SECURITY_DISABLED = 3, 29, 54
+PERMISSIONS = {
+    Section.TOPICS: "Describe on the topics",
+    Section.TOPIC_CONFIGS: "DescribeConfigs on the topics",
+    Section.BROKER_CONFIGS: "DescribeConfigs on the cluster",
+    Section.SIZES: "Describe on the cluster",
+    Section.OFFSETS: "Describe on the topics",
+    Section.GROUPS: "Describe on the groups and their topics",
+    Section.GROUP_CONFIGS: "DescribeConfigs on the groups",
+    Section.ACLS: "Describe on the cluster",
+    Section.QUOTAS: "DescribeConfigs on the cluster",
+    Section.USERS: "Describe on the cluster",
+}
+MAYBE_HIDDEN = "unauthorized ones may be hidden; ruling that out needs Describe on the cluster"
+OWN_SOURCES = {ConfigSource.DYNAMIC_TOPIC_CONFIG, ConfigSource.DYNAMIC_GROUP_CONFIG}
+
+
+async def read_inventory(cluster: SourceCluster, sample_s: float) -> Inventory:
+    """Read a cluster, and measure its write rate for `sample_s` unless that is 0.
+
+    Raise SourceError if no bootstrap server returns metadata.
+    """
+    metadata = await cluster.bootstrap()
+    inventory = Inventory(
+        str(cluster.address), metadata["cluster_id"], sorted(cluster.brokers), cluster.versions
+    )
+    reader = _Reader(cluster, inventory)
+    reader.add_topics(metadata["topics"])
+    sizes = await reader.replica_sizes()
+    sampled_at = time.monotonic()
+    reader.add_sizes(sizes)
+    await reader.find_hidden_topics(sizes)
+    await reader.read_groups()
+    await reader.read_configs()
+    await reader.read_offsets()
+    await reader.read_access()
+    if sample_s and Section.SIZES not in inventory.gaps:
+        await _sleep_until(sampled_at + sample_s)
+        growth = _growth(inventory, sizes, await reader.replica_sizes())
+        if Section.SIZES not in inventory.gaps:
+            inventory.write_bytes_per_s = growth / (time.monotonic() - sampled_at)
+    return inventory
+
+
+async def _sleep_until(deadline: float) -> None:
+    await asyncio.sleep(deadline - time.monotonic())
+
+
+def _growth(inventory: Inventory, before: Sizes, after: Sizes) -> int:
+    """Return the bytes appended to the leaders. Retention in one does not offset the others."""
+    leaders = (
+        (name, partition, leader)
+        for name, topic in inventory.topics.items()
+        for partition, leader in topic.leaders.items()
+    )
+    return sum(max(0, after.get(key, 0) - before[key]) for key in leaders if key in before)
+
+
+def _batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
+    for start in range(0, len(items), RESOURCES_PER_REQUEST):
+        yield items[start : start + RESOURCES_PER_REQUEST]
+
+
+def _denied(section: Section) -> str:
+    return f"access denied; grant {PERMISSIONS[section]}"
+
+
+def _offsets_request(partitions: dict[str, list[int]], timestamp: int) -> dict[str, Any]:
+    topics = [
+        {"name": name, "partitions": [{"index": i, "timestamp": timestamp} for i in indexes]}
+        for name, indexes in partitions.items()
+    ]
+    return {"replica_id": -1, "isolation_level": 0, "topics": topics}
+
+
+class _Reader:
+    def __init__(self, cluster: SourceCluster, inventory: Inventory) -> None:
+        self._cluster = cluster
+        self._inventory = inventory
+        self._can_describe_cluster = False
+
+    async def _send(
+        self, section: Section, api: Api, request: dict[str, Any], broker: int | None = None
+    ) -> dict[str, Any] | None:
+        """Return the response, or record a gap and return None."""
+        try:
+            response = await self._cluster.send(api, request, broker)
+        except SourceError as error:
+            where = (
+                [] if broker is None else [f"broker {broker} at {self._cluster.brokers[broker]}"]
+            )
+            self._inventory.add_gap(section, str(error), *where)
+            return None
+        # A cluster without an authorizer has no ACLs.
+        if section is Section.ACLS and response["error_code"] == SECURITY_DISABLED:
+            return response
+        return response if self._succeeded(section, response) else None
+
+    def _succeeded(self, section: Section, result: dict[str, Any], *resources: str) -> bool:
+        if code := result.get("error_code"):
+            name = KafkaError(code).name
+            is_denied = name.endswith("AUTHORIZATION_FAILED")
+            reason = _denied(section) if is_denied else f"the source returned {name}"
+            self._inventory.add_gap(section, reason, *resources)
+        return not code
+
+    def add_topics(self, topics: list[dict[str, Any]]) -> None:
+        for topic in sorted(topics, key=lambda topic: str(topic["name"])):
+            name, partitions = str(topic["name"]), topic["partitions"]
+            # MirrorMaker also skips every name that starts with two underscores.
+            if topic["is_internal"] or name.startswith("__"):
+                self._inventory.internal_topics.append(name)
+            elif self._succeeded(Section.TOPICS, topic, name):
+                # A partition that is being reassigned has extra replicas.
+                factor = min((len(partition["replicas"]) for partition in partitions), default=0)
+                leaders = {partition["index"]: partition["leader"] for partition in partitions}
+                self._inventory.topics[name] = Topic(leaders, factor)
+
+    async def replica_sizes(self) -> Sizes:
+        sizes: Sizes = {}
+
+        async def read(broker: int) -> None:
+            api = messages.DESCRIBE_LOG_DIRS
+            if (response := await self._send(Section.SIZES, api, {"topics": None}, broker)) is None:
+                return
+            if not response["dirs"]:
+                # This version has no error code: a broker denies access by listing nothing.
+                self._inventory.add_gap(Section.SIZES, _denied(Section.SIZES))
+            for directory in response["dirs"]:
+                if self._succeeded(Section.SIZES, directory, f"broker {broker}"):
+                    self._can_describe_cluster = True
+                    sizes.update(
+                        ((str(topic["name"]), replica["index"], broker), replica["size"])
+                        for topic in directory["topics"]
+                        for replica in topic["partitions"]
+                        if not replica["is_future"]
+                    )
+
+        await asyncio.gather(*map(read, self._inventory.brokers))
+        return sizes
+
+    def add_sizes(self, sizes: Sizes) -> None:
+        replicas: dict[tuple[str, int], dict[int, int]] = defaultdict(dict)
+        for (name, partition, broker), size in sizes.items():
+            replicas[name, partition][broker] = size
+        unreported = []
+        for name, topic in self._inventory.topics.items():
+            for partition, leader in topic.leaders.items():
+                by_broker = replicas[name, partition]
+                size = by_broker.get(leader, max(by_broker.values(), default=0))
+                topic.size_bytes += size
+                topic.replicated_bytes += size * topic.replication_factor
+                if not by_broker:
+                    unreported.append(f"{name}-{partition}")
+        if unreported and Section.SIZES not in self._inventory.gaps:
+            self._inventory.add_gap(Section.SIZES, "no broker reports a replica", *unreported)
+
+    async def find_hidden_topics(self, sizes: Sizes) -> None:
+        """Metadata silently omits unauthorized topics, but the log directories list them."""
+        inventory = self._inventory
+        if not self._can_describe_cluster:
+            inventory.add_gap(Section.TOPICS, MAYBE_HIDDEN)
+            return
+        unlisted = {name for name, _, _ in sizes if not name.startswith("__")}
+        unlisted -= {*inventory.topics, *inventory.internal_topics}
+        # A topic may also have been created since the metadata was read.
+        for names in _batches(sorted(unlisted)):
+            request = _offsets_request({name: [0] for name in names}, LATEST)
+            response = await self._send(Section.TOPICS, messages.LIST_OFFSETS, request)
+            for topic in response["topics"] if response else ():
+                if any(p["error_code"] == TOPIC_DENIED for p in topic["partitions"]):
+                    inventory.add_gap(Section.TOPICS, _denied(Section.TOPICS), str(topic["name"]))
+
+    async def read_offsets(self) -> None:
+        topics = self._inventory.topics
+        by_leader: dict[int, dict[str, list[int]]] = defaultdict(lambda: defaultdict(list))
+        for name, topic in topics.items():
+            for partition, leader in topic.leaders.items():
+                if leader in self._cluster.brokers:
+                    by_leader[leader][name].append(partition)
+                else:
+                    reason = "the partitions are offline"
+                    self._inventory.add_gap(Section.OFFSETS, reason, f"{name}-{partition}")
+
+        async def read(broker: int) -> None:
+            for batch in _batches(list(by_leader[broker].items())):
+                starts = await self._offsets(broker, dict(batch), EARLIEST)
+                for key, end in (await self._offsets(broker, dict(batch), LATEST)).items():
+                    if key in starts and key[0] in topics:
+                        topics[key[0]].records += max(0, end - starts[key])
+
+        await asyncio.gather(*map(read, list(by_leader)))
+
+    async def _offsets(
+        self, broker: int, partitions: dict[str, list[int]], timestamp: int
+    ) -> dict[tuple[str, int], int]:
+        request = _offsets_request(partitions, timestamp)
+        response = await self._send(Section.OFFSETS, messages.LIST_OFFSETS, request, broker)
+        return {
+            (topic["name"], partition["index"]): partition["offset"]
+            for topic in (response["topics"] if response else ())
+            for partition in topic["partitions"]
+            if self._succeeded(Section.OFFSETS, partition, f"{topic['name']}-{partition['index']}")
+        }
+
+    async def read_groups(self) -> None:
+        if not self._can_describe_cluster:
+            self._inventory.add_gap(Section.GROUPS, MAYBE_HIDDEN)
+        await asyncio.gather(*map(self._read_groups_of, self._inventory.brokers))
+
+    async def _read_groups_of(self, broker: int) -> None:
+        api = messages.LIST_GROUPS_WITH_TYPES
+        api = api if self._cluster.supports(api) else messages.LIST_GROUPS
+        listed = await self._send(Section.GROUPS, api, {"states": [], "types": []}, broker)
+        groups = {
+            str(group["id"]): Group(
+                (group.get("type") or "classic").lower(), group["protocol_type"] or ""
+            )
+            for group in (listed["groups"] if listed else ())
+        }
+        self._inventory.groups |= groups
+        describers = {
+            "classic": messages.DESCRIBE_GROUPS,
+            "consumer": messages.CONSUMER_GROUP_DESCRIBE,
+        }
+        for group_type, api in describers.items():
+            for names in _batches([name for name in groups if groups[name].type == group_type]):
+                request = {"groups": names, "include_operations": False}
+                response = await self._send(Section.GROUPS, api, request, broker)
+                for group in response["groups"] if response else ():
+                    if group["id"] in groups and self._succeeded(
+                        Section.GROUPS, group, group["id"]
+                    ):
+                        groups[group["id"]].members = [
+                            Member(member["client_id"] or "", (member["host"] or "").lstrip("/"))
+                            for member in group["members"]
+                        ]
+
+    async def read_configs(self) -> None:
+        inventory = self._inventory
+
+        async def read_broker(broker: int) -> None:
+            section, names = Section.BROKER_CONFIGS, [str(broker)]
+            for configs in (
+                await self._configs(section, ResourceType.BROKER, names, broker)
+            ).values():
+                inventory.broker_configs[broker] = configs
+
+        await asyncio.gather(*map(read_broker, inventory.brokers))
+        names = list(inventory.topics)
+        topics = await self._configs(Section.TOPIC_CONFIGS, ResourceType.TOPIC, names)
+        for name, topic in inventory.topics.items():
+            topic.configs = topics.get(name, {})
+        # Group configuration does not apply to classic groups.
+        names = [name for name, group in inventory.groups.items() if group.type != "classic"]
+        groups = await self._configs(Section.GROUP_CONFIGS, ResourceType.GROUP, names)
+        for name, group in inventory.groups.items():
+            group.configs = groups.get(name, {})
+
+    async def _configs(
+        self, section: Section, kind: ResourceType, names: list[str], broker: int | None = None
+    ) -> dict[str, dict[str, Config]]:
+        is_broker = kind is ResourceType.BROKER
+        own_sources = {*ConfigSource} - {ConfigSource.DEFAULT_CONFIG} if is_broker else OWN_SOURCES
+        described = {}
+        for batch in _batches(names):
+            resources = [{"type": kind, "name": name, "keys": None} for name in batch]
+            request = {"resources": resources, "include_synonyms": False}
+            response = await self._send(section, messages.DESCRIBE_CONFIGS, request, broker)
+            if response is None:
+                break
+            for result in response["results"]:
+                label = f"broker {broker}" if is_broker else str(result["name"])
+                is_deleted = result["error_code"] == UNKNOWN_TOPIC
+                if not is_deleted and self._succeeded(section, result, label):
+                    described[result["name"]] = {
+                        str(entry["name"]): Config(
+                            None if entry["is_sensitive"] else entry["value"],
+                            entry["source"] in own_sources,
+                        )
+                        for entry in result["configs"]
+                    }
+        return described
+
+    async def read_access(self) -> None:
+        inventory = self._inventory
+        any_acl = Acl(ANY, "", ANY, "", "", ANY, ANY)._asdict()
+        request = {name: value or None for name, value in any_acl.items()}
+        if response := await self._send(Section.ACLS, messages.DESCRIBE_ACLS, request):
+            inventory.acls = [
+                Acl(*((resource | acl)[name] for name in Acl._fields))
+                for resource in response["resources"]
+                for acl in resource["acls"]
+            ]
+        request = {"components": [], "strict": False}
+        if response := await self._send(Section.QUOTAS, messages.DESCRIBE_CLIENT_QUOTAS, request):
+            inventory.quotas = [
+                Quota(
+                    {part["type"]: part["name"] for part in entry["entity"]},
+                    {limit["key"]: limit["value"] for limit in entry["values"]},
+                )
+                for entry in response["entries"]
+            ]
+        # Null also selects all users, but Kafka then never responds if access is denied.
+        request = {"users": []}
+        if response := await self._send(Section.USERS, messages.DESCRIBE_SCRAM_USERS, request):
+            # Kafka with ZooKeeper also lists users that have only a quota.
+            inventory.scram_users = sum(bool(user["credentials"]) for user in response["users"])
