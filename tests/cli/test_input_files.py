@@ -78,6 +78,9 @@ CASES = {
     "security csr:key": Case("localhost --key f", KEY, "BEGIN CERTIFICATE REQUEST"),
     "cluster apply:file": Case("f --dry-run", "properties:\n  log.roll.ms: 1h\n", "=3600000"),
     "cluster restore:file": Case("f", "format: 1\ngroups:\n  zoë: {lines: {0: 1}}\n", "1 group"),
+    "migrate check:client_config": Case(
+        "--client-config f", "# zoë\nsecurity.protocol=SASL_SSL\n", "f: sasl.mechanism: Kerberos", 2
+    ),
     "kube apply:directory": Case(
         ". --name a --namespace a --admin 127.0.0.1:1",
         '{\n"zoë": 1}\n',
@@ -190,7 +193,7 @@ def test_limits_apply_within_one_gib_of_memory():
     Path(".json").write_text("[" * 100_000)
     with Path(".huge").open("wb") as sparse:
         sparse.truncate(3 << 30)
-    yaml = [n for n in CASES if re.search("(config|path|apply:file|restore:file)$", n)]
+    yaml = [n for n in CASES if re.search(":(config|path)$|(apply|restore):file$", n)]
     runs = [(name, ".huge", r"limit of \d+ MiB") for name in CASES]
     runs += [(name, ".deep", "limit of 64 levels") for name in yaml]
     runs += [(name, ".aliases", "limit of 200,000 values") for name in yaml]

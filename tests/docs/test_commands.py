@@ -132,6 +132,10 @@ TESTED_ELSEWHERE = {
         HOSTS,
         "faults/test_node_leave.py::test_one_node_at_a_time_may_stop",
     ),
+    "migrate.md: headrace migrate check": (
+        "needs Apache Kafka",
+        "source/test_kafka.py::test_report_matches_the_cluster_and_leaves_it_unchanged",
+    ),
     "schema-registry.md: headrace registry import": (
         "needs another registry",
         "registry/test_cli.py::test_import_preserves_schema_ids",

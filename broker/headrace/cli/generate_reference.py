@@ -58,7 +58,8 @@ EXIT_STATUSES = {
     "0": "Success.",
     "1": "Failure, such as an unreachable cluster, an unreadable file or a failed check.",
     "2": "Invalid usage.",
-    "3": "The cluster rejected the request or is unhealthy.",
+    "3": "The cluster rejected the request or is unhealthy, or `migrate check` found blockers.",
+    "4": "`migrate check` could not read part of the source cluster.",
     "130": "Interrupted by Ctrl-C.",
 }
 FILES = {

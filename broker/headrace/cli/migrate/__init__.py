@@ -1,0 +1,1 @@
+"""`headrace migrate`: compare another cluster with Headrace."""
