@@ -48,6 +48,7 @@ def test_unsupported_features_are_found():
         "authorizer.class.name": "kafka.security.authorizer.AclAuthorizer",
         "transaction.two.phase.commit.enable": "true",
         "log.retention.hours": "-1",
+        "log.message.timestamp.difference.max.ms": str(2**63 - 1),
     }
     # The first is valid only together with the second.
     session_timeouts = {f"group.consumer.{key}session.timeout.ms": "90000" for key in ("", "max.")}
@@ -90,6 +91,7 @@ def test_unsupported_features_are_found():
     assert {default["key"]: default["source"] for default in report["defaults"]} == {
         "unclean.leader.election.enable": ["true"],
         "log.retention.ms": ["-1"],
+        "log.message.timestamp.after.max.ms": [str(2**63 - 1)],
         **{key: ["90000"] for key in session_timeouts},
     }
     (rejected,) = (w for w in report["warnings"] if w["code"] == "default_rejected")
@@ -103,7 +105,7 @@ def test_5000_topics_with_hostile_names_fit_on_one_page():
     inventory = Inventory("a:1", HOSTILE, [1], {})
     for number in range(5000):
         name = f"{HOSTILE}{number}"
-        configs = overrides({f"{HOSTILE}{number % 50}": HOSTILE, "flush.ms": "1"})
+        configs = overrides({f"{HOSTILE}{number % 50}": HOSTILE, "flush.ms": str(number)})
         configs["compression.type"] = Config(HOSTILE, False)
         inventory.topics[name] = Topic({0: 1}, 2, configs, number, 2 * number)
         inventory.groups[name] = Group(name, "", [Member(name, name)])

@@ -49,7 +49,9 @@ class Connection:
             raise SourceError(self._explain(error)) from None
         except DisconnectedError as error:
             missing = "a client certificate" if self._config.tls else "TLS (security.protocol)"
-            raise SourceError(f"{error}; the listener may require {missing}") from None
+            raise SourceError(
+                f"{error}; check the port, and whether it requires {missing}"
+            ) from None
         self.versions = {api["key"]: range(api["min"], api["max"] + 1) for api in apis}
         if self._config.login is not None:
             await self._log_in(self._config.login)

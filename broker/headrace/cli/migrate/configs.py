@@ -1,13 +1,13 @@
 """Compare the source's topic, group and broker configuration with Headrace's."""
 
+import asyncio
 from collections import defaultdict
 from collections.abc import Mapping
 
-from headrace.cli.migrate.findings import Default, Finding, Findings
+from headrace.cli.migrate.findings import Default, Finding, Findings, count
 from headrace.cli.migrate.reference import Reference, has_no_effect
 from headrace.cluster.configs import ResourceType
 from headrace.source.inventory import Config, Group, Inventory, Topic
-from headrace.words import counted
 
 # Headrace caps this default at the number of nodes, so the one reference node cannot show it.
 REPLICATION_FACTOR_KEY, REPLICATION_FACTOR = "default.replication.factor", 3
@@ -32,7 +32,7 @@ async def check_overrides(inventory: Inventory, reference: Reference, findings: 
     }
     if names := [name for name, keys in keys_by_topic.items() if keys]:
         keys = ", ".join(sorted({key for name in names for key in keys_by_topic[name]}))
-        message = f"Overrides on {counted(len(names), 'topic')} will have no effect: {keys}."
+        message = f"Overrides on {count(len(names), 'topic')} will have no effect: {keys}."
         findings.warnings.append(Finding("topic_config_ignored", message, names))
 
 
@@ -49,10 +49,13 @@ async def _check_rejected(
                 overrides[key][config.value or ""].append(name)
     noun = kind.name.lower()
     for key, names_by_value in sorted(overrides.items()):
-        reasons = {v: await reference.reject_config(kind, {key: v}) for v in names_by_value}
+        results = await asyncio.gather(
+            *(reference.reject_config(kind, {key: value}) for value in names_by_value)
+        )
+        reasons = dict(zip(names_by_value, results, strict=True))
         if rejected := [value for value, reason in reasons.items() if reason]:
             names = sorted(name for value in rejected for name in names_by_value[value])
-            message = f"Headrace rejects an override on {counted(len(names), noun)}: "
+            message = f"Headrace rejects an override on {count(len(names), noun)}: "
             message += f"{reasons[rejected[0]]}. Change it, or do not copy it."
             findings.blockers.append(Finding(f"{noun}_config_rejected", message, names))
 
@@ -79,7 +82,7 @@ async def compare_defaults(
     for default in defaults:
         if default.key in RETENTION_KEYS and default.topics:
             message = f"The default {default.key} differs and applies to "
-            message += f"{counted(default.topics, 'topic')}. Set it before you copy, because it "
+            message += f"{count(default.topics, 'topic')}. Set it before you copy, because it "
             message += "decides which records are deleted."
             findings.warnings.insert(0, Finding("inherited_retention", message))
     await _check_rejected_defaults(defaults, reference, findings)
@@ -111,7 +114,7 @@ def _source_defaults(
     """Return the values by Headrace's cluster key, and how many topics inherit each."""
     values: dict[str, set[str | None]] = defaultdict(set)
     inheriting: dict[tuple[str, str | None], int] = defaultdict(int)
-    for configs in inventory.broker_configs.values():
+    for configs in map(_with_current_names, inventory.broker_configs.values()):
         for key in configs.keys() & reference.broker_configs.keys():
             value = _broker_value(configs, key)
             if value is not None or configs[key].is_override:
@@ -124,11 +127,22 @@ def _source_defaults(
         if synonym["name"] in reference.broker_configs
     }
     for topic in inventory.topics.values():
-        for key, config in topic.configs.items():
+        for key, config in _with_current_names(topic.configs).items():
             if key in cluster_keys and not config.is_override and config.value is not None:
                 values[cluster_keys[key]].add(config.value)
                 inheriting[cluster_keys[key], config.value] += 1
     return values, inheriting
+
+
+def _with_current_names(configs: dict[str, Config]) -> dict[str, Config]:
+    """Before Kafka 3.6, one key limited timestamps in both directions (KIP-937)."""
+    implied = {
+        f"{prefix}message.timestamp.{direction}.max.ms": configs[key]
+        for prefix in ("", "log.")
+        if (key := f"{prefix}message.timestamp.difference.max.ms") in configs
+        for direction in ("before", "after")
+    }
+    return implied | configs
 
 
 def _broker_value(configs: dict[str, Config], key: str) -> str | None:

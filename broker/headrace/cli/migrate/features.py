@@ -1,13 +1,14 @@
 """Detect features of the source that Headrace lacks or that need a manual step."""
 
+import asyncio
 import re
 from collections import defaultdict
 from collections.abc import Callable
 
-from headrace.cli.migrate.findings import Finding, Findings
+from headrace.cli.migrate.findings import Finding, Findings, count
 from headrace.cli.migrate.reference import Reference
 from headrace.source.inventory import Config, Inventory, Topic
-from headrace.words import counted, split_list
+from headrace.words import split_list
 
 # The topic configuration of Apache Kafka, Confluent and Redpanda that keeps data in object storage.
 TIERED = {
@@ -37,7 +38,7 @@ def check_topics(inventory: Inventory, findings: Findings) -> None:
         into: list[Finding], code: str, applies: Callable[[Topic], object], message: str
     ) -> None:
         if names := [name for name, topic in inventory.topics.items() if applies(topic)]:
-            into.append(Finding(code, message.format(counted(len(names), "topic")), names))
+            into.append(Finding(code, message.format(count(len(names), "topic")), names))
 
     report(
         findings.blockers,
@@ -137,22 +138,21 @@ async def check_access(
         batch = inventory.acls[start : start + ACLS_PER_REQUEST]
         for acl, reason in zip(batch, await reference.reject_acls(batch), strict=True):
             if reason:
-                # A principal can be part of the credentials of the source.
-                name = acl.principal.partition(":")[2] or acl.principal
-                acls[re.sub(rf"(?<=[:'\"]){re.escape(name)}", "...", reason)] += [acl.resource_name]
+                acls[reason].append(acl.resource_name)
     quotas: dict[str, list[str]] = defaultdict(list)
-    for quota in inventory.quotas:
-        if reason := await reference.reject_quota(quota):
+    reasons = await asyncio.gather(*map(reference.reject_quota, inventory.quotas))
+    for quota, reason in zip(inventory.quotas, reasons, strict=True):
+        if reason:
             quotas[reason].append("+".join(quota.entity))
     for noun, rejected in (("ACL", acls), ("quota", quotas)):
         for reason, names in rejected.items():
-            message = f"Headrace rejects {counted(len(names), noun)}: {reason}."
+            message = f"Headrace rejects {count(len(names), noun)}: {reason}."
             findings.blockers.append(Finding(f"{noun.lower()}_rejected", message, sorted({*names})))
     if inventory.acls:
         message = "Headrace enforces ACLs only with authorization=on. Also set super.users."
         findings.warnings.append(Finding("authorization", message))
     if inventory.scram_users:
-        message = f"Recreate {counted(inventory.scram_users, 'SCRAM user')}, because the Kafka API "
+        message = f"Recreate {count(inventory.scram_users, 'SCRAM user')}, because the Kafka API "
         findings.warnings.append(Finding("scram_users", f"{message}does not export passwords."))
     return (
         len(inventory.acls) - sum(map(len, acls.values())),

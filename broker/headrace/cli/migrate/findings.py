@@ -2,6 +2,12 @@
 
 from dataclasses import dataclass, field
 
+from headrace.words import plural
+
+
+def count(number: int, noun: str) -> str:
+    return f"{number:,} {plural(noun, number)}"
+
 
 @dataclass
 class Finding:

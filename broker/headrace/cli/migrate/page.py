@@ -4,11 +4,10 @@ import textwrap
 from collections.abc import Sequence
 
 from headrace.cli.migrate.configs import NO_LIMIT
-from headrace.cli.migrate.findings import Default, Finding
+from headrace.cli.migrate.findings import Default, Finding, count
 from headrace.cli.migrate.report import Clients, Compatible, Data, Gap, Report
 from headrace.cli.output import escape, table
 from headrace.units import format_duration, format_size
-from headrace.words import counted, plural
 
 PAGE_LINES, COLUMNS = 60, 100
 NAME_CHARS, VALUE_CHARS, MESSAGE_CHARS = 40, 18, 280
@@ -50,7 +49,7 @@ def _lines(report: Report, blockers_max: int | None, others_max: int | None) -> 
     }
     lines = [
         f"Source: {_short(source.address, 54)}, cluster {_short(source.cluster_id or '-', 28)}",
-        f"Found:  {', '.join(_count(number, noun) for noun, number in sizes.items())}",
+        f"Found:  {', '.join(count(number, noun) for noun, number in sizes.items())}",
         f"Result: {_result(report)}",
     ]
     for title, section in sections.items():
@@ -59,14 +58,10 @@ def _lines(report: Report, blockers_max: int | None, others_max: int | None) -> 
 
 
 def _result(report: Report) -> str:
-    parts = [counted(len(report.blockers), "blocker"), counted(len(report.warnings), "warning")]
-    parts.append(counted(len(report.defaults), "different default"))
+    parts = [count(len(report.blockers), "blocker"), count(len(report.warnings), "warning")]
+    parts.append(count(len(report.defaults), "different default"))
     unread = " in what could be read" if report.not_checked else ""
     return f"{report.result}: {', '.join(parts)}{unread}"
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number:,} {plural(noun, number)}"
 
 
 def _short(text: str, limit: int = NAME_CHARS) -> str:
@@ -155,15 +150,15 @@ def _compatible(compatible: Compatible) -> str:
         "ACL": compatible.acls,
         "quota": compatible.quotas,
     }
-    listed = ", ".join(_count(number, noun) for noun, number in counts.items() if number)
+    listed = ", ".join(count(number, noun) for noun, number in counts.items() if number)
     return f"No blocker for {listed}." if listed else ""
 
 
 def _clients(clients: Clients) -> list[str]:
     seen = "No group members were seen."
     if clients.members:
-        counts = [f"{count:,}" for count in clients.client_ids.values()]
-        seen = f"{_count(clients.members, 'group member')} on {_count(clients.hosts, 'host')}. "
+        counts = [f"{members:,}" for members in clients.client_ids.values()]
+        seen = f"{count(clients.members, 'group member')} on {count(clients.hosts, 'host')}. "
         seen += f"Client IDs: {_names(list(clients.client_ids), counts)}."
     unknown = (
         "The Kafka API reveals neither client versions nor clients outside groups, such as "
@@ -173,10 +168,12 @@ def _clients(clients: Clients) -> list[str]:
 
 
 def _data(data: Data) -> list[str]:
-    records = "" if data.records is None else f"; offsets span {_count(data.records, 'record')}"
+    at_least = "at least " if data.is_lower_bound else ""
+    records = ""
+    if data.records is not None:
+        records = f"; offsets span {at_least}{count(data.records, 'record')}"
     if data.bytes is None or data.replicated_bytes is None:
         return _wrap(f"The size and the copy time are unknown{records}.")
-    at_least = "at least " if data.is_lower_bound else ""
     sizes = f"{format_size(data.bytes)}, or {format_size(data.replicated_bytes)} with replicas"
     lines = _wrap(f"Size: {at_least}{sizes}{records}")
     if largest := {name: size for name, size in data.bytes_by_topic.items() if size}:
@@ -185,8 +182,9 @@ def _data(data: Data) -> list[str]:
     written = data.write_bytes_per_s
     rate = "not measured, taken as 0" if written is None else f"{format_size(written)}/s"
     times = ", ".join(
-        f"{'never catches up' if e.seconds is None else at_least + format_duration(e.seconds)} "
+        f"{'never catches up' if e.seconds is None else format_duration(e.seconds)} "
         f"at {format_size(e.bytes_per_s).replace('.0 ', ' ')}/s"
         for e in data.estimates
     )
-    return lines + _wrap(f"Write rate: {rate}") + _wrap(f"Copy time at assumed rates: {times}")
+    label = "Minimum copy time" if data.is_lower_bound else "Copy time"
+    return lines + _wrap(f"Write rate: {rate}") + _wrap(f"{label} at assumed rates: {times}")

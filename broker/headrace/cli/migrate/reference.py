@@ -3,6 +3,7 @@
 Querying the engine keeps the check in step with the engine's own tables and validation.
 """
 
+import asyncio
 import contextlib
 import json
 from collections.abc import AsyncIterator
@@ -27,6 +28,8 @@ from headrace.source.inventory import Acl, Quota
 from headrace.textfile import MIB
 
 READY_TIMEOUT_S = 60
+# Each validation waits for a commit, which concurrent requests share.
+REQUESTS_IN_FLIGHT = 128
 # The names of the resources that are described and validated against.
 NAMES = {ResourceType.TOPIC: "reference", ResourceType.GROUP: "reference", ResourceType.BROKER: ""}
 # How the engine's description of a property starts if it only stores the value.
@@ -42,6 +45,7 @@ class Reference:
         self._engine = engine
         self._kafka = Kafka.as_node(engine)
         self._configs = Configs(self._kafka)
+        self._slots = asyncio.Semaphore(REQUESTS_IN_FLIGHT)
         self.topic_configs: dict[str, ConfigEntry] = {}
         self.broker_configs: dict[str, ConfigEntry] = {}
         self.api_versions: dict[int, range] = {}
@@ -63,7 +67,8 @@ class Reference:
     async def reject_config(self, kind: ResourceType, values: dict[str, str]) -> str | None:
         try:
             changes = [ConfigChange(key, value) for key, value in values.items()]
-            await self._configs.alter(kind, NAMES[kind], changes, validate_only=True, about="")
+            async with self._slots:
+                await self._configs.alter(kind, NAMES[kind], changes, validate_only=True, about="")
         except KafkaError as error:
             return str(error).partition("; did you mean")[0]
         return None
@@ -82,7 +87,8 @@ class Reference:
 
     async def reject_quota(self, quota: Quota) -> str | None:
         try:
-            await self._engine.call("set_quotas", quota._asdict())
+            async with self._slots:
+                await self._engine.call("set_quotas", quota._asdict())
         except (InvalidArgumentError, RefusedError) as error:
             return str(error)
         return None
@@ -119,5 +125,6 @@ def _engine_config(directory: Path, kafka_port: int, rpc_port: int) -> str:
         "journal_bytes": MIB,
         "disk_reserve_bytes": 0,
         "log_level": "error",
+        "log_format": "json",
     }
     return json.dumps(engine_config(Settings.model_validate({"headrace": node})))

@@ -96,7 +96,7 @@ async def build_report(inventory: Inventory, reference: Reference, rates: list[i
     features.check_applications(inventory, reference, findings)
     acls, quotas = await features.check_access(inventory, reference, findings)
     gaps = [
-        Gap(section, reason, list(dict.fromkeys(resources)))
+        Gap(section, reason, sorted(set(resources)))
         for section in Section
         for reason, resources in inventory.gaps.get(section, {}).items()
     ]
@@ -149,7 +149,7 @@ def _clients(inventory: Inventory) -> Clients:
 def _data(inventory: Inventory, rates: list[int]) -> Data:
     topics, gaps = inventory.topics, inventory.gaps.keys()
     records: int | None = sum(topic.records for topic in topics.values())
-    if not records and {Section.OFFSETS, Section.TOPICS} & gaps:
+    if Section.OFFSETS in gaps or (Section.TOPICS in gaps and not topics):
         records = None
     size = sum(topic.size_bytes for topic in topics.values())
     is_partial = bool({Section.SIZES, Section.TOPICS} & gaps)
