@@ -15,7 +15,7 @@ JKS_MAGIC = b"\xfe\xed\xfe\xed"
 JKS_TRUSTED_CERTIFICATE = 2
 DER_SEQUENCE = b"\x30"
 OPENSSL_TIMEOUT_S = 30
-PASSWORD_VARIABLE = "HEADRACE_STORE_PASSWORD"  # noqa: S105 - the name of a variable
+PASSWORD_VARIABLE = "PKCS12_PASSWORD"  # noqa: S105 - set only for openssl
 
 
 def read_trust_store(file: Path, password: str) -> str:
