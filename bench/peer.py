@@ -13,7 +13,7 @@ from pathlib import Path
 
 import encryption
 
-VERSION = "4.3.1"
+VERSION = "4.4.0"
 LOG4J_VERSION = "2.25.4"
 CLUSTER_ID = "AAAAAAAAQACAAAAAAAAAAQ"
 START_TIMEOUT_SECONDS = 90

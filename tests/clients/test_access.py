@@ -155,7 +155,7 @@ def test_security_apply_reconciles_roles(secured, tmp_path):
 
 
 def test_delegation_token_authenticates_as_its_owner(secured, tmp_path):
-    tools = JavaTools.assemble("4.3.1")
+    tools = JavaTools.assemble("4.4.0")
     headrace(
         "acl", "create", "ann", "describe", f"topic:{TOPIC}", "--admin", secured.node(0)["admin"]
     )

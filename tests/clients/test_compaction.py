@@ -186,5 +186,5 @@ def test_every_client_reads_a_compacted_topic(bootstrap, make_topic):
     assert {m.key(): m.value() for m in read_to_end(bootstrap, topic)} == expected
     assert kp_read(bootstrap, topic) == expected
     assert asyncio.run(aio_read(bootstrap, topic)) == expected
-    for version in ("3.9.1", "4.3.1"):
+    for version in ("3.9.1", "4.4.0"):
         assert java_read(version, bootstrap, topic) == expected

@@ -153,7 +153,7 @@ def is_stable_with_two_members(group) -> bool:
 
 
 def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
-    tools = JavaTools.assemble("4.3.1")
+    tools = JavaTools.assemble("4.4.0")
     topic, group = names
     consumer = join(group, topic, **CONSUMER_PROTOCOL)
     poll_all([consumer], lambda _: len(assigned_partitions(consumer)) == PARTITIONS)

@@ -1,4 +1,4 @@
-"""The Java client and command-line tools of Kafka 3.9 and 4.3."""
+"""The Java client and command-line tools of Kafka 3.9 and 4.4."""
 
 from __future__ import annotations
 
@@ -19,18 +19,18 @@ from transcript import VERSION, check, documented_differences, read_tools, repla
 
 TOOLS = "org.apache.kafka.tools"
 TOPICS = f"{TOOLS}.TopicCommand"
-CONFIGS = {"3.9.1": "kafka.admin.ConfigCommand", "4.3.1": "kafka.admin.ConfigCommand"}
+CONFIGS = {"3.9.1": "kafka.admin.ConfigCommand", "4.4.0": "kafka.admin.ConfigCommand"}
 GROUPS = f"{TOOLS}.consumer.group.ConsumerGroupCommand"
 TRANSACTIONS = f"{TOOLS}.TransactionsCommand"
 PROGRAM = Path(__file__).parent / "java/TransactionCheck.java"
 CONSUMER = f"{TOOLS}.consumer.ConsoleConsumer"
-PRODUCER = {"3.9.1": "kafka.tools.ConsoleProducer", "4.3.1": f"{TOOLS}.ConsoleProducer"}
+PRODUCER = {"3.9.1": "kafka.tools.ConsoleProducer", "4.4.0": f"{TOOLS}.ConsoleProducer"}
 # Codec framing is the same in both releases, so two codecs suffice for the older one.
-CODECS = {"3.9.1": ["snappy", "lz4"], "4.3.1": ["none", "gzip", "snappy", "lz4", "zstd"]}
+CODECS = {"3.9.1": ["snappy", "lz4"], "4.4.0": ["none", "gzip", "snappy", "lz4", "zstd"]}
 pytestmark = pytest.mark.timeout(600)
 
 
-@pytest.fixture(scope="module", params=["3.9.1", "4.3.1"])
+@pytest.fixture(scope="module", params=["3.9.1", "4.4.0"])
 def tools(request) -> JavaTools:
     return JavaTools.assemble(request.param)
 

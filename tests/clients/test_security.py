@@ -144,7 +144,7 @@ def test_other_clients(secured, tmp_path):
         client.close()
     superuser = settings(secured)
     name, password = superuser["sasl.username"], superuser["sasl.password"]
-    with JavaTools.assemble("4.3.1").toolbox() as toolbox:
+    with JavaTools.assemble("4.4.0").toolbox() as toolbox:
 
         def list_topics(mechanism: str, password: str) -> tuple[int, str]:
             options = f'username="{name}" password="{password}"'

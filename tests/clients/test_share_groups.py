@@ -20,7 +20,7 @@ pytestmark = pytest.mark.timeout(600)
 
 @pytest.fixture(scope="module")
 def tools() -> JavaTools:
-    return JavaTools.assemble("4.3.1")
+    return JavaTools.assemble("4.4.0")
 
 
 @pytest.fixture

@@ -101,7 +101,7 @@ class Application:
 
 @pytest.fixture(scope="module")
 def tools() -> JavaTools:
-    return JavaTools.assemble("4.3.1")
+    return JavaTools.assemble("4.4.0")
 
 
 @pytest.fixture
@@ -114,7 +114,7 @@ def run_tool(tools, bootstrap):
 
 @pytest.fixture
 def application(bootstrap, make_topic, unique, tmp_path) -> Iterator[Application]:
-    libs = JavaTools.assemble("4.3.1", JAVA / "streams.xml", "kafka-streams").libs
+    libs = JavaTools.assemble("4.4.0", JAVA / "streams.xml", "kafka-streams").libs
     names = (unique("app"), make_topic(partitions=4), make_topic(partitions=2))
     app = Application(libs, bootstrap, names, tmp_path)
     yield app

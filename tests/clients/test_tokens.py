@@ -212,7 +212,7 @@ def test_java_client_reads_its_token_from_a_file(cluster, provider, tmp_path, mo
     allowed = f"-Dorg.apache.kafka.sasl.oauthbearer.allowed.urls={token.as_uri()}"
     monkeypatch.setenv("JAVA_TOOL_OPTIONS", allowed)
     args = ("--command-config", config, "--bootstrap-server", cluster.bootstrap, "--list")
-    tools = JavaTools.assemble("4.3.1")
+    tools = JavaTools.assemble("4.4.0")
     token.write_text(provider.token())
     assert TOPIC in tools.run("org.apache.kafka.tools.TopicCommand", *args).stdout.split()
     token.write_text(provider.token(aud="other"))

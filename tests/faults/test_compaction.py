@@ -95,7 +95,7 @@ def configure(bootstrap: str) -> None:
     """Set the broker defaults with the Java tool; the other clients cannot address them."""
     added = ",".join(f"{key}={value}" for key, value in SETTINGS.items())
     target = ("--bootstrap-server", bootstrap, "--entity-type", "brokers", "--entity-default")
-    tools = JavaTools.assemble("4.3.1")
+    tools = JavaTools.assemble("4.4.0")
     tools.run("kafka.admin.ConfigCommand", *target, "--alter", "--add-config", added)
 
 

@@ -270,6 +270,7 @@ public class AdminCheck {
         }
         show("removeRaftVoter, a stranger", () -> a.removeRaftVoter(999, Uuid.randomUuid()).all());
         show("unregisterBroker unknown", () -> a.unregisterBroker(999).all());
+        show("unregisterController unknown", () -> a.unregisterController(999).all());
         show("clientInstanceId", () -> a.clientInstanceId(Duration.ofSeconds(30)));
         var metric = (KafkaMetric) a.metrics().values().iterator().next();
         show("registerMetricForSubscription", () -> {

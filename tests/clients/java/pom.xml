@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
 <!-- Apache Kafka's command line tools with everything they need, for the client tests.
-     mvn -q dependency:copy-dependencies -DoutputDirectory=DIR -Dkafka.version=4.3.1 -->
+     mvn -q dependency:copy-dependencies -DoutputDirectory=DIR -Dkafka.version=4.4.0 -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>io.headrace.tests</groupId>
@@ -9,7 +9,7 @@
   <packaging>pom</packaging>
 
   <properties>
-    <kafka.version>4.3.1</kafka.version>
+    <kafka.version>4.4.0</kafka.version>
     <project.build.sourceEncoding>UTF-8</project.build.sourceEncoding>
   </properties>
 

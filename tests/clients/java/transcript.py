@@ -1,6 +1,6 @@
 """Record and compare the output of the Java Admin client and Kafka's tools.
 
-Run this file to regenerate `admin.txt` and `tools.txt` from Apache Kafka 4.3.1. To add a command,
+Run this file to regenerate `admin.txt` and `tools.txt` from Apache Kafka 4.4.0. To add a command,
 add its line to `tools.txt`. An argument that starts with `{` is passed as a file, `< TEXT` supplies
 stdin, and `^C TEXT` interrupts the tool once it prints TEXT.
 """
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 
     from javatools import Toolbox
 
-VERSION = "4.3.1"
+VERSION = "4.4.0"
 ADMIN, TOOLS = HERE / "admin.txt", HERE / "tools.txt"
 DIFFERENCES_PAGE = ROOT / "docs/protocol/differences.md"
 HEADER = "# Apache Kafka's answers, written by: python tests/clients/java/transcript.py\n"

@@ -17,7 +17,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from pathlib import Path
 
-CLIENTS_JAR = "kafka-clients-4.3.1.jar"
+CLIENTS_JAR = "kafka-clients-4.4.0.jar"
 FIXED = {
     "bool": "?",
     "int8": "b",

@@ -18,7 +18,7 @@ SET, DELETE, APPEND, SUBTRACT = range(4)
 def versions() -> list[Step]:
     """Build valid and malformed ApiVersions requests."""
     client = {"ClientSoftwareName": "oracle", "ClientSoftwareVersion": "1.0"}
-    script = [Step(f"ApiVersions v{v}: plain", "ApiVersions", v, client) for v in range(5)]
+    script = [Step(f"ApiVersions v{v}: plain", "ApiVersions", v, client) for v in range(6)]
     script += [
         Step(f"ApiVersions v4: {name}", "ApiVersions", 4, {**client, **body})
         for name, body in (
@@ -27,6 +27,7 @@ def versions() -> list[Step]:
             ("a bad version", {"ClientSoftwareVersion": "?"}),
         )
     ]
+    script += intended_brokers(client)
     unknown = struct.pack(">hhihb", 18, 99, 1, -1, 0)
     script += [
         Step("ApiVersions v0: version 99", "ApiVersions", 0, raw=unknown),
@@ -36,6 +37,28 @@ def versions() -> list[Step]:
         Step("Metadata v1: no header", "Metadata", 1, raw=b"\0\3"),
     ]
     return script
+
+
+def intended_brokers(client: Body) -> list[Step]:
+    """Name the cluster and node that the client means to reach (KIP-1242)."""
+
+    def keep(state: State, response: Body) -> None:
+        state["cluster id"] = response["ClusterId"]
+
+    def step(name: str, **fields: Any) -> Step:
+        def body(state: State) -> Body:
+            return {**client, "ClusterId": state["cluster id"], "NodeId": 0, **fields}
+
+        return Step(f"ApiVersions v5: {name}", "ApiVersions", 5, body)
+
+    return [
+        Step("DescribeCluster v0: for its id", "DescribeCluster", 0, keep=keep),
+        step("plain, to this node"),
+        step("to another node", NodeId=1),
+        step("to another cluster", ClusterId="another cluster"),
+        step("a cluster without a node", NodeId=-1),
+        step("a node without a cluster", ClusterId=None),
+    ]
 
 
 def create(version: int, name: str, topic: str, *, validate: bool = True, **extra: Any) -> Step:
@@ -116,6 +139,10 @@ def create_topic_steps() -> list[Step]:
         ("a bad compression", "p", {"Configs": config(compression_type="rar")}),
         ("a null value", "p", {"Configs": config(retention_ms=None)}),
         ("a collision of names", "append.time", {}),
+        (
+            *("a limit on decompressed records", "p"),
+            {"Configs": config(max_decompressed_message_bytes="1000")},
+        ),
     ]
     script += [create(7, name, topic, **extra) for name, topic, extra in invalid]
     no_counts = {"NumPartitions": -1, "ReplicationFactor": -1}

@@ -200,6 +200,10 @@ def controllers() -> list[Step]:
     script += [
         api_step("UnregisterBroker", 0, "broker -1", {"BrokerId": -1}),
         *(
+            api_step("UnregisterController", 0, name, {"ControllerId": node})
+            for name, node in (("an unknown node", 42), ("node -1", -1), ("the active one", 0))
+        ),
+        *(
             api_step("ListConfigResources", 1, name, {"ResourceTypes": kinds})
             for name, kinds in (
                 ("brokers", [4]),

@@ -143,6 +143,7 @@ def member_lifecycle() -> list[Step]:
         member("OffsetCommit", 9, "an old generation", GenerationIdOrMemberEpoch=0),
         member("OffsetCommit", 9, "an unknown member", MemberId="nobody"),
         simple_commit(9, "not a member of a group with members", GROUP),
+        Step("DeleteGroups v3: with members", "DeleteGroups", 3, {"GroupsNames": [GROUP]}),
         Step("DeleteGroups v2: with members", "DeleteGroups", 2, {"GroupsNames": [GROUP]}),
         Step(
             "OffsetDelete v0: a topic that is read",
@@ -240,7 +241,7 @@ def offset_steps() -> list[Step]:
             ("one offset", "simple", TOPIC, 0),
         )
     ]
-    for version in (0, 1, 2):
+    for version in range(4):
         names = ["simple", "nothing", ""]
         body = {"GroupsNames": names}
         script.append(Step(f"DeleteGroups v{version}: three", "DeleteGroups", version, body))

@@ -160,6 +160,7 @@ def join_steps() -> list[Step]:
         api_step("DescribeGroups", 6, "a share group", {"Groups": [GROUP]}),
         api_step("ConsumerGroupDescribe", 1, "a share group", {"GroupIds": [GROUP]}),
         api_step("StreamsGroupDescribe", 0, "a share group", {"GroupIds": [GROUP]}),
+        api_step("DeleteGroups", 3, "a share group with members", {"GroupsNames": [GROUP]}),
         api_step("DeleteGroups", 2, "a share group with members", {"GroupsNames": [GROUP]}),
         api_step(
             *("ConsumerGroupHeartbeat", 1, "a share group's name"),

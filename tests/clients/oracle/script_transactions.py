@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from conversation import api_step
 from rawkafka import batch
-from script_admin import RETAIN_FOREVER, create, wait_for_topics
+from script_admin import RETAIN_FOREVER, UNKNOWN_ID, create, wait_for_topics
 from script_records import TIMESTAMP_MS, produce
 
 if TYPE_CHECKING:
@@ -90,6 +90,48 @@ def commit_offset(version: int, name: str, **extra: Any) -> Step:
     )
 
 
+def commit_by_id(name: str, topics: dict[str, int], version: int = 6, **extra: Any) -> Step:
+    """Commit an offset for one partition of each topic. Version 6 sends only topic IDs."""
+
+    def body(state: State) -> Body:
+        offsets = [
+            {
+                "Name": topic,
+                "TopicId": state["ids"].get(topic, UNKNOWN_ID),
+                "Partitions": [{"PartitionIndex": partition, "CommittedOffset": 2}],
+            }
+            for topic, partition in topics.items()
+        ]
+        identity = producer(state, "TxnOffsetCommit", version)
+        return {**identity, "GroupId": GROUP, "Topics": offsets, **extra}
+
+    return api_step("TxnOffsetCommit", version, name, body)
+
+
+def commits_by_id() -> list[Step]:
+    """Exercise topic IDs and the errors that version 6 adds (KIP-1319)."""
+    group = {"GroupId": "in-transaction-members", "MemberId": "member"}
+    join = {**group, "RebalanceTimeoutMs": 1000, "SubscribedTopicNames": [TOPIC]}
+    script = [
+        commit_by_id("an offset", {TOPIC: 0}),
+        commit_by_id("an unknown topic id", {"absent": 0}),
+        commit_by_id("no such partition", {TOPIC: 99}),
+        commit_by_id("one of two topics", {"absent": 0, TOPIC: 0}),
+        api_step("ConsumerGroupHeartbeat", 1, "for a transaction", {**join, "TopicPartitions": []}),
+    ]
+    for version in (5, 6):
+        script += [
+            commit_by_id(name, {TOPIC: 0}, version, **{**group, **fields})
+            for name, fields in (
+                ("no such group", {"GroupId": "nothing", "GenerationIdOrMemberEpoch": 3}),
+                ("a stale member epoch", {"GenerationIdOrMemberEpoch": 0}),
+                ("a future member epoch", {"GenerationIdOrMemberEpoch": 1000}),
+            )
+        ]
+    leave = {**group, "MemberEpoch": -1}
+    return [*script, api_step("ConsumerGroupHeartbeat", 1, "after a transaction", leave)]
+
+
 def end_txn(version: int, name: str, *, commits: bool = True, **extra: Any) -> Step:
     return request("EndTxn", version, name, Committed=commits, **extra)
 
@@ -155,6 +197,7 @@ def invalid_requests() -> list[Step]:
         ("EndTxn", 5, {"Committed": True}),
         ("TxnOffsetCommit", 4, {"GroupId": GROUP}),
         ("TxnOffsetCommit", 5, {"GroupId": GROUP}),
+        ("TxnOffsetCommit", 6, {"GroupId": GROUP}),
     ):
         prefix = "V3AndBelow" if api == "AddPartitionsToTxn" else ""
         script += [
@@ -216,7 +259,7 @@ def protocol_v1() -> list[Step]:
             Topics=[{"Name": "absent", "Partitions": [{"CommittedMetadata": None}]}],
         ),
         commit_offset(4, "no group", GroupId=""),
-        commit_offset(4, "an unknown member", MemberId="nobody", GenerationId=3),
+        commit_offset(4, "an unknown member", MemberId="nobody", GenerationIdOrMemberEpoch=3),
         commit_offset(4, "no topics", Topics=[]),
         *describe("open"),
         end_txn(4, "commits"),
@@ -237,7 +280,8 @@ def protocol_v2() -> list[Step]:
         txn_produce(12, "the next write", 1),
         txn_produce(12, "a sequence gap in a transaction", 9),
         commit_offset(5, "an offset"),
-        commit_offset(5, "an unknown member", MemberId="nobody", GenerationId=3),
+        commit_offset(5, "an unknown member", MemberId="nobody", GenerationIdOrMemberEpoch=3),
+        *commits_by_id(),
         *describe("opened implicitly"),
         end_txn(5, "aborts", commits=False),
         wait_for_state("CompleteAbort"),

@@ -23,7 +23,7 @@ from pathlib import Path
 from generator import files
 from generator.schema import Source
 
-KAFKA_VERSION = "4.3.1"
+KAFKA_VERSION = "4.4.0"
 ARTIFACTS = ("kafka-clients", "kafka-group-coordinator", "kafka-share-coordinator")
 HERE = Path(__file__).resolve().parent
 OUTPUTS = ("src/generated", "tests/wire/samples")
@@ -107,6 +107,8 @@ APIS = (
     "DescribeShareGroupOffsets",
     "AlterShareGroupOffsets",
     "DeleteShareGroupOffsets",
+    "StreamsGroupTopologyDescriptionUpdate",
+    "UnregisterController",
 )
 # The APIs that the control plane calls with JSON requests and responses.
 JSON_APIS = frozenset(

@@ -107,7 +107,11 @@ impl GroupCoordinators {
             let response = self.route(&caller, Request::Delete(group_id.to_string())).await;
             results.push(match response {
                 Response::Delete(result) => result,
-                _ => DeletableGroupResult { group_id, error_code: UNEXPECTED_RESPONSE },
+                _ => DeletableGroupResult {
+                    group_id,
+                    error_code: UNEXPECTED_RESPONSE,
+                    error_message: None,
+                },
             });
         }
         DeleteGroupsResponse { results, ..Default::default() }

@@ -50,7 +50,9 @@ impl Request {
             Request::OffsetCommit(request) if request.generation_id_or_member_epoch < 0 => {
                 self.error_response(version, code)
             }
-            Request::TxnOffsetCommit(commit) if commit.request.generation_id < 0 => {
+            Request::TxnOffsetCommit(commit)
+                if commit.request.generation_id_or_member_epoch < 0 =>
+            {
                 self.error_response(version, code)
             }
             Request::ConsumerHeartbeat(request) if request.member_epoch == 0 => {

@@ -64,7 +64,7 @@ pub(crate) fn leave_error(code: ErrorCode) -> LeaveGroupResponse {
 }
 
 pub(crate) fn delete_result(group: &str, code: ErrorCode) -> DeletableGroupResult {
-    DeletableGroupResult { group_id: group.into(), error_code: code.code() }
+    DeletableGroupResult { group_id: group.into(), error_code: code.code(), error_message: None }
 }
 
 /// Builds an OffsetCommit response from one code per partition, in request order.
@@ -143,7 +143,8 @@ pub(crate) fn txn_commit_response(
             partition_index: partition.partition_index,
             error_code: code.code(),
         });
-        TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+        let (name, topic_id) = (topic.name.clone(), topic.topic_id);
+        TxnOffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
     });
     let topics = topics.collect();
     Response::TxnOffsetCommit(TxnOffsetCommitResponse { topics, ..Default::default() })

@@ -105,7 +105,7 @@ impl Harness {
         let request = TxnOffsetCommitRequest {
             group_id: "g".into(),
             producer_id,
-            generation_id: generation,
+            generation_id_or_member_epoch: generation,
             topics: vec![TxnOffsetCommitRequestTopic {
                 name: "t".into(),
                 partitions: vec![TxnOffsetCommitRequestPartition {
@@ -113,6 +113,7 @@ impl Harness {
                     committed_offset: offset,
                     ..Default::default()
                 }],
+                ..Default::default()
             }],
             ..Default::default()
         };
@@ -316,15 +317,16 @@ fn commit_requires_current_member_epoch() {
         panic!("expected ConsumerHeartbeat");
     };
     assert_eq!((joined.error_code, joined.member_epoch), (0, 1));
-    let mut commit = |member: &str, generation_id| {
+    let mut commit = |member: &str, epoch| {
         let request = TxnOffsetCommitRequest {
             group_id: "g".into(),
             producer_id: 1,
-            generation_id,
+            generation_id_or_member_epoch: epoch,
             member_id: member.into(),
             topics: vec![TxnOffsetCommitRequestTopic {
                 name: "t".into(),
                 partitions: vec![Default::default()],
+                ..Default::default()
             }],
             ..Default::default()
         };

@@ -195,6 +195,10 @@ audited!(m::UnregisterBrokerRequest, Delete, |request, response| {
     [(Target::new("node", request.broker_id), response.error_code)]
 });
 
+audited!(m::UnregisterControllerRequest, Alter, |request, response| {
+    [(Target::new("node", request.controller_id), response.error_code)]
+});
+
 audited!(m::UpdateFeaturesRequest, Alter, |request, response| {
     request.feature_updates.iter().filter(|_| !request.validate_only).map(|update| {
         let target = Target::new("feature", &update.feature);

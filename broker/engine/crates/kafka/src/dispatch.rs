@@ -465,6 +465,7 @@ fn decode_admin(cx: RequestContext, body: &mut Reader) -> Decoded {
         ApiKey::DescribeQuorum => simple(cx, body, handlers::leadership::describe_quorum),
         ApiKey::AddRaftVoter => audited(cx, body, handlers::voters::add_raft_voter),
         ApiKey::RemoveRaftVoter => audited(cx, body, handlers::voters::remove_raft_voter),
+        ApiKey::UnregisterController => audited(cx, body, handlers::voters::unregister_controller),
         ApiKey::UpdateFeatures => audited(cx, body, handlers::membership::update_features),
         ApiKey::UnregisterBroker => audited(cx, body, handlers::membership::unregister_broker),
         ApiKey::GetTelemetrySubscriptions => {

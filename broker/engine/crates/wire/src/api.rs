@@ -37,7 +37,7 @@ pub const SERVED: &[ServedApi] = &[
     served(ApiKey::DescribeGroups, 0, 6),
     served(ApiKey::ListGroups, 0, 5),
     served(ApiKey::SaslHandshake, 0, 1),
-    served(ApiKey::ApiVersions, 0, 4),
+    served(ApiKey::ApiVersions, 0, 5),
     served(ApiKey::CreateTopics, 2, 7),
     served(ApiKey::DeleteTopics, 1, 6),
     served(ApiKey::DeleteRecords, 0, 2),
@@ -47,7 +47,7 @@ pub const SERVED: &[ServedApi] = &[
     served(ApiKey::AddOffsetsToTxn, 0, 4),
     served(ApiKey::EndTxn, 0, 5),
     served(ApiKey::WriteTxnMarkers, 1, 2),
-    served(ApiKey::TxnOffsetCommit, 0, 5),
+    served(ApiKey::TxnOffsetCommit, 0, 6),
     served(ApiKey::DescribeAcls, 1, 3),
     served(ApiKey::CreateAcls, 1, 3),
     served(ApiKey::DeleteAcls, 1, 3),
@@ -61,7 +61,7 @@ pub const SERVED: &[ServedApi] = &[
     served(ApiKey::RenewDelegationToken, 1, 2),
     served(ApiKey::ExpireDelegationToken, 1, 2),
     served(ApiKey::DescribeDelegationToken, 1, 3),
-    served(ApiKey::DeleteGroups, 0, 2),
+    served(ApiKey::DeleteGroups, 0, 3),
     served(ApiKey::ElectLeaders, 0, 2),
     served(ApiKey::IncrementalAlterConfigs, 0, 1),
     served(ApiKey::AlterPartitionReassignments, 0, 1),
@@ -100,6 +100,7 @@ pub const SERVED: &[ServedApi] = &[
     served(ApiKey::DescribeShareGroupOffsets, 0, 1),
     served(ApiKey::AlterShareGroupOffsets, 0, 0),
     served(ApiKey::DeleteShareGroupOffsets, 0, 0),
+    served(ApiKey::UnregisterController, 0, 0),
 ];
 
 pub fn find(key: ApiKey) -> Option<&'static ServedApi> {

@@ -177,6 +177,9 @@ error_codes! {
     StreamsInvalidTopologyEpoch = 131, "STREAMS_INVALID_TOPOLOGY_EPOCH", final, "the topology's epoch is invalid";
     StreamsTopologyFenced = 132, "STREAMS_TOPOLOGY_FENCED", final, "the topology epoch is stale";
     ShareSessionLimitReached = 133, "SHARE_SESSION_LIMIT_REACHED", retry, "the share session limit has been reached";
+    GroupDeletionFailed = 134, "GROUP_DELETION_FAILED", final, "the group could not be deleted";
+    StreamsTopologyDescriptionUpdateFailed = 135, "STREAMS_TOPOLOGY_DESCRIPTION_UPDATE_FAILED", final, "the topology description could not be stored";
+    ControllerIdNotRegistered = 136, "CONTROLLER_ID_NOT_REGISTERED", final, "the controller ID is not registered";
 }
 
 impl ErrorCode {
@@ -212,7 +215,7 @@ mod tests {
             assert_eq!(usize::try_from(code.code() + 1), Ok(index));
             assert_eq!(ErrorCode::try_from(code.code()), Ok(code));
         }
-        assert_eq!(ErrorCode::try_from(134), Err(134));
+        assert_eq!(ErrorCode::try_from(137), Err(137));
     }
 
     #[test]

@@ -58,6 +58,15 @@ const NEW_IN_2: &[&str] = &[
     "super.users",
 ];
 
+/// Keys introduced at level 3.
+const NEW_IN_3: &[&str] = &[
+    "log.remote.copy.lag.bytes",
+    "log.remote.copy.lag.ms",
+    "max.decompressed.message.bytes",
+    "remote.copy.lag.bytes",
+    "remote.copy.lag.ms",
+];
+
 /// Keys restricted to their default at level 1, in addition to all keys that have no effect.
 const SETTABLE_SINCE_2: &[&str] = &[
     "auto.leader.rebalance.enable",
@@ -67,7 +76,7 @@ const SETTABLE_SINCE_2: &[&str] = &[
 
 /// Checks that the key exists at this level.
 pub(super) fn check_key(level: i32, key: &str) -> Result<(), String> {
-    match level < 2 && NEW_IN_2.contains(&key) {
+    match (level < 2 && NEW_IN_2.contains(&key)) || (level < 3 && NEW_IN_3.contains(&key)) {
         true => Err(upgrade_required(key)),
         false => Ok(()),
     }

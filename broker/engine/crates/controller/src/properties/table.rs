@@ -1,6 +1,6 @@
 //! Topic and cluster properties with their defaults and limits.
 //!
-//! Names and defaults follow Apache Kafka 4.3 (its configuration reference and KIP-1030), unless
+//! Names and defaults follow Apache Kafka 4.4 (its configuration reference and KIP-1030), unless
 //! the description says otherwise. Unimplemented properties that are harmless to ignore are
 //! accepted and described as having no effect, so that migrations work. Those that users would rely
 //! on accept only their default.
@@ -123,6 +123,10 @@ pub const TOPIC: &[Property] = &[
     topic("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", POSITIVE,
         "9223372036854775807", Support::Full,
         "Maximum time that a record remains ineligible for compaction."),
+    topic("max.decompressed.message.bytes", "max.decompressed.message.bytes",
+        ValueKind::Int { min: 1, max: MAX_I32 - 8 }, "2147483639",
+        Support::OnlyDefault("a batch can expand to at most 100 MiB"),
+        "Maximum size of one record after decompression."),
     topic("max.message.bytes", "message.max.bytes",
         INT_FROM_0, "1048588", Support::Full,
         "Maximum size of a produced record batch, after the producer's compression."),
@@ -158,6 +162,10 @@ pub const TOPIC: &[Property] = &[
         "Equivalent to confluent.value.schema.validation."),
     topic_only("redpanda.value.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
         "Equivalent to confluent.value.subject.name.strategy."),
+    topic("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", OR_UNLIMITED, "-1", ALL_LOCAL,
+        "Bytes of newer data after which a segment is copied to remote storage."),
+    topic("remote.copy.lag.ms", "log.remote.copy.lag.ms", OR_UNLIMITED, "0", ALL_LOCAL,
+        "Age at which a segment is copied to remote storage."),
     topic("remote.log.copy.disable", "remote.log.copy.disable", ValueKind::Bool, "false", ALL_LOCAL,
         "Stops copying to remote storage."),
     topic("remote.log.delete.on.disable", "remote.log.delete.on.disable", ValueKind::Bool, "false",

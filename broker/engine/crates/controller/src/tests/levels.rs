@@ -95,3 +95,14 @@ fn lags_are_compared_from_level_2_on() {
     assert!(Scope::Topic.change(1, &none, &lags, &none).is_ok());
     assert!(Scope::Topic.change(2, &none, &lags, &none).is_err());
 }
+
+#[test]
+fn keys_of_kafka_4_4_need_level_3() {
+    for (scope, key, value) in [
+        (Scope::Topic, "remote.copy.lag.ms", "5"),
+        (Scope::Cluster, "log.remote.copy.lag.bytes", "5"),
+    ] {
+        assert!(scope.check(2, key, value).is_err(), "{key}");
+        assert!(scope.check(3, key, value).is_ok(), "{key}");
+    }
+}

@@ -16,6 +16,9 @@ use crate::offsets::TopicPartition;
 use crate::records::{offset_key, OffsetValue, Record};
 use crate::responses::txn_commit_response;
 
+/// The first version that tells a missing group from a stale member epoch (KIP-1319).
+const PRECISE_ERRORS_FROM: i16 = 6;
+
 /// Pending offsets by producer ID, group and partition.
 pub(super) type PendingOffsets =
     BTreeMap<i64, BTreeMap<String, BTreeMap<TopicPartition, PendingOffset>>>;
@@ -84,6 +87,7 @@ impl Coordinator {
         let request = &commit.request;
         let group = self.groups.get(&*request.group_id);
         if let Err(code) = check(group, &commit) {
+            let code = code_for_version(code, caller.version);
             return self.context.reply(caller.token, txn_commit_response(request, repeat(code)));
         }
         let (mut plan, mut records) = (Vec::new(), Vec::new());
@@ -264,16 +268,26 @@ impl Coordinator {
     }
 }
 
+fn code_for_version(code: ErrorCode, version: i16) -> ErrorCode {
+    match code {
+        ErrorCode::GroupIdNotFound | ErrorCode::StaleMemberEpoch
+            if version < PRECISE_ERRORS_FROM =>
+        {
+            ErrorCode::IllegalGeneration
+        }
+        code => code,
+    }
+}
+
 /// Validates the committing member. A producer that sends no member identity is fenced only by its
 /// transactional ID.
 fn check(group: Option<&Group>, commit: &TransactionalOffsets) -> Result<(), ErrorCode> {
     let request = &commit.request;
-    let has_identity = request.generation_id >= 0
-        || !request.member_id.is_empty()
-        || request.group_instance_id.is_some();
+    let generation = request.generation_id_or_member_epoch;
+    let has_identity =
+        generation >= 0 || !request.member_id.is_empty() || request.group_instance_id.is_some();
     let Some(group) = group else {
-        let code = ErrorCode::IllegalGeneration;
-        return if request.generation_id >= 0 { Err(code) } else { Ok(()) };
+        return if generation >= 0 { Err(ErrorCode::GroupIdNotFound) } else { Ok(()) };
     };
     if group.is(GroupState::Dead) {
         return Err(ErrorCode::CoordinatorNotAvailable);
@@ -284,9 +298,9 @@ fn check(group: Option<&Group>, commit: &TransactionalOffsets) -> Result<(), Err
     if let Some(state) = group.streams_state() {
         return state.check_txn_commit(commit);
     }
-    if !has_identity || (request.generation_id < 0 && group.is(GroupState::Empty)) {
+    if !has_identity || (generation < 0 && group.is(GroupState::Empty)) {
         return Ok(());
     }
     let instance_id = request.group_instance_id.as_deref();
-    group.check_generation(&request.member_id, instance_id, request.generation_id)
+    group.check_generation(&request.member_id, instance_id, generation)
 }

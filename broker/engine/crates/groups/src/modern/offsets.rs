@@ -32,11 +32,10 @@ impl<P: Protocol> State<P> {
         self.can_commit(member, epoch, partitions).then_some(()).ok_or(stale_epoch(member))
     }
 
-    /// Skips validation if the producer sends no member identity. TxnOffsetCommit has no error code
-    /// for a stale member epoch, so `ILLEGAL_GENERATION` is used.
+    /// Skips validation if the producer sends no member identity.
     pub(crate) fn check_txn_commit(&self, commit: &TransactionalOffsets) -> Result<(), ErrorCode> {
         let request = &commit.request;
-        let epoch = request.generation_id;
+        let epoch = request.generation_id_or_member_epoch;
         let has_identity = !request.member_id.is_empty() || request.group_instance_id.is_some();
         if epoch < 0 && (!has_identity || self.members.is_empty()) {
             return Ok(());
@@ -46,7 +45,7 @@ impl<P: Protocol> State<P> {
         let partitions = request.topics.iter().zip(ids).flat_map(|(topic, id)| {
             topic.partitions.iter().map(move |p| ((&*topic.name, id), p.partition_index))
         });
-        self.can_commit(member, epoch, partitions).then_some(()).ok_or(ErrorCode::IllegalGeneration)
+        self.can_commit(member, epoch, partitions).then_some(()).ok_or(stale_epoch(member))
     }
 
     pub(crate) fn check_fetch(&self, request: &OffsetFetchRequestGroup) -> Result<(), ErrorCode> {

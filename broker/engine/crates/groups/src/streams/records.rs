@@ -123,6 +123,7 @@ impl StreamsState {
             metadata_hash: self.metadata_hash,
             validated_topology_epoch: inputs.validated_epoch,
             last_assignment_configs: Some(inputs.settings.iter().map(config).collect()),
+            ..Default::default()
         }
     }
 

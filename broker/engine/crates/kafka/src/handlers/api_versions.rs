@@ -1,9 +1,10 @@
-//! ApiVersions (KIP-35, KIP-511).
+//! ApiVersions (KIP-35, KIP-511, KIP-1242).
 
 use headrace_wire::messages::api_versions::{ApiVersion, FinalizedFeatureKey, SupportedFeatureKey};
 use headrace_wire::messages::{ApiVersionsRequest, ApiVersionsResponse};
 use headrace_wire::{api, ApiKey, ErrorCode};
 
+use super::metadata::cluster_id;
 use crate::context::RequestContext;
 
 /// Kafka feature levels (KIP-584), sorted by name. They are fixed for each release.
@@ -16,15 +17,14 @@ pub(super) const FEATURES: &[(&str, i16)] = &[
 const TELEMETRY: [ApiKey; 2] = [ApiKey::GetTelemetrySubscriptions, ApiKey::PushTelemetry];
 /// The first version with the client software name in the request and features in the response.
 const SOFTWARE_NAME_SINCE: i16 = 3;
+const NO_NODE: i32 = -1;
 
 pub(crate) async fn api_versions(
     cx: RequestContext,
     request: ApiVersionsRequest,
 ) -> ApiVersionsResponse {
-    let names = [&request.client_software_name, &request.client_software_version];
-    if cx.version >= SOFTWARE_NAME_SINCE && !names.iter().all(|name| is_software_name(name)) {
-        let error_code = cx.code(ErrorCode::InvalidRequest);
-        return ApiVersionsResponse { error_code, ..Default::default() };
+    if let Err(code) = check(&cx, &request) {
+        return ApiVersionsResponse { error_code: cx.code(code), ..Default::default() };
     }
     if cx.version >= SOFTWARE_NAME_SINCE {
         cx.session.note_software(&request.client_software_name, &request.client_software_version);
@@ -56,6 +56,23 @@ pub(crate) async fn api_versions(
         finalized_features_epoch: 0,
         finalized_features: finalized.collect(),
         ..Default::default()
+    }
+}
+
+/// Validates the request. A client that expects another cluster or node has stale metadata.
+fn check(cx: &RequestContext, request: &ApiVersionsRequest) -> Result<(), ErrorCode> {
+    let names = [&request.client_software_name, &request.client_software_version];
+    if cx.version >= SOFTWARE_NAME_SINCE && !names.iter().all(|name| is_software_name(name)) {
+        return Err(ErrorCode::InvalidRequest);
+    }
+    match (&request.cluster_id, request.node_id) {
+        (None, NO_NODE) => Ok(()),
+        (None, _) | (_, NO_NODE) => Err(ErrorCode::InvalidRequest),
+        (cluster, node) => {
+            let is_this_node = *cluster == cx.image().cluster_uuid().map(cluster_id)
+                && Some(node) == cx.node().node_id();
+            is_this_node.then_some(()).ok_or(ErrorCode::RebootstrapRequired)
+        }
     }
 }
 

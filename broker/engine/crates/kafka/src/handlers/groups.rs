@@ -303,11 +303,11 @@ pub(crate) async fn delete_groups(
     };
     response.results.append(&mut shares);
     response.results.iter().for_each(|group| cx.count_error(group.error_code));
-    response.results.extend(
-        rejected
-            .into_iter()
-            .map(|(group_id, error)| DeletableGroupResult { group_id, error_code: cx.code(error) }),
-    );
+    response.results.extend(rejected.into_iter().map(|(group_id, error)| DeletableGroupResult {
+        group_id,
+        error_code: cx.code(error),
+        error_message: None,
+    }));
     response
 }
 

@@ -180,7 +180,7 @@ pub(super) async fn delete(cx: &RequestContext, id: &Str) -> Option<DeletableGro
             .await?
     };
     let error_code = outcome.await.err().map_or(0, ErrorCode::code);
-    Some(DeletableGroupResult { group_id: id.clone(), error_code })
+    Some(DeletableGroupResult { group_id: id.clone(), error_code, error_message: None })
 }
 
 pub(crate) async fn describe_offsets(

@@ -1,4 +1,4 @@
-//! TxnOffsetCommit: a group's offsets as part of a transaction (KIP-98, KIP-447).
+//! TxnOffsetCommit: a group's offsets as part of a transaction (KIP-98, KIP-447, KIP-1319).
 
 use headrace_access::{Operation, Resource};
 use headrace_cluster::controller::names::CONSUMER_OFFSETS;
@@ -16,6 +16,8 @@ use crate::context::RequestContext;
 
 /// The first version that implicitly adds the offsets partition to the transaction (KIP-890).
 const IMPLICIT_ADD_SINCE: i16 = 5;
+/// The first version that identifies topics by ID.
+const TOPIC_IDS_SINCE: i16 = 6;
 
 pub(crate) async fn txn_offset_commit(
     cx: RequestContext,
@@ -29,6 +31,13 @@ pub(crate) async fn txn_offset_commit(
     let mut allowed = Vec::with_capacity(request.topics.len());
     let image = cx.image();
     for mut topic in std::mem::take(&mut request.topics) {
+        if cx.version >= TOPIC_IDS_SINCE {
+            let Some(metadata) = image.topic_by_id(topic.topic_id) else {
+                rejected.push(topic_failure(&cx, &topic, ErrorCode::UnknownTopicId));
+                continue;
+            };
+            topic.name = Str::from(&*metadata.name);
+        }
         let authorized = cx.authorize(Operation::Read, Resource::Topic(&topic.name));
         let metadata = authorized
             .and_then(|()| image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition));
@@ -44,8 +53,7 @@ pub(crate) async fn txn_offset_commit(
             .into_iter()
             .partition(|partition| exists(partition.partition_index));
         if !absent.is_empty() {
-            let absent =
-                TxnOffsetCommitRequestTopic { name: topic.name.clone(), partitions: absent };
+            let absent = TxnOffsetCommitRequestTopic { partitions: absent, ..topic.clone() };
             rejected.push(topic_failure(&cx, &absent, ErrorCode::UnknownTopicOrPartition));
         }
         if !present.is_empty() {
@@ -143,7 +151,8 @@ fn topic_failure(
         partition_index: partition.partition_index,
         error_code: cx.code(code),
     });
-    TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+    let (name, topic_id) = (topic.name.clone(), topic.topic_id);
+    TxnOffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
 }
 
 /// Merges rejected partitions into their topic's response entry.
@@ -152,7 +161,10 @@ fn merge(
     rejected: Vec<TxnOffsetCommitResponseTopic>,
 ) {
     for extra in rejected {
-        match topics.iter_mut().find(|topic| topic.name == extra.name) {
+        match topics
+            .iter_mut()
+            .find(|topic| topic.name == extra.name && topic.topic_id == extra.topic_id)
+        {
             Some(topic) => topic.partitions.extend(extra.partitions),
             None => topics.push(extra),
         }

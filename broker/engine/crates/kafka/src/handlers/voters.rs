@@ -1,4 +1,4 @@
-//! AddRaftVoter and RemoveRaftVoter (KIP-853) for the controller quorum.
+//! AddRaftVoter, RemoveRaftVoter (KIP-853) and UnregisterController (KIP-1312).
 //!
 //! The cluster selects voters automatically. These APIs override the selection for one node by
 //! setting its `controller.voter` property, which the controller leader then applies.
@@ -11,6 +11,7 @@ use headrace_cluster::controller::properties::CONTROLLER_VOTER;
 use headrace_cluster::{ControllerCommand, ControllerReply, NodeId};
 use headrace_wire::messages::{
     AddRaftVoterRequest, AddRaftVoterResponse, RemoveRaftVoterRequest, RemoveRaftVoterResponse,
+    UnregisterControllerRequest, UnregisterControllerResponse,
 };
 use headrace_wire::{ErrorCode, Str};
 use tokio::time::{sleep, Instant};
@@ -53,6 +54,36 @@ pub(crate) async fn remove_raft_voter(
         error_message: error.text(),
         ..Default::default()
     }
+}
+
+pub(crate) async fn unregister_controller(
+    cx: RequestContext,
+    request: UnregisterControllerRequest,
+) -> UnregisterControllerResponse {
+    let error = match unregister(&cx, request.controller_id).await {
+        Ok(()) => return UnregisterControllerResponse::default(),
+        Err(error) => error,
+    };
+    UnregisterControllerResponse {
+        error_code: cx.code(error.code),
+        error_message: error.text(),
+        ..Default::default()
+    }
+}
+
+/// Excludes a node from the selection of voters. A node has one registration for both of its roles,
+/// which only UnregisterBroker removes.
+async fn unregister(cx: &RequestContext, id: NodeId) -> Result<(), ApiError> {
+    cx.authorize(Operation::Alter, Resource::Cluster)?;
+    if cx.image().node(id).is_none() {
+        let reason = format!("node {id} is not registered");
+        return Err(ApiError::new(ErrorCode::ControllerIdNotRegistered, reason));
+    }
+    if cx.node().controller_voters().contains(&id) {
+        let reason = format!("node {id} is a voter; remove it from the controller quorum first");
+        return Err(ApiError::new(ErrorCode::InvalidRequest, reason));
+    }
+    set_voter_property(cx, id, false).await
 }
 
 async fn add(cx: &RequestContext, request: &AddRaftVoterRequest) -> Result<(), ApiError> {

@@ -396,8 +396,8 @@ impl ProcessorIo for PartitionIo {
             group_id,
             producer_id,
             producer_epoch,
-            generation_id: -1,
-            topics: vec![TxnOffsetCommitRequestTopic { name, partitions }],
+            generation_id_or_member_epoch: -1,
+            topics: vec![TxnOffsetCommitRequestTopic { name, partitions, ..Default::default() }],
             ..Default::default()
         };
         let response = peers.send(node, TXN_OFFSET_COMMIT_VERSION, &request).await?;

@@ -61,12 +61,13 @@ async fn api_versions_responds_to_any_version() {
     let response = ApiVersionsResponse::decode(&mut body, 0).expect("version 0");
     assert_eq!(response.error_code, 35);
     assert_eq!(response.api_keys.len(), 1);
-    assert_eq!((response.api_keys[0].api_key, response.api_keys[0].max_version), (18, 4));
+    assert_eq!((response.api_keys[0].api_key, response.api_keys[0].max_version), (18, 5));
 
     // The connection remains usable with a supported version.
     let named = ApiVersionsRequest {
         client_software_name: Str::from("test"),
         client_software_version: Str::from("1"),
+        ..Default::default()
     };
     let response = client.call(4, &named).await;
     let advertised = response.api_keys.iter().map(|k| (k.api_key, k.min_version, k.max_version));

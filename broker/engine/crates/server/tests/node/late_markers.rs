@@ -68,6 +68,7 @@ async fn write(nodes: &[TestBroker], producer: (i64, i16), number: i32) {
         let topics = vec![txn_offset_commit::TxnOffsetCommitRequestTopic {
             name: Str::from("t"),
             partitions: vec![offset],
+            ..Default::default()
         }];
         let commit = TxnOffsetCommitRequest {
             transactional_id: ID,

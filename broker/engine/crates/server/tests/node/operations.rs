@@ -286,6 +286,7 @@ async fn clients_push_the_metrics_that_the_cluster_subscribes_to() {
     let hello = ApiVersionsRequest {
         client_software_name: Str::from("tester"),
         client_software_version: Str::from("2.0"),
+        ..Default::default()
     };
     client.call(4, &hello).await;
     let configs = [

@@ -213,6 +213,7 @@ async fn share_version_is_advertised() {
     let request = ApiVersionsRequest {
         client_software_name: Str::from("test"),
         client_software_version: Str::from("1.0"),
+        ..Default::default()
     };
     for version in 0..=4 {
         let response = client.call(version, &request).await;

@@ -31,6 +31,7 @@ async fn every_supported_version_gets_a_response() {
         every_version(c, |_| ApiVersionsRequest {
             client_software_name: Str::from("test"),
             client_software_version: Str::from("1.0"),
+            ..Default::default()
         })
         .await,
     );
@@ -93,6 +94,7 @@ async fn empty_requests(c: &mut Client) -> Vec<ApiKey> {
         .await,
         every_version::<RemoveRaftVoterRequest>(c, empty()).await,
         every_version::<UnregisterBrokerRequest>(c, empty()).await,
+        every_version::<UnregisterControllerRequest>(c, empty()).await,
         every_version(c, |_| DescribeLogDirsRequest { topics: None }).await,
         every_version(c, |_| ListConfigResourcesRequest::default()).await,
         every_version::<GetTelemetrySubscriptionsRequest>(c, empty()).await,
@@ -244,6 +246,7 @@ async fn group_apis(c: &mut Client) -> Vec<ApiKey> {
         every_version(c, |_| StreamsGroupDescribeRequest {
             group_ids: vec![group()],
             include_authorized_operations: true,
+            ..Default::default()
         })
         .await,
         every_version(c, |_| ConsumerGroupDescribeRequest {
@@ -357,6 +360,7 @@ async fn transaction_apis(c: &mut Client) -> Vec<ApiKey> {
             topics: vec![txn_offset_commit::TxnOffsetCommitRequestTopic {
                 name: Str::from("t"),
                 partitions: vec![Default::default()],
+                ..Default::default()
             }],
             ..Default::default()
         })

@@ -1,7 +1,9 @@
 //! Manual changes to the controller quorum (KIP-853).
 
 use headrace_wire::messages::describe_quorum::{PartitionData, TopicData};
-use headrace_wire::messages::{AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest};
+use headrace_wire::messages::{
+    AddRaftVoterRequest, DescribeQuorumRequest, RemoveRaftVoterRequest, UnregisterControllerRequest,
+};
 use headrace_wire::Str;
 use uuid::Uuid;
 
@@ -44,11 +46,14 @@ async fn voter_is_removed_and_added_back() {
     };
     assert_eq!(client.call(0, &remove(Uuid::nil())).await.error_code, 127);
     assert_eq!(client.call(1, &add(voter_directory_id)).await.error_code, 126);
+    let unregister = UnregisterControllerRequest { controller_id: voter_id };
+    assert_eq!(client.call(0, &unregister).await.error_code, 42, "still a voter");
     let removed = client.call(0, &remove(voter_directory_id)).await;
     assert_eq!(removed.error_code, 0, "{removed:?}");
     let (voters, observers) = quorum(&mut client).await;
     assert_eq!((voters.len(), &observers[..]), (2, &[(voter_id, voter_directory_id)][..]));
     assert_eq!(client.call(0, &remove(voter_directory_id)).await.error_code, 127);
+    assert_eq!(client.call(0, &unregister).await.error_code, 0);
     assert_eq!(client.call(1, &add(Uuid::nil())).await.error_code, 42);
     let other = AddRaftVoterRequest { cluster_id: Some(Str::from("another")), ..add(Uuid::nil()) };
     assert_eq!(client.call(0, &other).await.error_code, 104);

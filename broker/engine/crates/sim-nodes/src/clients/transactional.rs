@@ -228,6 +228,7 @@ impl<'a> Producer<'a> {
             topics: vec![TxnOffsetCommitRequestTopic {
                 name: partition.name(),
                 partitions: vec![offset],
+                ..Default::default()
             }],
             ..Default::default()
         };

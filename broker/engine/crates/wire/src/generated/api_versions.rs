@@ -6,25 +6,40 @@ use crate::message::{Message, Request};
 use crate::writer::{TaggedFields, Writer};
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct ApiVersionsRequest {
     pub client_software_name: Str,
     pub client_software_version: Str,
+    pub cluster_id: Option<Str>,
+    pub node_id: i32,
+}
+
+impl Default for ApiVersionsRequest {
+    fn default() -> Self {
+        Self {
+            client_software_name: Str::default(),
+            client_software_version: Str::default(),
+            cluster_id: None,
+            node_id: -1,
+        }
+    }
 }
 
 impl ApiVersionsRequest {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 4;
+    pub const MAX_VERSION: i16 = 5;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "ApiVersionsRequest", version });
         }
         let client_software_name = if version >= 3 { buf.string(true)? } else { Str::default() };
         let client_software_version = if version >= 3 { buf.string(true)? } else { Str::default() };
+        let cluster_id = if version == 5 { buf.nullable_string(true)? } else { None };
+        let node_id = if version == 5 { buf.i32()? } else { -1 };
         if version >= 3 {
             buf.skip_tagged_fields()?;
         }
-        Ok(Self { client_software_name, client_software_version })
+        Ok(Self { client_software_name, client_software_version, cluster_id, node_id })
     }
 
     pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -36,6 +51,12 @@ impl ApiVersionsRequest {
         }
         if version >= 3 {
             out.string(&self.client_software_version, true)?;
+        }
+        if version == 5 {
+            out.nullable_string(self.cluster_id.as_deref(), true)?;
+        }
+        if version == 5 {
+            out.i32(self.node_id);
         }
         if version >= 3 {
             out.no_tagged_fields();
@@ -81,7 +102,7 @@ impl Default for ApiVersionsResponse {
 
 impl ApiVersionsResponse {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 4;
+    pub const MAX_VERSION: i16 = 5;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "ApiVersionsResponse", version });

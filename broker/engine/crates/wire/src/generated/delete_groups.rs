@@ -15,13 +15,13 @@ pub struct DeleteGroupsRequest {
 
 impl DeleteGroupsRequest {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 2;
+    pub const MAX_VERSION: i16 = 3;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "DeleteGroupsRequest", version });
         }
-        let groups_names = buf.array(version == 2, 1, |buf| buf.string(version == 2))?;
-        if version == 2 {
+        let groups_names = buf.array(version >= 2, 1, |buf| buf.string(version >= 2))?;
+        if version >= 2 {
             buf.skip_tagged_fields()?;
         }
         Ok(Self { groups_names })
@@ -31,8 +31,8 @@ impl DeleteGroupsRequest {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(EncodeError::Version { message: "DeleteGroupsRequest", version });
         }
-        out.array(&self.groups_names, version == 2, |out, value| out.string(value, version == 2))?;
-        if version == 2 {
+        out.array(&self.groups_names, version >= 2, |out, value| out.string(value, version >= 2))?;
+        if version >= 2 {
             out.no_tagged_fields();
         }
         Ok(())
@@ -57,15 +57,15 @@ pub struct DeleteGroupsResponse {
 
 impl DeleteGroupsResponse {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 2;
+    pub const MAX_VERSION: i16 = 3;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "DeleteGroupsResponse", version });
         }
         let throttle_time_ms = buf.i32()?;
         let results =
-            buf.array(version == 2, 4, |buf| DeletableGroupResult::decode(buf, version))?;
-        if version == 2 {
+            buf.array(version >= 2, 4, |buf| DeletableGroupResult::decode(buf, version))?;
+        if version >= 2 {
             buf.skip_tagged_fields()?;
         }
         Ok(Self { throttle_time_ms, results })
@@ -76,8 +76,8 @@ impl DeleteGroupsResponse {
             return Err(EncodeError::Version { message: "DeleteGroupsResponse", version });
         }
         out.i32(self.throttle_time_ms);
-        out.array(&self.results, version == 2, |out, value| value.encode(out, version))?;
-        if version == 2 {
+        out.array(&self.results, version >= 2, |out, value| value.encode(out, version))?;
+        if version >= 2 {
             out.no_tagged_fields();
         }
         Ok(())
@@ -87,22 +87,27 @@ impl DeleteGroupsResponse {
 pub struct DeletableGroupResult {
     pub group_id: Str,
     pub error_code: i16,
+    pub error_message: Option<Str>,
 }
 
 impl DeletableGroupResult {
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let group_id = buf.string(version == 2)?;
+        let group_id = buf.string(version >= 2)?;
         let error_code = buf.i16()?;
-        if version == 2 {
+        let error_message = if version == 3 { buf.nullable_string(true)? } else { None };
+        if version >= 2 {
             buf.skip_tagged_fields()?;
         }
-        Ok(Self { group_id, error_code })
+        Ok(Self { group_id, error_code, error_message })
     }
 
     pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        out.string(&self.group_id, version == 2)?;
+        out.string(&self.group_id, version >= 2)?;
         out.i16(self.error_code);
-        if version == 2 {
+        if version == 3 {
+            out.nullable_string(self.error_message.as_deref(), true)?;
+        }
+        if version >= 2 {
             out.no_tagged_fields();
         }
         Ok(())

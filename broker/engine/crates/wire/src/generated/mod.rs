@@ -96,10 +96,12 @@ pub mod streams_group_member_metadata_record;
 pub mod streams_group_metadata_record;
 pub mod streams_group_target_assignment_member_record;
 pub mod streams_group_target_assignment_metadata_record;
+pub mod streams_group_topology_description_update;
 pub mod streams_group_topology_record;
 pub mod sync_group;
 pub mod txn_offset_commit;
 pub mod unregister_broker;
+pub mod unregister_controller;
 pub mod update_features;
 pub mod write_share_group_state;
 pub mod write_txn_markers;
@@ -253,10 +255,14 @@ pub use streams_group_target_assignment_member_record::{
 pub use streams_group_target_assignment_metadata_record::{
     StreamsGroupTargetAssignmentMetadataKey, StreamsGroupTargetAssignmentMetadataValue,
 };
+pub use streams_group_topology_description_update::{
+    StreamsGroupTopologyDescriptionUpdateRequest, StreamsGroupTopologyDescriptionUpdateResponse,
+};
 pub use streams_group_topology_record::{StreamsGroupTopologyKey, StreamsGroupTopologyValue};
 pub use sync_group::{SyncGroupRequest, SyncGroupResponse};
 pub use txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 pub use unregister_broker::{UnregisterBrokerRequest, UnregisterBrokerResponse};
+pub use unregister_controller::{UnregisterControllerRequest, UnregisterControllerResponse};
 pub use update_features::{UpdateFeaturesRequest, UpdateFeaturesResponse};
 pub use write_share_group_state::{WriteShareGroupStateRequest, WriteShareGroupStateResponse};
 pub use write_txn_markers::{WriteTxnMarkersRequest, WriteTxnMarkersResponse};

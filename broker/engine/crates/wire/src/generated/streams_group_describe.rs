@@ -2,7 +2,7 @@
 //! `streams_group_describe`: [`StreamsGroupDescribeRequest`] and [`StreamsGroupDescribeResponse`].
 #![allow(missing_docs)]
 
-use crate::message::{Message, Request};
+use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
 
@@ -10,19 +10,21 @@ use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
 pub struct StreamsGroupDescribeRequest {
     pub group_ids: Vec<Str>,
     pub include_authorized_operations: bool,
+    pub include_topology_description: bool,
 }
 
 impl StreamsGroupDescribeRequest {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 0;
+    pub const MAX_VERSION: i16 = 1;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "StreamsGroupDescribeRequest", version });
         }
         let group_ids = buf.array(true, 1, |buf| buf.string(true))?;
         let include_authorized_operations = buf.bool()?;
+        let include_topology_description = if version == 1 { buf.bool()? } else { false };
         buf.skip_tagged_fields()?;
-        Ok(Self { group_ids, include_authorized_operations })
+        Ok(Self { group_ids, include_authorized_operations, include_topology_description })
     }
 
     pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -31,6 +33,15 @@ impl StreamsGroupDescribeRequest {
         }
         out.array(&self.group_ids, true, |out, value| out.string(value, true))?;
         out.bool(self.include_authorized_operations);
+        if version == 1 {
+            out.bool(self.include_topology_description);
+        } else {
+            absent(
+                "StreamsGroupDescribeRequest.include_topology_description",
+                version,
+                !self.include_topology_description,
+            )?;
+        }
         out.no_tagged_fields();
         Ok(())
     }
@@ -54,7 +65,7 @@ pub struct StreamsGroupDescribeResponse {
 
 impl StreamsGroupDescribeResponse {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 0;
+    pub const MAX_VERSION: i16 = 1;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "StreamsGroupDescribeResponse", version });
@@ -86,6 +97,9 @@ pub struct DescribedGroup {
     pub topology: Option<Topology>,
     pub members: Vec<Member>,
     pub authorized_operations: i32,
+    pub topology_description: Option<TopologyDescription>,
+    pub topology_description_status: i8,
+    pub assignor_name: Option<Str>,
 }
 
 impl Default for DescribedGroup {
@@ -100,6 +114,9 @@ impl Default for DescribedGroup {
             topology: None,
             members: Vec::new(),
             authorized_operations: i32::MIN,
+            topology_description: None,
+            topology_description_status: 0,
+            assignor_name: None,
         }
     }
 }
@@ -115,6 +132,13 @@ impl DescribedGroup {
         let topology = buf.nullable_struct(|buf| Topology::decode(buf, version))?;
         let members = buf.array(true, 28, |buf| Member::decode(buf, version))?;
         let authorized_operations = buf.i32()?;
+        let topology_description = if version == 1 {
+            buf.nullable_struct(|buf| TopologyDescription::decode(buf, version))?
+        } else {
+            None
+        };
+        let topology_description_status = if version == 1 { buf.i8()? } else { 0 };
+        let assignor_name = if version == 1 { buf.nullable_string(true)? } else { None };
         buf.skip_tagged_fields()?;
         Ok(Self {
             error_code,
@@ -126,6 +150,9 @@ impl DescribedGroup {
             topology,
             members,
             authorized_operations,
+            topology_description,
+            topology_description_status,
+            assignor_name,
         })
     }
 
@@ -139,6 +166,29 @@ impl DescribedGroup {
         out.nullable_struct(self.topology.as_ref(), |out, value| value.encode(out, version))?;
         out.array(&self.members, true, |out, value| value.encode(out, version))?;
         out.i32(self.authorized_operations);
+        if version == 1 {
+            out.nullable_struct(self.topology_description.as_ref(), |out, value| {
+                value.encode(out, version)
+            })?;
+        } else {
+            absent(
+                "DescribedGroup.topology_description",
+                version,
+                self.topology_description.is_none(),
+            )?;
+        }
+        if version == 1 {
+            out.i8(self.topology_description_status);
+        } else {
+            absent(
+                "DescribedGroup.topology_description_status",
+                version,
+                self.topology_description_status == 0,
+            )?;
+        }
+        if version == 1 {
+            out.nullable_string(self.assignor_name.as_deref(), true)?;
+        }
         out.no_tagged_fields();
         Ok(())
     }
@@ -416,6 +466,104 @@ impl TaskIds {
             out.i32(*value);
             Ok(())
         })?;
+        out.no_tagged_fields();
+        Ok(())
+    }
+}
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopologyDescription {
+    pub subtopologies: Vec<TopologyDescriptionSubtopology>,
+    pub global_stores: Vec<TopologyDescriptionGlobalStore>,
+}
+
+impl TopologyDescription {
+    pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let subtopologies =
+            buf.array(true, 3, |buf| TopologyDescriptionSubtopology::decode(buf, version))?;
+        let global_stores =
+            buf.array(true, 15, |buf| TopologyDescriptionGlobalStore::decode(buf, version))?;
+        buf.skip_tagged_fields()?;
+        Ok(Self { subtopologies, global_stores })
+    }
+
+    pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        out.array(&self.subtopologies, true, |out, value| value.encode(out, version))?;
+        out.array(&self.global_stores, true, |out, value| value.encode(out, version))?;
+        out.no_tagged_fields();
+        Ok(())
+    }
+}
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopologyDescriptionSubtopology {
+    pub subtopology_id: Str,
+    pub nodes: Vec<TopologyDescriptionNode>,
+}
+
+impl TopologyDescriptionSubtopology {
+    pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let subtopology_id = buf.string(true)?;
+        let nodes = buf.array(true, 7, |buf| TopologyDescriptionNode::decode(buf, version))?;
+        buf.skip_tagged_fields()?;
+        Ok(Self { subtopology_id, nodes })
+    }
+
+    pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        out.string(&self.subtopology_id, true)?;
+        out.array(&self.nodes, true, |out, value| value.encode(out, version))?;
+        out.no_tagged_fields();
+        Ok(())
+    }
+}
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopologyDescriptionNode {
+    pub name: Str,
+    pub node_type: i8,
+    pub source_topics: Vec<Str>,
+    pub sink_topic: Option<Str>,
+    pub stores: Vec<Str>,
+    pub successors: Vec<Str>,
+}
+
+impl TopologyDescriptionNode {
+    pub fn decode(buf: &mut Reader, _version: i16) -> Result<Self, DecodeError> {
+        let name = buf.string(true)?;
+        let node_type = buf.i8()?;
+        let source_topics = buf.array(true, 1, |buf| buf.string(true))?;
+        let sink_topic = buf.nullable_string(true)?;
+        let stores = buf.array(true, 1, |buf| buf.string(true))?;
+        let successors = buf.array(true, 1, |buf| buf.string(true))?;
+        buf.skip_tagged_fields()?;
+        Ok(Self { name, node_type, source_topics, sink_topic, stores, successors })
+    }
+
+    pub fn encode(&self, out: &mut Writer, _version: i16) -> Result<(), EncodeError> {
+        out.string(&self.name, true)?;
+        out.i8(self.node_type);
+        out.array(&self.source_topics, true, |out, value| out.string(value, true))?;
+        out.nullable_string(self.sink_topic.as_deref(), true)?;
+        out.array(&self.stores, true, |out, value| out.string(value, true))?;
+        out.array(&self.successors, true, |out, value| out.string(value, true))?;
+        out.no_tagged_fields();
+        Ok(())
+    }
+}
+#[derive(Clone, Debug, Default, PartialEq)]
+pub struct TopologyDescriptionGlobalStore {
+    pub source: TopologyDescriptionNode,
+    pub processor: TopologyDescriptionNode,
+}
+
+impl TopologyDescriptionGlobalStore {
+    pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let source = TopologyDescriptionNode::decode(buf, version)?;
+        let processor = TopologyDescriptionNode::decode(buf, version)?;
+        buf.skip_tagged_fields()?;
+        Ok(Self { source, processor })
+    }
+
+    pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        self.source.encode(out, version)?;
+        self.processor.encode(out, version)?;
         out.no_tagged_fields();
         Ok(())
     }

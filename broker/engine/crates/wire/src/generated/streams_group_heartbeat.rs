@@ -2,7 +2,7 @@
 //! `streams_group_heartbeat`: [`StreamsGroupHeartbeatRequest`] and [`StreamsGroupHeartbeatResponse`].
 #![allow(missing_docs)]
 
-use crate::message::{Message, Request};
+use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
 
@@ -53,7 +53,7 @@ impl Default for StreamsGroupHeartbeatRequest {
 
 impl StreamsGroupHeartbeatRequest {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 0;
+    pub const MAX_VERSION: i16 = 1;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "StreamsGroupHeartbeatRequest", version });
@@ -363,7 +363,7 @@ impl Message for StreamsGroupHeartbeatRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, PartialEq)]
 pub struct StreamsGroupHeartbeatResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -371,19 +371,44 @@ pub struct StreamsGroupHeartbeatResponse {
     pub member_id: Str,
     pub member_epoch: i32,
     pub heartbeat_interval_ms: i32,
-    pub acceptable_recovery_lag: i32,
+    pub acceptable_recovery_lag_legacy: i32,
     pub task_offset_interval_ms: i32,
+    pub acceptable_recovery_lag: i64,
     pub status: Option<Vec<Status>>,
     pub active_tasks: Option<Vec<StreamsGroupHeartbeatResponseTaskIds>>,
     pub standby_tasks: Option<Vec<StreamsGroupHeartbeatResponseTaskIds>>,
     pub warmup_tasks: Option<Vec<StreamsGroupHeartbeatResponseTaskIds>>,
+    pub topology_description_required: bool,
     pub endpoint_information_epoch: i32,
     pub partitions_by_user_endpoint: Option<Vec<EndpointToPartitions>>,
 }
 
+impl Default for StreamsGroupHeartbeatResponse {
+    fn default() -> Self {
+        Self {
+            throttle_time_ms: 0,
+            error_code: 0,
+            error_message: None,
+            member_id: Str::default(),
+            member_epoch: 0,
+            heartbeat_interval_ms: 0,
+            acceptable_recovery_lag_legacy: 0,
+            task_offset_interval_ms: 0,
+            acceptable_recovery_lag: -1,
+            status: None,
+            active_tasks: None,
+            standby_tasks: None,
+            warmup_tasks: None,
+            topology_description_required: false,
+            endpoint_information_epoch: 0,
+            partitions_by_user_endpoint: None,
+        }
+    }
+}
+
 impl StreamsGroupHeartbeatResponse {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 0;
+    pub const MAX_VERSION: i16 = 1;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "StreamsGroupHeartbeatResponse", version });
@@ -394,8 +419,9 @@ impl StreamsGroupHeartbeatResponse {
         let member_id = buf.string(true)?;
         let member_epoch = buf.i32()?;
         let heartbeat_interval_ms = buf.i32()?;
-        let acceptable_recovery_lag = buf.i32()?;
+        let acceptable_recovery_lag_legacy = if version == 0 { buf.i32()? } else { 0 };
         let task_offset_interval_ms = buf.i32()?;
+        let acceptable_recovery_lag = if version == 1 { buf.i64()? } else { -1 };
         let status = buf.nullable_array(true, 3, |buf| Status::decode(buf, version))?;
         let active_tasks = buf.nullable_array(true, 3, |buf| {
             StreamsGroupHeartbeatResponseTaskIds::decode(buf, version)
@@ -406,6 +432,7 @@ impl StreamsGroupHeartbeatResponse {
         let warmup_tasks = buf.nullable_array(true, 3, |buf| {
             StreamsGroupHeartbeatResponseTaskIds::decode(buf, version)
         })?;
+        let topology_description_required = if version == 1 { buf.bool()? } else { false };
         let endpoint_information_epoch = buf.i32()?;
         let partitions_by_user_endpoint =
             buf.nullable_array(true, 7, |buf| EndpointToPartitions::decode(buf, version))?;
@@ -417,12 +444,14 @@ impl StreamsGroupHeartbeatResponse {
             member_id,
             member_epoch,
             heartbeat_interval_ms,
-            acceptable_recovery_lag,
+            acceptable_recovery_lag_legacy,
             task_offset_interval_ms,
+            acceptable_recovery_lag,
             status,
             active_tasks,
             standby_tasks,
             warmup_tasks,
+            topology_description_required,
             endpoint_information_epoch,
             partitions_by_user_endpoint,
         })
@@ -438,8 +467,19 @@ impl StreamsGroupHeartbeatResponse {
         out.string(&self.member_id, true)?;
         out.i32(self.member_epoch);
         out.i32(self.heartbeat_interval_ms);
-        out.i32(self.acceptable_recovery_lag);
+        if version == 0 {
+            out.i32(self.acceptable_recovery_lag_legacy);
+        } else {
+            absent(
+                "StreamsGroupHeartbeatResponse.acceptable_recovery_lag_legacy",
+                version,
+                self.acceptable_recovery_lag_legacy == 0,
+            )?;
+        }
         out.i32(self.task_offset_interval_ms);
+        if version == 1 {
+            out.i64(self.acceptable_recovery_lag);
+        }
         out.nullable_array(self.status.as_deref(), true, |out, value| value.encode(out, version))?;
         out.nullable_array(self.active_tasks.as_deref(), true, |out, value| {
             value.encode(out, version)
@@ -450,6 +490,15 @@ impl StreamsGroupHeartbeatResponse {
         out.nullable_array(self.warmup_tasks.as_deref(), true, |out, value| {
             value.encode(out, version)
         })?;
+        if version == 1 {
+            out.bool(self.topology_description_required);
+        } else {
+            absent(
+                "StreamsGroupHeartbeatResponse.topology_description_required",
+                version,
+                !self.topology_description_required,
+            )?;
+        }
         out.i32(self.endpoint_information_epoch);
         out.nullable_array(self.partitions_by_user_endpoint.as_deref(), true, |out, value| {
             value.encode(out, version)

@@ -47,6 +47,8 @@ pub struct StreamsGroupMetadataValue {
     pub metadata_hash: i64,
     pub validated_topology_epoch: i32,
     pub last_assignment_configs: Option<Vec<LastAssignmentConfig>>,
+    pub stored_description_topology_epoch: i32,
+    pub failed_description_topology_epoch: i32,
 }
 
 impl Default for StreamsGroupMetadataValue {
@@ -56,6 +58,8 @@ impl Default for StreamsGroupMetadataValue {
             metadata_hash: 0,
             validated_topology_epoch: -1,
             last_assignment_configs: None,
+            stored_description_topology_epoch: -1,
+            failed_description_topology_epoch: -1,
         }
     }
 }
@@ -71,6 +75,8 @@ impl StreamsGroupMetadataValue {
         let metadata_hash = buf.i64()?;
         let mut validated_topology_epoch = -1;
         let mut last_assignment_configs = None;
+        let mut stored_description_topology_epoch = -1;
+        let mut failed_description_topology_epoch = -1;
         buf.tagged_fields(|tag, buf| {
             match tag {
                 0 => {
@@ -81,11 +87,24 @@ impl StreamsGroupMetadataValue {
                         LastAssignmentConfig::decode(buf, version)
                     })?;
                 }
+                2 => {
+                    stored_description_topology_epoch = buf.i32()?;
+                }
+                3 => {
+                    failed_description_topology_epoch = buf.i32()?;
+                }
                 _ => return Ok(false),
             }
             Ok(true)
         })?;
-        Ok(Self { epoch, metadata_hash, validated_topology_epoch, last_assignment_configs })
+        Ok(Self {
+            epoch,
+            metadata_hash,
+            validated_topology_epoch,
+            last_assignment_configs,
+            stored_description_topology_epoch,
+            failed_description_topology_epoch,
+        })
     }
 
     pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -106,6 +125,18 @@ impl StreamsGroupMetadataValue {
                 out.nullable_array(self.last_assignment_configs.as_deref(), true, |out, value| {
                     value.encode(out, version)
                 })?;
+                Ok(())
+            })?;
+        }
+        if self.stored_description_topology_epoch != -1 {
+            tags.put(2, |out| {
+                out.i32(self.stored_description_topology_epoch);
+                Ok(())
+            })?;
+        }
+        if self.failed_description_topology_epoch != -1 {
+            tags.put(3, |out| {
+                out.i32(self.failed_description_topology_epoch);
                 Ok(())
             })?;
         }

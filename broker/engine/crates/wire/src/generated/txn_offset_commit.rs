@@ -5,6 +5,7 @@
 use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use uuid::Uuid;
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct TxnOffsetCommitRequest {
@@ -12,7 +13,7 @@ pub struct TxnOffsetCommitRequest {
     pub group_id: Str,
     pub producer_id: i64,
     pub producer_epoch: i16,
-    pub generation_id: i32,
+    pub generation_id_or_member_epoch: i32,
     pub member_id: Str,
     pub group_instance_id: Option<Str>,
     pub topics: Vec<TxnOffsetCommitRequestTopic>,
@@ -25,7 +26,7 @@ impl Default for TxnOffsetCommitRequest {
             group_id: Str::default(),
             producer_id: 0,
             producer_epoch: 0,
-            generation_id: -1,
+            generation_id_or_member_epoch: -1,
             member_id: Str::default(),
             group_instance_id: None,
             topics: Vec::new(),
@@ -35,7 +36,7 @@ impl Default for TxnOffsetCommitRequest {
 
 impl TxnOffsetCommitRequest {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 5;
+    pub const MAX_VERSION: i16 = 6;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "TxnOffsetCommitRequest", version });
@@ -44,7 +45,7 @@ impl TxnOffsetCommitRequest {
         let group_id = buf.string(version >= 3)?;
         let producer_id = buf.i64()?;
         let producer_epoch = buf.i16()?;
-        let generation_id = if version >= 3 { buf.i32()? } else { -1 };
+        let generation_id_or_member_epoch = if version >= 3 { buf.i32()? } else { -1 };
         let member_id = if version >= 3 { buf.string(true)? } else { Str::default() };
         let group_instance_id = if version >= 3 { buf.nullable_string(true)? } else { None };
         let topics =
@@ -57,7 +58,7 @@ impl TxnOffsetCommitRequest {
             group_id,
             producer_id,
             producer_epoch,
-            generation_id,
+            generation_id_or_member_epoch,
             member_id,
             group_instance_id,
             topics,
@@ -73,9 +74,13 @@ impl TxnOffsetCommitRequest {
         out.i64(self.producer_id);
         out.i16(self.producer_epoch);
         if version >= 3 {
-            out.i32(self.generation_id);
+            out.i32(self.generation_id_or_member_epoch);
         } else {
-            absent("TxnOffsetCommitRequest.generation_id", version, self.generation_id == -1)?;
+            absent(
+                "TxnOffsetCommitRequest.generation_id_or_member_epoch",
+                version,
+                self.generation_id_or_member_epoch == -1,
+            )?;
         }
         if version >= 3 {
             out.string(&self.member_id, true)?;
@@ -101,22 +106,29 @@ impl TxnOffsetCommitRequest {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TxnOffsetCommitRequestTopic {
     pub name: Str,
+    pub topic_id: Uuid,
     pub partitions: Vec<TxnOffsetCommitRequestPartition>,
 }
 
 impl TxnOffsetCommitRequestTopic {
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = buf.string(version >= 3)?;
+        let name = if version <= 5 { buf.string(version >= 3)? } else { Str::default() };
+        let topic_id = if version == 6 { buf.uuid()? } else { Uuid::nil() };
         let partitions = buf
             .array(version >= 3, 14, |buf| TxnOffsetCommitRequestPartition::decode(buf, version))?;
         if version >= 3 {
             buf.skip_tagged_fields()?;
         }
-        Ok(Self { name, partitions })
+        Ok(Self { name, topic_id, partitions })
     }
 
     pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        out.string(&self.name, version >= 3)?;
+        if version <= 5 {
+            out.string(&self.name, version >= 3)?;
+        }
+        if version == 6 {
+            out.uuid(self.topic_id);
+        }
         out.array(&self.partitions, version >= 3, |out, value| value.encode(out, version))?;
         if version >= 3 {
             out.no_tagged_fields();
@@ -187,7 +199,7 @@ pub struct TxnOffsetCommitResponse {
 
 impl TxnOffsetCommitResponse {
     pub const MIN_VERSION: i16 = 0;
-    pub const MAX_VERSION: i16 = 5;
+    pub const MAX_VERSION: i16 = 6;
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         if !(Self::MIN_VERSION..=Self::MAX_VERSION).contains(&version) {
             return Err(DecodeError::Version { message: "TxnOffsetCommitResponse", version });
@@ -216,22 +228,29 @@ impl TxnOffsetCommitResponse {
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct TxnOffsetCommitResponseTopic {
     pub name: Str,
+    pub topic_id: Uuid,
     pub partitions: Vec<TxnOffsetCommitResponsePartition>,
 }
 
 impl TxnOffsetCommitResponseTopic {
     pub fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let name = buf.string(version >= 3)?;
+        let name = if version <= 5 { buf.string(version >= 3)? } else { Str::default() };
+        let topic_id = if version == 6 { buf.uuid()? } else { Uuid::nil() };
         let partitions = buf
             .array(version >= 3, 6, |buf| TxnOffsetCommitResponsePartition::decode(buf, version))?;
         if version >= 3 {
             buf.skip_tagged_fields()?;
         }
-        Ok(Self { name, partitions })
+        Ok(Self { name, topic_id, partitions })
     }
 
     pub fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
-        out.string(&self.name, version >= 3)?;
+        if version <= 5 {
+            out.string(&self.name, version >= 3)?;
+        }
+        if version == 6 {
+            out.uuid(self.topic_id);
+        }
         out.array(&self.partitions, version >= 3, |out, value| value.encode(out, version))?;
         if version >= 3 {
             out.no_tagged_fields();

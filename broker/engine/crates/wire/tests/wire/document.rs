@@ -27,7 +27,7 @@ fn flexible(key: ApiKey) -> String {
 
 fn table() -> String {
     let mut out = String::from(
-        "| key | API | Advertised | Supported | Kafka 4.3.1 | flexible from |\n\
+        "| key | API | Advertised | Supported | Kafka 4.4.0 | flexible from |\n\
          |---:|---|---|---|---|---|\n",
     );
     for key in ApiKey::all() {

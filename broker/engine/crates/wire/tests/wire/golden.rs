@@ -36,6 +36,7 @@ fn headers_and_api_versions() {
     let request = ApiVersionsRequest {
         client_software_name: "lib".into(),
         client_software_version: "1.0".into(),
+        ..Default::default()
     };
     check(request, 4, "046c696204312e3000");
     let response = ApiVersionsResponse {

@@ -8,6 +8,8 @@ impl Sample for ApiVersionsRequest {
         Self {
             client_software_name: if version >= 3 { draw.string() } else { Str::default() },
             client_software_version: if version >= 3 { draw.string() } else { Str::default() },
+            cluster_id: if version == 5 { draw.option(|draw| draw.string()) } else { None },
+            node_id: if version == 5 { draw.i32() } else { -1 },
         }
     }
 }

@@ -16,7 +16,11 @@ impl Sample for DeleteGroupsResponse {
     }
 }
 impl Sample for DeletableGroupResult {
-    fn sample(draw: &mut Draw, _version: i16) -> Self {
-        Self { group_id: draw.string(), error_code: draw.i16() }
+    fn sample(draw: &mut Draw, version: i16) -> Self {
+        Self {
+            group_id: draw.string(),
+            error_code: draw.i16(),
+            error_message: if version == 3 { draw.option(|draw| draw.string()) } else { None },
+        }
     }
 }

@@ -96,10 +96,12 @@ mod streams_group_member_metadata_record;
 mod streams_group_metadata_record;
 mod streams_group_target_assignment_member_record;
 mod streams_group_target_assignment_metadata_record;
+mod streams_group_topology_description_update;
 mod streams_group_topology_record;
 mod sync_group;
 mod txn_offset_commit;
 mod unregister_broker;
+mod unregister_controller;
 mod update_features;
 mod write_share_group_state;
 mod write_txn_markers;
@@ -261,6 +263,10 @@ macro_rules! for_each_message {
         $check!(AlterShareGroupOffsetsResponse);
         $check!(DeleteShareGroupOffsetsRequest);
         $check!(DeleteShareGroupOffsetsResponse);
+        $check!(StreamsGroupTopologyDescriptionUpdateRequest);
+        $check!(StreamsGroupTopologyDescriptionUpdateResponse);
+        $check!(UnregisterControllerRequest);
+        $check!(UnregisterControllerResponse);
         $check!(RequestHeader);
         $check!(ResponseHeader);
         $check!(ConsumerProtocolSubscription);
@@ -391,6 +397,11 @@ macro_rules! for_each_api {
         $check!(DescribeShareGroupOffsetsRequest, DescribeShareGroupOffsetsResponse);
         $check!(AlterShareGroupOffsetsRequest, AlterShareGroupOffsetsResponse);
         $check!(DeleteShareGroupOffsetsRequest, DeleteShareGroupOffsetsResponse);
+        $check!(
+            StreamsGroupTopologyDescriptionUpdateRequest,
+            StreamsGroupTopologyDescriptionUpdateResponse
+        );
+        $check!(UnregisterControllerRequest, UnregisterControllerResponse);
     };
 }
 pub(crate) use for_each_api;

@@ -3,10 +3,11 @@ use super::{Draw, Sample};
 use headrace_wire::messages::streams_group_describe::*;
 
 impl Sample for StreamsGroupDescribeRequest {
-    fn sample(draw: &mut Draw, _version: i16) -> Self {
+    fn sample(draw: &mut Draw, version: i16) -> Self {
         Self {
             group_ids: draw.array(|draw| draw.string()),
             include_authorized_operations: draw.bool(),
+            include_topology_description: if version == 1 { draw.bool() } else { false },
         }
     }
 }
@@ -30,6 +31,13 @@ impl Sample for DescribedGroup {
             topology: draw.option(|draw| Topology::sample(draw, version)),
             members: draw.array(|draw| Member::sample(draw, version)),
             authorized_operations: draw.i32(),
+            topology_description: if version == 1 {
+                draw.option(|draw| TopologyDescription::sample(draw, version))
+            } else {
+                None
+            },
+            topology_description_status: if version == 1 { draw.i8() } else { 0 },
+            assignor_name: if version == 1 { draw.option(|draw| draw.string()) } else { None },
         }
     }
 }
@@ -111,5 +119,41 @@ impl Sample for Assignment {
 impl Sample for TaskIds {
     fn sample(draw: &mut Draw, _version: i16) -> Self {
         Self { subtopology_id: draw.string(), partitions: draw.array(|draw| draw.i32()) }
+    }
+}
+impl Sample for TopologyDescription {
+    fn sample(draw: &mut Draw, version: i16) -> Self {
+        Self {
+            subtopologies: draw.array(|draw| TopologyDescriptionSubtopology::sample(draw, version)),
+            global_stores: draw.array(|draw| TopologyDescriptionGlobalStore::sample(draw, version)),
+        }
+    }
+}
+impl Sample for TopologyDescriptionSubtopology {
+    fn sample(draw: &mut Draw, version: i16) -> Self {
+        Self {
+            subtopology_id: draw.string(),
+            nodes: draw.array(|draw| TopologyDescriptionNode::sample(draw, version)),
+        }
+    }
+}
+impl Sample for TopologyDescriptionNode {
+    fn sample(draw: &mut Draw, _version: i16) -> Self {
+        Self {
+            name: draw.string(),
+            node_type: draw.i8(),
+            source_topics: draw.array(|draw| draw.string()),
+            sink_topic: draw.option(|draw| draw.string()),
+            stores: draw.array(|draw| draw.string()),
+            successors: draw.array(|draw| draw.string()),
+        }
+    }
+}
+impl Sample for TopologyDescriptionGlobalStore {
+    fn sample(draw: &mut Draw, version: i16) -> Self {
+        Self {
+            source: TopologyDescriptionNode::sample(draw, version),
+            processor: TopologyDescriptionNode::sample(draw, version),
+        }
     }
 }

@@ -95,8 +95,9 @@ impl Sample for StreamsGroupHeartbeatResponse {
             member_id: draw.string(),
             member_epoch: draw.i32(),
             heartbeat_interval_ms: draw.i32(),
-            acceptable_recovery_lag: draw.i32(),
+            acceptable_recovery_lag_legacy: if version == 0 { draw.i32() } else { 0 },
             task_offset_interval_ms: draw.i32(),
+            acceptable_recovery_lag: if version == 1 { draw.i64() } else { -1 },
             status: draw.option(|draw| draw.array(|draw| Status::sample(draw, version))),
             active_tasks: draw.option(|draw| {
                 draw.array(|draw| StreamsGroupHeartbeatResponseTaskIds::sample(draw, version))
@@ -107,6 +108,7 @@ impl Sample for StreamsGroupHeartbeatResponse {
             warmup_tasks: draw.option(|draw| {
                 draw.array(|draw| StreamsGroupHeartbeatResponseTaskIds::sample(draw, version))
             }),
+            topology_description_required: if version == 1 { draw.bool() } else { false },
             endpoint_information_epoch: draw.i32(),
             partitions_by_user_endpoint: draw
                 .option(|draw| draw.array(|draw| EndpointToPartitions::sample(draw, version))),

@@ -15,6 +15,8 @@ impl Sample for StreamsGroupMetadataValue {
             validated_topology_epoch: draw.i32(),
             last_assignment_configs: draw
                 .option(|draw| draw.array(|draw| LastAssignmentConfig::sample(draw, version))),
+            stored_description_topology_epoch: draw.i32(),
+            failed_description_topology_epoch: draw.i32(),
         }
     }
 }

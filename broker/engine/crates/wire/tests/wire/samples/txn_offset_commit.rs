@@ -2,6 +2,7 @@
 use super::{Draw, Sample};
 use headrace_wire::messages::txn_offset_commit::*;
 use headrace_wire::Str;
+use uuid::Uuid;
 
 impl Sample for TxnOffsetCommitRequest {
     fn sample(draw: &mut Draw, version: i16) -> Self {
@@ -10,7 +11,7 @@ impl Sample for TxnOffsetCommitRequest {
             group_id: draw.string(),
             producer_id: draw.i64(),
             producer_epoch: draw.i16(),
-            generation_id: if version >= 3 { draw.i32() } else { -1 },
+            generation_id_or_member_epoch: if version >= 3 { draw.i32() } else { -1 },
             member_id: if version >= 3 { draw.string() } else { Str::default() },
             group_instance_id: if version >= 3 { draw.option(|draw| draw.string()) } else { None },
             topics: draw.array(|draw| TxnOffsetCommitRequestTopic::sample(draw, version)),
@@ -20,7 +21,8 @@ impl Sample for TxnOffsetCommitRequest {
 impl Sample for TxnOffsetCommitRequestTopic {
     fn sample(draw: &mut Draw, version: i16) -> Self {
         Self {
-            name: draw.string(),
+            name: if version <= 5 { draw.string() } else { Str::default() },
+            topic_id: if version == 6 { draw.uuid() } else { Uuid::nil() },
             partitions: draw.array(|draw| TxnOffsetCommitRequestPartition::sample(draw, version)),
         }
     }
@@ -46,7 +48,8 @@ impl Sample for TxnOffsetCommitResponse {
 impl Sample for TxnOffsetCommitResponseTopic {
     fn sample(draw: &mut Draw, version: i16) -> Self {
         Self {
-            name: draw.string(),
+            name: if version <= 5 { draw.string() } else { Str::default() },
+            topic_id: if version == 6 { draw.uuid() } else { Uuid::nil() },
             partitions: draw.array(|draw| TxnOffsetCommitResponsePartition::sample(draw, version)),
         }
     }
