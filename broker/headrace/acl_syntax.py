@@ -72,6 +72,29 @@ def check_principal_name(name: str) -> None:
 
 
 def check_host(host: str) -> None:
+    """Raise InvalidValueError unless `host` is `*`, an IP address or a CIDR block."""
+    address, slash, bits = host.partition("/")
+    if host == "*":
+        return
+    try:
+        parsed = ipaddress.ip_address(address)
+    except ValueError:
+        raise InvalidValueError(
+            f"invalid host {host!r}: expected an IP address, a CIDR block such as 10.0.0.0/8, or *"
+        ) from None
+    if not slash:
+        return
+    if not re.fullmatch("[0-9]{1,3}", bits) or int(bits) > parsed.max_prefixlen:
+        raise InvalidValueError(
+            f"invalid host {host!r}: the prefix length must be 0 to {parsed.max_prefixlen}"
+        )
+    if isinstance(parsed, ipaddress.IPv6Address) and (parsed.ipv4_mapped or parsed.scope_id):
+        raise InvalidValueError(
+            f"invalid host {host!r}: a CIDR block cannot be IPv4-mapped or have a zone"
+        )
+
+
+def check_address(host: str) -> None:
     """Raise InvalidValueError unless `host` is `*` or one IP address."""
     try:
         if host != "*":

@@ -3,7 +3,7 @@
 import re
 from typing import Any
 
-from headrace.acl_syntax import WILDCARD_CERTIFICATE, check_host
+from headrace.acl_syntax import WILDCARD_CERTIFICATE, check_address
 from headrace.units import InvalidValueError, parse_byte_rate, parse_number
 
 ENTITY_TYPES = {"user": "user", "client_id": "client_id", "client": "client_id", "ip": "ip"}
@@ -36,7 +36,7 @@ def parse_entity(components: list[str]) -> dict[str, str]:
 
 def check_entity(entity: dict[str, str]) -> None:
     """Raise InvalidValueError if a new quota would not match the clients that it seems to name."""
-    check_host(entity.get("ip", "*"))
+    check_address(entity.get("ip", "*"))
     for name in entity.values():
         is_certificate = "=" in name or WILDCARD_CERTIFICATE.fullmatch(name)
         if not is_certificate and re.search(r"^\s|\s$|,|.\*|\*.", name):

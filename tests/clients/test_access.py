@@ -45,6 +45,29 @@ def test_acl_and_security_init_commands(secured, tmp_path):
         headrace(*args)
 
 
+def test_acl_hosts_can_be_cidr_blocks(secured):
+    """Clients connect from 127.0.0.1."""
+    flags = ("--admin", secured.node(0)["admin"])
+    create(settings(secured), "blocks")
+
+    def change(command: str, block: str, *options: str) -> None:
+        headrace("acl", command, "ann", "write", "topic:blocks", "--host", block, *options, *flags)
+
+    def is_denied() -> bool:
+        error = deliver(as_ann(secured), "blocks")
+        return error is not None and error.code() == KafkaError.TOPIC_AUTHORIZATION_FAILED
+
+    change("create", "127.0.0.2/31")
+    assert is_denied()
+    change("create", "127.0.0.0/8")
+    eventually(lambda: deliver(as_ann(secured), "blocks") is None, "the block is allowed")
+    change("create", "127.0.0.0/31", "--deny")
+    eventually(is_denied, "the smaller block is denied")
+    change("delete", "127.0.0.0/31", "--deny")
+    change("delete", "127.0.0.0/8")
+    change("delete", "127.0.0.2/31")
+
+
 def test_security_apply_reconciles_users_acls_and_quotas(secured, tmp_path):
     flags = ("--admin", secured.node(0)["admin"], "--format", "json")
     file = tmp_path / "access.yaml"

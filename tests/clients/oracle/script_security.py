@@ -66,6 +66,16 @@ ACLS: list[tuple[str, Body]] = [
     ("a principal of another type", acl(Principal="Group:anna")),
     ("no host", acl(Host="")),
     ("a host's name", acl(Host="example.org")),
+    *(
+        (f"the CIDR block {block}", acl(ResourceName=f"block-{index}", Host=block))
+        for index, block in enumerate(
+            (
+                *("10.0.0.0/8", "10.1.2.3/8", "0.0.0.0/0", "2001:db8::/32", "::1/128"),
+                *("10.0.0.0/33", "10.0.0/8", "10.0.0.0/", "example.org/8", "::/129"),
+                *("10.0.0.0/255.0.0.0", "::ffff:10.0.0.0/104"),
+            )
+        )
+    ),
     ("an unknown type", acl(ResourceType=77)),
     ("any type", acl(ResourceType=ANY)),
     ("an unknown pattern", acl(ResourcePatternType=77)),
@@ -92,6 +102,8 @@ FILTERS: list[tuple[str, Body]] = [
     ("of one principal", {"PrincipalFilter": "User:anna"}),
     ("of nobody", {"PrincipalFilter": "User:nobody"}),
     ("of one host", {"HostFilter": "127.0.0.1"}),
+    ("of a CIDR block", {"HostFilter": "10.0.0.0/8"}),
+    ("of a host in a CIDR block", {"HostFilter": "10.0.0.1"}),
     ("of one operation", {"Operation": WRITE}),
     ("that deny", {"PermissionType": DENY}),
     ("of an unknown type", {"ResourceTypeFilter": 77}),

@@ -82,7 +82,7 @@ class Rule(RequestModel):
     host: str = Field(
         default="*",
         max_length=MAX_NAME_LENGTH,
-        description="The client's IP address, or `*` for any.",
+        description="The client's IP address, a CIDR block, or `*` for any.",
     )
     permission: Permission = Field(default="allow", description="Deny takes precedence over allow.")
     operation: Operation = Field(description="The operation to allow or deny.")

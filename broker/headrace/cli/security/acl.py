@@ -50,7 +50,9 @@ ResourceArgument = Annotated[
         "registry. A trailing * makes NAME a prefix.",
     ),
 ]
-HostOption = Annotated[str, typer.Option(metavar="IP", help="Client address, or * for any.")]
+HostOption = Annotated[
+    str, typer.Option(metavar="IP", help="Client address, CIDR block, or * for any.")
+]
 
 
 @app.command("create")

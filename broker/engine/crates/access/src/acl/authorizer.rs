@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::net::IpAddr;
 use std::sync::Arc;
 
-use headrace_cluster::controller::access::{role_principal, Acl, Roles};
+use headrace_cluster::controller::access::{role_principal, Acl, Network, Roles, CIDR_HOSTS_LEVEL};
 use headrace_cluster::controller::properties::Authorization;
 use headrace_cluster::image::Image;
 
@@ -67,6 +67,7 @@ struct ParsedAcl {
 enum Host {
     Any,
     Address(IpAddr),
+    Network(Network),
 }
 
 /// The ACLs for one resource type.
@@ -96,6 +97,8 @@ struct RoleIndex {
 
 struct AclIndex {
     acls: Arc<BTreeSet<Acl>>,
+    /// Whether CIDR blocks match. All nodes start to enforce them at the same feature level.
+    cidr_hosts: bool,
     by_type: BTreeMap<i8, Patterns>,
 }
 
@@ -108,7 +111,7 @@ struct Settings {
 
 impl Authorizer {
     pub fn from_image(image: &Image) -> Self {
-        let table = Arc::new(AclIndex::new(image.acls()));
+        let table = Arc::new(AclIndex::from_image(image));
         let (version, members) = (image.version(), Arc::new(RoleIndex::new(image.roles())));
         Authorizer {
             image_version: version,
@@ -127,7 +130,8 @@ impl Authorizer {
     /// Returns the snapshot for a newer image, keeping the version if nothing relevant changed.
     pub fn updated(&self, image: &Image) -> Authorizer {
         let settings = Settings::from_image(image);
-        let same_table = Arc::ptr_eq(&self.table.acls, image.acls());
+        let same_table = Arc::ptr_eq(&self.table.acls, image.acls())
+            && self.table.cidr_hosts == has_cidr_hosts(image);
         let same_roles = Arc::ptr_eq(&self.members.roles, image.roles());
         let same = same_table && same_roles && self.settings == settings;
         Authorizer {
@@ -135,7 +139,7 @@ impl Authorizer {
             version: if same { self.version } else { image.version() },
             table: match same_table {
                 true => Arc::clone(&self.table),
-                false => Arc::new(AclIndex::new(image.acls())),
+                false => Arc::new(AclIndex::from_image(image)),
             },
             members: match same_roles {
                 true => Arc::clone(&self.members),
@@ -251,13 +255,21 @@ impl RoleIndex {
     }
 }
 
+fn has_cidr_hosts(image: &Image) -> bool {
+    image.feature_level() >= CIDR_HOSTS_LEVEL
+}
+
 impl AclIndex {
-    fn new(acls: &Arc<BTreeSet<Acl>>) -> Self {
+    fn from_image(image: &Image) -> Self {
+        AclIndex::new(image.acls(), has_cidr_hosts(image))
+    }
+
+    fn new(acls: &Arc<BTreeSet<Acl>>, cidr_hosts: bool) -> Self {
         let mut by_type: BTreeMap<i8, Patterns> = BTreeMap::new();
         for acl in &**acls {
-            by_type.entry(acl.resource_type).or_default().add(acl);
+            by_type.entry(acl.resource_type).or_default().add(acl, cidr_hosts);
         }
-        AclIndex { acls: Arc::clone(acls), by_type }
+        AclIndex { acls: Arc::clone(acls), cidr_hosts, by_type }
     }
 }
 
@@ -273,9 +285,10 @@ impl Settings {
 }
 
 impl Patterns {
-    fn add(&mut self, acl: &Acl) {
+    fn add(&mut self, acl: &Acl, cidr_hosts: bool) {
         let host = match acl.host.as_str() {
             WILDCARD_HOST => Some(Host::Any),
+            text if cidr_hosts && text.contains('/') => Network::parse(text).map(Host::Network),
             // A host that is not an IP address never matches.
             text => text.parse().ok().map(|address: IpAddr| Host::Address(address.to_canonical())),
         };
@@ -309,6 +322,7 @@ impl ParsedAcl {
         let host_matches = match self.host {
             Some(Host::Any) => true,
             Some(Host::Address(address)) => address == host,
+            Some(Host::Network(network)) => network.contains(host),
             None => false,
         };
         let principal = self.acl.principal.as_str();
@@ -363,7 +377,7 @@ mod tests {
             super_users: super_users.iter().map(|&name| name.to_owned()).collect(),
             allow_if_no_acl,
         };
-        let table = Arc::new(AclIndex::new(&Arc::new(acls.iter().cloned().collect())));
+        let table = Arc::new(AclIndex::new(&Arc::new(acls.iter().cloned().collect()), true));
         let members = Arc::new(RoleIndex::new(&Arc::default()));
         Authorizer { image_version: 0, version: 1, table, members, settings }
     }
@@ -462,7 +476,16 @@ mod tests {
             ("::1", "0:0:0:0:0:0:0:1", true),
             ("10.0.0.1", "::ffff:10.0.0.1", true),
             ("::ffff:10.0.0.1", "10.0.0.1", true),
-            ("10.0.0.0/8", "10.0.0.1", false),
+            ("10.0.0.0/8", "10.255.255.255", true),
+            ("10.0.0.0/8", "11.0.0.0", false),
+            ("10.0.0.9/31", "::ffff:10.0.0.8", true),
+            ("10.0.0.9/32", "10.0.0.8", false),
+            ("0.0.0.0/0", "192.0.2.1", true),
+            ("0.0.0.0/0", "::1", false),
+            ("::/0", "10.0.0.1", false),
+            ("2001:db8::/33", "2001:db8:7fff::1", true),
+            ("2001:db8::/33", "2001:db8:8000::", false),
+            ("10.0.0.0/33", "10.0.0.0", false),
             ("*", "10.0.0.1", true),
         ] {
             let authorizer = authorizer(&[topic_acl(ALLOW, "User:ann", host, 3, "a")], &[], false);
@@ -471,6 +494,15 @@ mod tests {
             let decision = authorizer.decide(ann, Operation::Read, Resource::Topic("a"));
             assert_eq!(decision.allows(), expected, "{host} {from}");
         }
+    }
+
+    #[test]
+    fn stored_cidr_blocks_do_not_match_before_their_feature_level() {
+        let acls = [topic_acl(ALLOW, "User:ann", "127.0.0.0/8", 3, "a")];
+        let upgraded = authorizer(&acls, &[], false);
+        assert!(allows(&upgraded, "User:ann", Operation::Read, "a"));
+        let table = Arc::new(AclIndex::new(&upgraded.table.acls, false));
+        assert!(!allows(&Authorizer { table, ..upgraded }, "User:ann", Operation::Read, "a"));
     }
 
     #[test]

@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
-use super::{invalid, limit_exceeded, MAX_NAME_BYTES, MAX_STORED};
-use crate::error::ControllerError;
+use super::{invalid, limit_exceeded, Network, MAX_NAME_BYTES, MAX_STORED};
+use crate::error::{reject, ControllerError, ErrorCode};
 
 const ANY: i8 = 1;
 /// Filter pattern type that selects every ACL affecting the named resource.
@@ -21,6 +21,8 @@ pub const SUBJECT: i8 = 100;
 pub const REGISTRY: i8 = 101;
 /// The feature level that introduced [`SUBJECT`] and [`REGISTRY`].
 const REGISTRY_ACL_LEVEL: i32 = 2;
+/// The feature level from which hosts are validated and CIDR blocks match.
+pub const CIDR_HOSTS_LEVEL: i32 = 3;
 const OPERATIONS: std::ops::RangeInclusive<i8> = 2..=15;
 const PERMISSIONS: std::ops::RangeInclusive<i8> = 2..=3;
 const WILDCARD: &str = "*";
@@ -36,7 +38,7 @@ pub struct Acl {
     pub pattern_type: i8,
     /// `User:name`.
     pub principal: String,
-    /// Client address, or `*` for any.
+    /// Client address, CIDR block, or `*` for any.
     pub host: String,
     /// All 2, read 3, write 4, …
     pub operation: i8,
@@ -148,6 +150,37 @@ fn check(level: i32, acl: &Acl) -> Result<(), ControllerError> {
     let names = [&acl.resource_name, &acl.principal, &acl.host];
     if names.iter().any(|name| name.len() > MAX_NAME_BYTES) {
         return Err(invalid(format!("names must not exceed {MAX_NAME_BYTES} bytes")));
+    }
+    if level >= CIDR_HOSTS_LEVEL {
+        check_host(&acl.host)?;
+    }
+    Ok(())
+}
+
+fn check_host(host: &str) -> Result<(), ControllerError> {
+    if host.is_empty() {
+        return Err(invalid("the host must not be empty; use * for any host"));
+    }
+    if host.contains('/') && Network::parse(host).is_none() {
+        return Err(invalid(format!(
+            "invalid CIDR block '{}': expected a form such as 10.0.0.0/8 or 2001:db8::/32",
+            host.escape_debug()
+        )));
+    }
+    Ok(())
+}
+
+/// Rejects CIDR blocks that would not be enforced yet. Call before proposing the ACLs: applying the
+/// command cannot reject them, because nodes on older releases store any host.
+///
+/// # Errors
+/// `UNSUPPORTED_VERSION`.
+pub fn check_cidr_support(level: i32, acls: &[Acl]) -> Result<(), ControllerError> {
+    if level < CIDR_HOSTS_LEVEL && acls.iter().any(|acl| acl.host.contains('/')) {
+        let reason = format!(
+            "CIDR blocks as hosts need feature level {CIDR_HOSTS_LEVEL}; finish the upgrade first"
+        );
+        return reject(ErrorCode::UNSUPPORTED_VERSION, reason);
     }
     Ok(())
 }

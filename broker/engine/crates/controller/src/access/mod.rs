@@ -1,6 +1,7 @@
 //! Stores ACLs, roles, quotas and credentials. Enforcement is outside this crate.
 
 mod acls;
+mod network;
 mod quotas;
 mod roles;
 mod scram;
@@ -9,8 +10,9 @@ mod tokens;
 
 use serde::{Deserialize, Serialize};
 
+pub use acls::{check_cidr_support, Acl, AclFilter, CIDR_HOSTS_LEVEL, REGISTRY, SUBJECT};
 pub(super) use acls::{create_acls, delete_acls};
-pub use acls::{Acl, AclFilter, REGISTRY, SUBJECT};
+pub use network::Network;
 pub(super) use quotas::alter_quotas;
 pub use quotas::{QuotaChange, QuotaEntity, Quotas, Rate, CLIENT_ID, IP, USER};
 pub(super) use roles::alter_roles;

@@ -97,6 +97,21 @@ fn acls_are_deduplicated_and_deleted_by_filter() {
     assert!(cluster.state.image().acls().is_empty());
 }
 
+#[test]
+fn hosts_are_validated_from_the_cidr_level() {
+    use crate::access::{check_cidr_support, CIDR_HOSTS_LEVEL};
+    let hosts =
+        ["10.0.0.0/8", "2001:db8::/128", "", "10.0.0.0/33", "10.0.0.0/+8", "::ffff:1.2.3.4/8"];
+    let acls = hosts.map(|host| Acl { host: host.into(), ..acl("a", 3) }).to_vec();
+    let mut cluster = Cluster::with_racks(&["-"]);
+    let stored = codes(&mut cluster, AccessCommand::CreateAcls(acls.clone()));
+    assert_eq!(stored, [0; 6], "older releases store any host");
+    assert!(check_cidr_support(CIDR_HOSTS_LEVEL - 1, &acls[..1]).is_err());
+    assert!(check_cidr_support(CIDR_HOSTS_LEVEL - 1, &[acl("a", 3)]).is_ok());
+    cluster.ok(ControllerCommand::SetFeatureLevel { level: CIDR_HOSTS_LEVEL });
+    assert_eq!(codes(&mut cluster, AccessCommand::CreateAcls(acls)), [0, 0, 42, 42, 42, 42]);
+}
+
 fn quota(entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> QuotaChange {
     let part = |(kind, name): &(&str, Option<&str>)| (kind.to_string(), name.map(str::to_string));
     let value = value.map(|value| Rate::new(value).expect("finite"));

@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use headrace_access::{Operation, Resource};
-use headrace_cluster::controller::access::{AccessCommand, AccessReply, Acl, AclFilter};
+use headrace_cluster::controller::access::{
+    check_cidr_support, AccessCommand, AccessReply, Acl, AclFilter,
+};
 use headrace_wire::messages::create_acls::{AclCreation, AclCreationResult};
 use headrace_wire::messages::delete_acls::{
     DeleteAclsFilter, DeleteAclsFilterResult, DeleteAclsMatchingAcl,
@@ -84,9 +86,11 @@ pub(crate) async fn create_acls(
 ) -> CreateAclsResponse {
     let acls: Vec<Acl> = request.creations.iter().map(acl_of).collect();
     let count = acls.len();
-    let outcomes = match cx.authorize(Operation::Alter, Resource::Cluster) {
+    let outcomes = match check_creation(&cx, &acls) {
         Ok(()) => access::submit_batch(&cx, AccessCommand::CreateAcls(acls), count).await,
-        Err(error) => (0..count).map(|_| Err(ApiError::from(error))).collect(),
+        Err(ApiError { code, message }) => {
+            (0..count).map(|_| Err(ApiError { code, message: message.clone() })).collect()
+        }
     };
     let result = |outcome: Result<(), ApiError>| {
         let error = outcome.err();
@@ -97,6 +101,12 @@ pub(crate) async fn create_acls(
     };
     let results = outcomes.into_iter().map(result).collect();
     CreateAclsResponse { results, ..Default::default() }
+}
+
+fn check_creation(cx: &RequestContext, acls: &[Acl]) -> Result<(), ApiError> {
+    cx.authorize(Operation::Alter, Resource::Cluster)?;
+    let supported = check_cidr_support(cx.image().feature_level(), acls);
+    supported.map_err(|error| ApiError::new(wire_code(error.code), error.message))
 }
 
 pub(crate) async fn delete_acls(

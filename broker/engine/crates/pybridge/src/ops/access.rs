@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use headrace_access::acl_text::{AclText, CodeNames, OPERATIONS, PATTERNS, PERMISSIONS, RESOURCES};
 use headrace_access::{Decision, Operation, Requester, Resource, Target};
 use headrace_cluster::controller::access::{
-    AccessCommand, AccessReply, Acl, AclFilter, REGISTRY, SUBJECT,
+    check_cidr_support, AccessCommand, AccessReply, Acl, AclFilter, REGISTRY, SUBJECT,
 };
 use headrace_cluster::controller::properties::Authorization;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
@@ -122,6 +122,7 @@ pub struct NewAcls {
 /// Creates ACLs, leaving existing ones unchanged.
 pub async fn create_acls(context: &Context, args: NewAcls) -> Outcome {
     let rules = args.rules.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
+    check_cidr_support(context.node.image().feature_level(), &rules)?;
     alter_access(context, AccessCommand::CreateAcls(rules)).await
 }
 
