@@ -31,7 +31,13 @@ AUTHORIZER = {
     "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
     "super.users": "User:ANONYMOUS",
 }
-SPECS = {"headrace": ClusterSpec(1), "kafka": ClusterSpec(1, properties=AUTHORIZER)}
+# The same goes for topology descriptions, which Kafka stores only with a plugin.
+DESCRIPTIONS = {
+    "group.streams.topology.description.plugin.class": (
+        "org.apache.kafka.server.streams.InMemoryTopologyDescriptionPlugin"
+    )
+}
+SPECS = {"headrace": ClusterSpec(1), "kafka": ClusterSpec(1, properties=AUTHORIZER | DESCRIPTIONS)}
 
 
 def replay(target: str, messages: Messages, directory: Path) -> dict[str, Body | str]:

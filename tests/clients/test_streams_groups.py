@@ -54,10 +54,10 @@ class Application:
         self.instances: list[Instance] = []
         self.sent = 0
 
-    def start(self) -> Instance:
+    def start(self, *instance_id: str) -> Instance:
         directory = str(self.state / str(len(self.instances)))
         arguments = (self.bootstrap, self.name, self.source, self.target, directory)
-        self.instances.append(Instance(self.libs, *arguments))
+        self.instances.append(Instance(self.libs, *arguments, *instance_id))
         return self.instances[-1]
 
     def feed(self, lines: int) -> None:
@@ -146,6 +146,9 @@ def test_counts_stay_exact_as_instances_join_and_leave(application, run_tool, ad
     listed = run_tool("--list", "--state")
     assert re.search(rf"{re.escape(application.name)}\s+Stable", listed)
     assert len(members(run_tool, application)) == 1
+    described = run_tool("--describe", "--group", application.name, "--topology")
+    assert "stores: [counts]" in described
+    assert f"topic: {application.target}" in described
 
     second = application.start()
     eventually(lambda: len(members(run_tool, application)) == 2, "two members", SETTLE_SECONDS)
@@ -160,6 +163,6 @@ def test_counts_stay_exact_as_instances_join_and_leave(application, run_tool, ad
     assert len(members(run_tool, application)) == 1
 
     second.kill()
-    application.start()
+    application.start("static")
     application.feed(200)
     application.wait_for_counts()

@@ -12,9 +12,9 @@ import org.apache.kafka.streams.kstream.Produced;
 import org.apache.kafka.streams.state.Stores;
 
 /**
- * Counts words as a member of a streams group. Usage: BOOTSTRAP APPLICATION SOURCE TARGET STATE_DIR.
- * Splits the lines of SOURCE, repartitions by word and writes the counts to TARGET. Prints each state
- * transition and runs until stdin closes.
+ * Counts words as a member of a streams group. Usage: BOOTSTRAP APPLICATION SOURCE TARGET STATE_DIR
+ * [INSTANCE_ID]. Splits the lines of SOURCE, repartitions by word and writes the counts to
+ * TARGET. Prints each state transition and runs until stdin closes.
  */
 public class WordCount {
     public static void main(String[] args) throws Exception {
@@ -28,6 +28,9 @@ public class WordCount {
             "commit.interval.ms", "200",
             "num.stream.threads", "1",
             "consumer.auto.offset.reset", "earliest"));
+        if (args.length > 5) {
+            settings.put("group.instance.id", args[5]);
+        }
         StreamsBuilder builder = new StreamsBuilder();
         builder.stream(args[2], Consumed.with(Serdes.String(), Serdes.String()))
             .flatMapValues(line -> Arrays.asList(line.split(" ")))

@@ -13,6 +13,7 @@ GROUP, TOPIC = "readers", "records"
 PROTOCOLS = [{"Name": "range", "Metadata": b"\0\0"}, {"Name": "roundrobin", "Metadata": b"\0\1"}]
 
 NO_SUBSCRIPTION = {"Name": "range", "Metadata": b""}
+GROUP_RESOURCE = 32
 
 
 def join(version: int, name: str, **extra: Any) -> Step:
@@ -246,6 +247,33 @@ def offset_steps() -> list[Step]:
         body = {"GroupsNames": names}
         script.append(Step(f"DeleteGroups v{version}: three", "DeleteGroups", version, body))
     return script
+
+
+def configure_group(name: str, group: str, settings: dict[str, str]) -> Step:
+    configs = [{"Name": key, "Value": value} for key, value in settings.items()]
+    resource = {"ResourceType": GROUP_RESOURCE, "ResourceName": group, "Configs": configs}
+    return Step(
+        f"IncrementalAlterConfigs v1: {name}",
+        "IncrementalAlterConfigs",
+        1,
+        {"Resources": [resource]},
+    )
+
+
+def group_settings(name: str, group: str, settings: dict[str, str]) -> list[Step]:
+    """Configure a group and wait until the broker has applied the change."""
+    keys = list(settings)
+    resource = {"ResourceType": GROUP_RESOURCE, "ResourceName": group, "ConfigurationKeys": keys}
+
+    def is_applied(response: Body) -> bool:
+        configs = response["Results"][0]["Configs"]
+        return {config["Name"]: config["Value"] for config in configs} == settings
+
+    body = {"Resources": [resource]}
+    return [
+        configure_group(name, group, settings),
+        Step(f"DescribeConfigs v4: {name}", "DescribeConfigs", 4, body, until=is_applied),
+    ]
 
 
 def topic_offset(topic: str, partition: int) -> Body:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from conversation import api_step
-from script_groups import committed
+from script_groups import committed, configure_group, group_settings
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step
@@ -224,7 +224,7 @@ STREAMS_JOIN_FIELDS: Body = {
 
 
 def streams_heartbeat(name: str, epoch: int | None = None, **extra: Any) -> Step:
-    until = extra.pop("until", None)
+    until, version = extra.pop("until", None), extra.pop("version", 0)
 
     def body(state: State) -> Body:
         fields: Body = {"GroupId": STREAMS, "MemberId": WORKER, "RebalanceTimeoutMs": -1}
@@ -235,7 +235,7 @@ def streams_heartbeat(name: str, epoch: int | None = None, **extra: Any) -> Step
         if response["ErrorCode"] == 0 and not {"GroupId", "MemberId"} & set(extra):
             state["streams epoch"] = response["MemberEpoch"]
 
-    return api_step("StreamsGroupHeartbeat", 0, name, body, keep=keep, until=until)
+    return api_step("StreamsGroupHeartbeat", version, name, body, keep=keep, until=until)
 
 
 def changelog(**extra: Any) -> list[Body]:
@@ -297,13 +297,99 @@ def streams() -> list[Step]:
     # Leave the groups whose join succeeded, because their later state depends on timing.
     script += [
         streams_heartbeat(f"leaves group {number}", LEAVE, GroupId=f"wrong-{number}")
-        for number in (5, 19, 20)
+        for number in (5, 9, 19, 20)
     ]
-    return script + streams_lifecycle()
+    return script + streams_lifecycle() + static_streams_members()
 
 
 def has_tasks(response: Body) -> bool:
     return bool(response["ActiveTasks"])
+
+
+def describe_streams(name: str, group: str = STREAMS, *, description: bool = False) -> Step:
+    body = {"GroupIds": [group], "IncludeTopologyDescription": description}
+    return api_step("StreamsGroupDescribe", 1, name, body)
+
+
+def descriptions() -> list[Step]:
+    """Push and describe a topology description (KIP-1331)."""
+    source = {"Name": "source", "NodeType": 1, "SourceTopics": [TOPIC], "Successors": ["count"]}
+    count = {"Name": "count", "NodeType": 2, "Stores": ["counts"], "Successors": ["sink"]}
+    sink = {"Name": "sink", "NodeType": 3, "SinkTopic": "small"}
+
+    def push(name: str, last: Body = sink, processor: Body = count, **extra: Any) -> Step:
+        graph = {
+            "Subtopologies": [{"SubtopologyId": "0", "Nodes": [source, count, last]}],
+            "GlobalStores": [{"Source": source, "Processor": processor}],
+        }
+        body = {"GroupId": STREAMS, "MemberId": WORKER, "TopologyEpoch": 1, **extra}
+        api = "StreamsGroupTopologyDescriptionUpdate"
+        return api_step(api, 0, name, {**body, "TopologyDescription": graph})
+
+    return [
+        streams_heartbeat("is asked for the description", version=1),
+        streams_heartbeat("is not asked twice", version=1),
+        describe_streams("before the description", description=True),
+        describe_streams("no such group", "no-streams", description=True),
+        push("no group", GroupId=""),
+        push("no member id", MemberId=""),
+        push("no such group", GroupId="no-streams"),
+        push("a classic group", GroupId="readers"),
+        push("an unknown member", MemberId="nobody"),
+        push("another topology epoch", TopologyEpoch=2),
+        push("an unknown node type", {**sink, "NodeType": 9}),
+        push("a global store without a processor", processor=sink),
+        push("a description"),
+        streams_heartbeat("has pushed the description", version=1),
+        describe_streams("with the description", description=True),
+        describe_streams("without the description"),
+    ]
+
+
+def task_offsets(tasks: list[Body]) -> list[Step]:
+    """Report changelog offsets and warm-up tasks."""
+    offset = {"SubtopologyId": "0", "Partition": 1, "Offset": 5}
+    owned = {"ActiveTasks": tasks, "StandbyTasks": [], "version": 1}
+    unknown = [{"SubtopologyId": "9", "Partitions": [0]}]
+    return [
+        streams_heartbeat("reports offsets", version=1, TaskOffsets=[offset]),
+        streams_heartbeat("reports end offsets", TaskEndOffsets=[{**offset, "Offset": 8}]),
+        describe_streams("with task offsets"),
+        streams_heartbeat("an unknown warm-up task", **owned, WarmupTasks=unknown),
+    ]
+
+
+def static_streams_members() -> list[Step]:
+    """Restart a static member of a group that requires a client tag."""
+    group = "fixed-workers"
+    settings = {
+        "streams.initial.rebalance.delay.ms": "0",
+        "streams.assignor.name": "sticky",
+        "streams.rack.aware.assignment.tags": "zone",
+    }
+    joining = {**STREAMS_JOIN_FIELDS, "ClientTags": [{"Key": "zone", "Value": "a"}]}
+
+    def step(name: str, epoch: int, member: str, **extra: Any) -> Step:
+        fields = {"GroupId": group, "MemberId": member, "InstanceId": "instance", **extra}
+        return streams_heartbeat(f"static: {name}", epoch, version=1, **fields)
+
+    return [
+        configure_group("an unknown task assignor", group, {"streams.assignor.name": "odd"}),
+        *group_settings("of static workers", group, settings),
+        step("joins", JOIN, "first", **joining),
+        step("its instance id is taken", JOIN, "second", **joining),
+        step("another member id", 1, "second"),
+        step("an unknown instance", 1, "first", InstanceId="other"),
+        step("leaves temporarily", STATIC_LEAVE, "first"),
+        describe_streams("with a member that is away", group),
+        step("comes back", JOIN, "second", **joining),
+        describe_streams("with a member that is back", group),
+        step("the id that it had before", 1, "first"),
+        step("leaves permanently", LEAVE, "second"),
+        step("joins without its tag", JOIN, "third", **STREAMS_JOIN_FIELDS),
+        step("leaves again", LEAVE, "third"),
+        api_step("DeleteGroups", 3, "static workers", {"GroupsNames": [group]}),
+    ]
 
 
 def streams_lifecycle() -> list[Step]:
@@ -317,6 +403,8 @@ def streams_lifecycle() -> list[Step]:
             "reports its tasks", ActiveTasks=all_tasks, StandbyTasks=[], WarmupTasks=[]
         ),
         streams_heartbeat("steady state"),
+        *descriptions(),
+        *task_offsets(all_tasks),
         streams_heartbeat("a future epoch", 1000),
         streams_heartbeat(
             "another topology of the same epoch", Topology=topology(SourceTopics=["small"])

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 from conversation import api_step
 from rawkafka import batch
 from script_admin import RETAIN_FOREVER, SET, UNKNOWN_ID, create, resource, wait_for_topics
+from script_groups import GROUP_RESOURCE
 from script_records import TIMESTAMP_MS, produce
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step
 
 GROUP, TOPIC, MEMBER = "sharers", "shared", "AAAAAAAAAAAAAAAAAAAAAQ"
-GROUP_RESOURCE = 32
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 JOIN, LEAVE = 0, -1
 OPEN, CLOSE = 0, -1

@@ -5,13 +5,16 @@ use headrace_wire::messages::create_topics::CreatableTopic;
 use headrace_wire::messages::streams_group_describe::DescribedGroup;
 use headrace_wire::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
-    StreamsGroupHeartbeatResponse,
+    StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse,
 };
 use headrace_wire::ErrorCode;
 
 use crate::{Caller, GroupCoordinators};
 
 const UNEXPECTED_RESPONSE: i16 = ErrorCode::UnknownServerError.code();
+/// A topology description status.
+const NOT_REQUESTED: i8 = 0;
 
 impl GroupCoordinators {
     /// Responds once the changes are durable. Also returns the internal topics to create.
@@ -29,6 +32,21 @@ impl GroupCoordinators {
         }
     }
 
+    /// Responds immediately, because descriptions are not written to the log.
+    pub async fn update_topology_description(
+        &self,
+        caller: Caller,
+        request: StreamsGroupTopologyDescriptionUpdateRequest,
+    ) -> StreamsGroupTopologyDescriptionUpdateResponse {
+        match self.route(&caller, Request::UpdateTopologyDescription(request)).await {
+            Response::UpdateTopologyDescription(response) => response,
+            _ => StreamsGroupTopologyDescriptionUpdateResponse {
+                error_code: UNEXPECTED_RESPONSE,
+                ..Default::default()
+            },
+        }
+    }
+
     /// Describes each group. The caller fills in `authorized_operations`.
     pub async fn streams_group_describe(
         &self,
@@ -39,7 +57,12 @@ impl GroupCoordinators {
         for group_id in request.group_ids {
             let describe = Request::DescribeStreams(group_id.to_string());
             groups.push(match self.route(&caller, describe).await {
-                Response::DescribeStreams(group) => group,
+                Response::DescribeStreams(group) if request.include_topology_description => group,
+                Response::DescribeStreams(group) => DescribedGroup {
+                    topology_description: None,
+                    topology_description_status: NOT_REQUESTED,
+                    ..group
+                },
                 _ => DescribedGroup {
                     group_id,
                     error_code: UNEXPECTED_RESPONSE,

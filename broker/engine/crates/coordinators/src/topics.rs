@@ -6,6 +6,9 @@ use headrace_cluster::image::Image;
 use headrace_groups::{AssignableTopic, Topics};
 use uuid::Uuid;
 
+/// The feature level that introduced static members of streams groups.
+const STATIC_STREAMS_MEMBERS_LEVEL: i32 = 3;
+
 #[derive(Debug)]
 pub(crate) struct ImageTopics(pub(crate) Arc<Image>);
 
@@ -54,5 +57,14 @@ impl Topics for ImageTopics {
 
     fn streams_initial_rebalance_delay_ms(&self, group: &str) -> i32 {
         self.int_property(group, "streams.initial.rebalance.delay.ms")
+    }
+
+    fn streams_rack_aware_tags(&self, group: &str) -> Vec<&str> {
+        let tags = self.0.group_property(group, "streams.rack.aware.assignment.tags");
+        tags.unwrap_or_default().split_terminator(',').collect()
+    }
+
+    fn supports_static_streams_members(&self) -> bool {
+        self.0.feature_level() >= STATIC_STREAMS_MEMBERS_LEVEL
     }
 }

@@ -13,8 +13,9 @@ use headrace_wire::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatRequest, HeartbeatResponse, JoinGroupRequest,
     JoinGroupResponse, LeaveGroupRequest, LeaveGroupResponse, OffsetCommitRequest,
     OffsetCommitResponse, OffsetDeleteRequest, OffsetDeleteResponse, StreamsGroupHeartbeatRequest,
-    StreamsGroupHeartbeatResponse, SyncGroupRequest, SyncGroupResponse, TxnOffsetCommitRequest,
-    TxnOffsetCommitResponse,
+    StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse, SyncGroupRequest, SyncGroupResponse,
+    TxnOffsetCommitRequest, TxnOffsetCommitResponse,
 };
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
@@ -85,6 +86,8 @@ pub enum Request {
     /// StreamsGroupHeartbeat (KIP-1071).
     StreamsHeartbeat(StreamsGroupHeartbeatRequest),
     DescribeStreams(String),
+    /// StreamsGroupTopologyDescriptionUpdate (KIP-1331).
+    UpdateTopologyDescription(StreamsGroupTopologyDescriptionUpdateRequest),
 }
 
 /// Offsets committed within a transaction.
@@ -119,7 +122,9 @@ pub enum Response {
     DescribeConsumers(consumer_group_describe::DescribedGroup),
     /// Includes the internal topics that the caller must create.
     StreamsHeartbeat(StreamsGroupHeartbeatResponse, Vec<CreatableTopic>),
+    /// Includes the topology description.
     DescribeStreams(streams_group_describe::DescribedGroup),
+    UpdateTopologyDescription(StreamsGroupTopologyDescriptionUpdateResponse),
 }
 
 /// An action that the caller must perform. Effects must be applied in order.

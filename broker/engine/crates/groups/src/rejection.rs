@@ -30,6 +30,16 @@ impl Rejection {
         Rejection(ErrorCode::UnknownMemberId, message)
     }
 
+    pub(crate) fn unknown_instance(instance: &str) -> Self {
+        Rejection(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
+    }
+
+    pub(crate) fn fenced_instance(owner: &str, id: &str, instance: &str) -> Self {
+        let message =
+            format!("Static member {id} with instance id {instance} was fenced by member {owner}.");
+        Rejection(ErrorCode::FencedInstanceId, message)
+    }
+
     /// `units` names what the group assigns: partitions or tasks.
     pub(crate) fn fenced_epoch(group_type: &str, units: &str, epoch: i32, current: i32) -> Self {
         let comparison = if epoch > current { "greater" } else { "smaller" };

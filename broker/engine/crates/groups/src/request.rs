@@ -12,8 +12,9 @@ use headrace_wire::ErrorCode;
 use crate::api::{Request, Response};
 use crate::rejection::Rejection;
 use crate::responses::{
-    commit_response, consumer_heartbeat_error, delete_result, heartbeat, join_error, leave_error,
-    offset_delete_error, streams_heartbeat_error, sync_error, txn_commit_response,
+    commit_response, consumer_heartbeat_error, delete_result, description_update, heartbeat,
+    join_error, leave_error, offset_delete_error, streams_heartbeat_error, sync_error,
+    txn_commit_response,
 };
 
 impl Request {
@@ -31,6 +32,7 @@ impl Request {
             | Request::DescribeConsumers(group)
             | Request::DescribeStreams(group) => Some(group),
             Request::StreamsHeartbeat(request) => Some(&request.group_id),
+            Request::UpdateTopologyDescription(request) => Some(&request.group_id),
             Request::DeleteOffsets(request) => Some(&request.group_id),
             Request::ConsumerHeartbeat(request) => Some(&request.group_id),
             Request::StableOffsetFetch(request) => Some(&request.group_id),
@@ -105,6 +107,9 @@ impl Request {
             }
             Request::StreamsHeartbeat(_) => {
                 streams_heartbeat_error(Rejection(code, code.text().into()))
+            }
+            Request::UpdateTopologyDescription(_) => {
+                description_update(Err(Rejection(code, code.text().into())))
             }
             Request::DescribeStreams(group) => {
                 Response::DescribeStreams(streams_group_describe::DescribedGroup {

@@ -14,7 +14,8 @@ use headrace_wire::messages::txn_offset_commit::{
 use headrace_wire::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, StreamsGroupHeartbeatResponse, SyncGroupResponse, TxnOffsetCommitRequest,
+    OffsetDeleteResponse, StreamsGroupHeartbeatResponse,
+    StreamsGroupTopologyDescriptionUpdateResponse, SyncGroupResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
 use headrace_wire::{ErrorCode, Str};
@@ -38,6 +39,14 @@ pub(crate) fn streams_heartbeat_error(Rejection(code, message): Rejection) -> Re
         ..Default::default()
     };
     Response::StreamsHeartbeat(response, Vec::new())
+}
+
+pub(crate) fn description_update(outcome: Result<(), Rejection>) -> Response {
+    let mut response = StreamsGroupTopologyDescriptionUpdateResponse::default();
+    if let Err(Rejection(code, message)) = outcome {
+        (response.error_code, response.error_message) = (code.code(), Some(message.into()));
+    }
+    Response::UpdateTopologyDescription(response)
 }
 
 /// Builds a JoinGroup error response. The protocol name is not nullable before version 7.

@@ -56,6 +56,16 @@ pub trait Topics: std::fmt::Debug + Send + Sync {
     fn streams_initial_rebalance_delay_ms(&self, _group: &str) -> i32 {
         3_000
     }
+
+    /// `streams.rack.aware.assignment.tags` of a group.
+    fn streams_rack_aware_tags(&self, _group: &str) -> Vec<&str> {
+        Vec::new()
+    }
+
+    /// Whether every node that could take over a streams group knows its static members.
+    fn supports_static_streams_members(&self) -> bool {
+        true
+    }
 }
 
 /// Hashes topic names, IDs and partition counts with FNV-1a. Returns 0 if none of the topics exist.

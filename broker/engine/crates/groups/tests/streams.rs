@@ -16,6 +16,7 @@ use headrace_wire::messages::streams_group_heartbeat::{
     CopartitionGroup, StreamsGroupHeartbeatResponseTaskIds as AssignedTasks, Subtopology, TaskIds,
     TopicInfo, Topology,
 };
+use headrace_wire::messages::streams_group_topology_description_update as update;
 use headrace_wire::messages::{
     ConsumerGroupHeartbeatRequest, JoinGroupRequest, StreamsGroupHeartbeatRequest,
     StreamsGroupHeartbeatResponse,
@@ -72,6 +73,7 @@ type TaskSet = BTreeSet<(String, i32)>;
 struct Client {
     id: String,
     process: String,
+    instance: Option<Str>,
     epoch: i32,
     active: TaskSet,
     standby: TaskSet,
@@ -104,6 +106,7 @@ impl Client {
             group_id: GROUP.into(),
             member_id: self.id.as_str().into(),
             member_epoch: self.epoch,
+            instance_id: self.instance.clone(),
             rebalance_timeout_ms: if is_joining { 60_000 } else { -1 },
             topology: is_joining.then(word_count),
             process_id: is_joining.then(|| Str::from(&self.process)),
@@ -135,8 +138,16 @@ impl Client {
         (response.error_code, to_create)
     }
 
+    /// Leaves, temporarily if the member is static, and prepares to join under a new member ID.
+    fn restart(&mut self, harness: &mut Harness, id: &str, process: &str) {
+        self.epoch = if self.instance.is_some() { -2 } else { -1 };
+        harness.heartbeat(self.request());
+        (self.id, self.process) = (id.to_owned(), process.to_owned());
+        self.reset();
+    }
+
     fn reset(&mut self) {
-        *self = Client::new(&self.id, &self.process);
+        *self = Client { instance: self.instance.take(), ..Client::new(&self.id, &self.process) };
     }
 }
 
@@ -299,7 +310,7 @@ fn invalid_heartbeats_are_rejected() {
     client.heartbeat(&mut harness);
     type Change = fn(&mut StreamsGroupHeartbeatRequest);
     let cases: [(Change, ErrorCode); 9] = [
-        (|r| r.instance_id = Some("i".into()), ErrorCode::InvalidRequest),
+        (|r| r.instance_id = Some("i".into()), ErrorCode::UnknownMemberId),
         (|r| r.member_id = "".into(), ErrorCode::InvalidRequest),
         (|r| r.warmup_tasks = None, ErrorCode::InvalidRequest),
         (|r| r.topology = Some(word_count()), ErrorCode::InvalidRequest),
@@ -414,6 +425,68 @@ fn shutdown_status_lasts_until_group_is_empty() {
     assert!(fresh.statuses.is_empty());
 }
 
+#[test]
+fn static_member_keeps_its_tasks_until_its_session_expires() {
+    let mut harness = ready();
+    let fixed = Client { instance: Some("i".into()), ..Client::new("a", "p") };
+    let mut clients = [fixed, Client::new("b", "q")];
+    assert_converges(&mut harness, &mut clients);
+    let (tasks, epoch) = (clients[0].active.clone(), harness.describe().group_epoch);
+    let mut twin = Client { instance: Some("i".into()), ..Client::new("twin", "p") };
+    assert_eq!(twin.heartbeat(&mut harness).0, ErrorCode::UnreleasedInstanceId.code());
+    let mut predecessor = clients[0].clone();
+    clients[0].restart(&mut harness, "a2", "p");
+    harness.fail_over();
+    clients.iter_mut().rev().for_each(|client| assert_eq!(client.heartbeat(&mut harness).0, 0));
+    assert_eq!((&clients[0].active, harness.describe().group_epoch), (&tasks, epoch));
+    assert_eq!(predecessor.heartbeat(&mut harness).0, ErrorCode::FencedInstanceId.code());
+    clients[0].restart(&mut harness, "a3", "p");
+    assert_converges(&mut harness, &mut clients[1..]);
+}
+
+#[test]
+fn description_is_requested_until_stored_and_again_after_a_failover() {
+    let mut harness = ready();
+    let mut client = Client::new("m", "p");
+    client.heartbeat(&mut harness);
+    let is_requested = |harness: &mut Harness| match harness
+        .send(1, Request::StreamsHeartbeat(client.request()))
+    {
+        Response::StreamsHeartbeat(response, _) if response.error_code == 0 => {
+            response.topology_description_required
+        }
+        other => panic!("unexpected response: {other:?}"),
+    };
+    let push = |harness: &mut Harness, subtopologies: usize| {
+        let subtopology = update::TopologyDescriptionSubtopology {
+            subtopology_id: "x".repeat(1_000).into(),
+            nodes: Vec::new(),
+        };
+        let mut request = update::StreamsGroupTopologyDescriptionUpdateRequest {
+            group_id: GROUP.into(),
+            member_id: "m".into(),
+            ..Default::default()
+        };
+        request.topology_description.subtopologies = vec![subtopology; subtopologies];
+        match harness.send(0, Request::UpdateTopologyDescription(request)) {
+            Response::UpdateTopologyDescription(response) => response.error_code,
+            other => panic!("unexpected response: {other:?}"),
+        }
+    };
+    assert!(is_requested(&mut harness) && !is_requested(&mut harness));
+    harness.sleep(30_000);
+    assert!(is_requested(&mut harness), "the first request was not answered");
+    assert_eq!(push(&mut harness, 2), 0);
+    harness.sleep(30_000);
+    assert!(!is_requested(&mut harness));
+    assert_eq!(harness.describe().topology_description.expect("stored").subtopologies.len(), 2);
+    harness.fail_over();
+    assert!(is_requested(&mut harness));
+    assert_eq!(push(&mut harness, 2_000), ErrorCode::StreamsTopologyDescriptionUpdateFailed.code());
+    harness.sleep(30_000);
+    assert!(!is_requested(&mut harness), "it would be too large again");
+}
+
 /// Checks that no task is active on two clients.
 fn check_single_owner(clients: &[Client], seed: u64) {
     let mut held = TaskSet::new();
@@ -434,7 +507,8 @@ fn random_schedules_preserve_invariants() {
             match rng.below(10) {
                 0 if clients.len() < 5 => {
                     let process = format!("p{}", rng.below(3));
-                    clients.push(Client::new(&format!("m{step}"), &process));
+                    let instance = Some(Str::from(format!("i{step}"))).filter(|_| step % 2 == 0);
+                    clients.push(Client { instance, ..Client::new(&format!("m{step}"), &process) });
                 }
                 1 if !clients.is_empty() => {
                     let leaving = clients.swap_remove(rng.below(clients.len()));
@@ -447,6 +521,11 @@ fn random_schedules_preserve_invariants() {
                     harness.heartbeat(request);
                 }
                 2 => harness.fail_over(),
+                5 if !clients.is_empty() && harness.outcome.is_ok() => {
+                    let index = rng.below(clients.len());
+                    let process = format!("p{}", rng.below(3));
+                    clients[index].restart(&mut harness, &format!("m{step}"), &process);
+                }
                 3 => harness.outcome = Err(WriteError::NotAvailable),
                 4 => {
                     harness.cluster.standbys = rng.below(3) as i32;

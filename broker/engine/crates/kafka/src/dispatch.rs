@@ -475,6 +475,9 @@ fn decode_admin(cx: RequestContext, body: &mut Reader) -> Decoded {
         ApiKey::ListConfigResources => simple(cx, body, handlers::configs::list_config_resources),
         ApiKey::StreamsGroupHeartbeat => simple(cx, body, handlers::streams_groups::heartbeat),
         ApiKey::StreamsGroupDescribe => simple(cx, body, handlers::streams_groups::describe),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+            simple(cx, body, handlers::streams_groups::update_description)
+        }
         ApiKey::DescribeTopicPartitions => {
             simple(cx, body, handlers::topic_partitions::describe_topic_partitions)
         }

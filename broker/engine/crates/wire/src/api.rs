@@ -95,11 +95,12 @@ pub const SERVED: &[ServedApi] = &[
     served(ApiKey::WriteShareGroupState, 0, 1),
     served(ApiKey::DeleteShareGroupState, 0, 0),
     served(ApiKey::ReadShareGroupStateSummary, 0, 1),
-    served(ApiKey::StreamsGroupHeartbeat, 0, 0),
-    served(ApiKey::StreamsGroupDescribe, 0, 0),
+    served(ApiKey::StreamsGroupHeartbeat, 0, 1),
+    served(ApiKey::StreamsGroupDescribe, 0, 1),
     served(ApiKey::DescribeShareGroupOffsets, 0, 1),
     served(ApiKey::AlterShareGroupOffsets, 0, 0),
     served(ApiKey::DeleteShareGroupOffsets, 0, 0),
+    served(ApiKey::StreamsGroupTopologyDescriptionUpdate, 0, 0),
     served(ApiKey::UnregisterController, 0, 0),
 ];
 

@@ -60,11 +60,15 @@ const NEW_IN_2: &[&str] = &[
 
 /// Keys introduced at level 3.
 const NEW_IN_3: &[&str] = &[
+    "group.streams.assignors",
+    "group.streams.rack.aware.assignment.tags",
     "log.remote.copy.lag.bytes",
     "log.remote.copy.lag.ms",
     "max.decompressed.message.bytes",
     "remote.copy.lag.bytes",
     "remote.copy.lag.ms",
+    "streams.assignor.name",
+    "streams.rack.aware.assignment.tags",
 ];
 
 /// Keys restricted to their default at level 1, in addition to all keys that have no effect.

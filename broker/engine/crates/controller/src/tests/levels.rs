@@ -101,6 +101,7 @@ fn keys_of_kafka_4_4_need_level_3() {
     for (scope, key, value) in [
         (Scope::Topic, "remote.copy.lag.ms", "5"),
         (Scope::Cluster, "log.remote.copy.lag.bytes", "5"),
+        (Scope::Group, "streams.rack.aware.assignment.tags", "zone"),
     ] {
         assert!(scope.check(2, key, value).is_err(), "{key}");
         assert!(scope.check(3, key, value).is_ok(), "{key}");

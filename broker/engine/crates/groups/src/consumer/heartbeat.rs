@@ -204,7 +204,7 @@ impl ConsumerGroup {
     ) -> Result<Member, Rejection> {
         match self.state.static_member(instance) {
             None if epoch == 0 => Ok(Member::default()),
-            None => Err(unknown_instance(instance)),
+            None => Err(Rejection::unknown_instance(instance)),
             Some((owner_id, member)) if epoch == 0 => {
                 if member.current.epoch == STATIC_LEAVE_EPOCH || member.is_classic() {
                     return Ok(self.take_over(&owner_id, id, &member));
@@ -256,7 +256,8 @@ impl ConsumerGroup {
                 .ok_or_else(|| Rejection::unknown_member(ctx.group_id, id))?,
             Some(instance) => {
                 let existing = self.state.static_member(instance);
-                let (owner_id, member) = existing.ok_or_else(|| unknown_instance(instance))?;
+                let (owner_id, member) =
+                    existing.ok_or_else(|| Rejection::unknown_instance(instance))?;
                 check_instance(&owner_id, id, instance)?;
                 member
             }
@@ -338,17 +339,11 @@ fn check_epoch(
     }
 }
 
-fn unknown_instance(instance: &str) -> Rejection {
-    Rejection(ErrorCode::UnknownMemberId, format!("Instance id {instance} is unknown."))
-}
-
 fn check_instance(owner_id: &str, id: &str, instance: &str) -> Result<(), Rejection> {
     if owner_id == id {
         return Ok(());
     }
-    let message =
-        format!("Static member {id} with instance id {instance} was fenced by member {owner_id}.");
-    Err(Rejection(ErrorCode::FencedInstanceId, message))
+    Err(Rejection::fenced_instance(owner_id, id, instance))
 }
 
 fn assignment(current: &CurrentAssignment) -> Assignment {

@@ -76,8 +76,9 @@ impl Coordinator {
     }
 
     pub(super) fn describe_streams(&mut self, now_ms: i64, caller: &GroupRequestContext, id: &str) {
-        let described = match self.groups.get(id).and_then(Group::streams_state) {
-            Some(state) => state.describe(self.context.view(id, now_ms)),
+        let hosted = self.groups.get(id).and_then(|group| group.streams.as_ref());
+        let described = match hosted.and_then(|h| h.describe(self.context.view(id, now_ms))) {
+            Some(described) => described,
             None => streams_group_describe::DescribedGroup {
                 group_id: id.into(),
                 error_code: ErrorCode::GroupIdNotFound.code(),

@@ -189,6 +189,9 @@ impl Coordinator {
             Request::ConsumerHeartbeat(_) => self.consumer_request(now_ms, caller, request),
             Request::DescribeStreams(group) => self.describe_streams(now_ms, &caller, &group),
             Request::StreamsHeartbeat(_) => self.streams_request(now_ms, caller, request),
+            Request::UpdateTopologyDescription(request) => {
+                self.update_description(now_ms, &caller, &request)
+            }
         }
     }
 

@@ -2,7 +2,9 @@
 
 use std::sync::Arc;
 
-use headrace_wire::messages::StreamsGroupHeartbeatRequest;
+use headrace_wire::messages::{
+    StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
+};
 use headrace_wire::ErrorCode;
 
 use super::completion::Batch;
@@ -13,9 +15,9 @@ use crate::modern::QueuedRequest;
 use crate::record::{tombstone, Record};
 use crate::records::group_key;
 use crate::rejection::Rejection;
-use crate::responses::streams_heartbeat_error;
+use crate::responses::{description_update, streams_heartbeat_error};
 use crate::streams::heartbeat::check;
-use crate::streams::{StreamsGroup, STREAMS};
+use crate::streams::{description, StreamsGroup, STREAMS};
 
 impl Coordinator {
     /// Returns whether a request could delete or convert a streams group.
@@ -43,6 +45,22 @@ impl Coordinator {
         let hosted = self.group_or_create(&id, now_ms).streams.get_or_insert_default();
         hosted.waiting.push_back((caller, request));
         self.serve_streams(now_ms, &id, tombstones);
+    }
+
+    pub(super) fn update_description(
+        &mut self,
+        now_ms: i64,
+        caller: &GroupRequestContext,
+        request: &StreamsGroupTopologyDescriptionUpdateRequest,
+    ) {
+        let id: &str = &request.group_id;
+        let outcome = description::check(request).and_then(|()| {
+            let group = self.groups.get_mut(id).ok_or_else(|| Rejection::group_not_found(id))?;
+            let hosted = group.streams.as_mut();
+            let hosted = hosted.ok_or_else(|| Rejection::wrong_group_type(id, STREAMS))?;
+            hosted.update_description(self.context.view(id, now_ms), request)
+        });
+        self.context.reply(caller.token, description_update(outcome));
     }
 
     /// Checks that the group is, or can become, a streams group. Returns the tombstone to write

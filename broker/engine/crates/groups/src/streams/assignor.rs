@@ -2,7 +2,7 @@
 //!
 //! An active task stays with its previous owner if the quota allows. Otherwise it goes to a
 //! previous standby or, failing that, to the least loaded member. Standbys go to processes that do
-//! not already host the task.
+//! not already host the task, preferring those whose rack-aware tags differ from its other hosts'.
 
 use std::collections::BTreeMap;
 
@@ -12,6 +12,8 @@ use super::tasks::{add_task, contains_task, Tasks};
 #[derive(Clone, Debug)]
 pub(crate) struct MemberSpec {
     pub(crate) process_id: String,
+    /// The member's value for each rack-aware tag.
+    pub(crate) tags: Vec<Option<String>>,
     pub(crate) previous: Tasks,
 }
 
@@ -91,8 +93,10 @@ impl<'a> AssignmentBuilder<'a> {
         let quota = total.div_ceil(self.candidates.len());
         for _ in 0..replicas {
             for &(partition, id) in tasks {
-                let is_eligible = |member: &str| !self.process_hosts_task(member, id, partition);
-                let candidates = self.candidates;
+                let (candidates, hosts) = (self.candidates, self.hosts(id, partition));
+                let spread = |member: &str| candidates[member].spread_from(&hosts);
+                let widest = candidates.keys().filter_map(|member| spread(member)).max();
+                let is_eligible = |member: &str| widest.is_some() && spread(member) == widest;
                 let kept = candidates.iter().find(|(member, candidate)| {
                     contains_task(&candidate.previous.standby, id, partition)
                         && self.standby[member.as_str()] < quota
@@ -142,13 +146,27 @@ impl<'a> AssignmentBuilder<'a> {
         best.map(|(member, _)| member.as_str())
     }
 
-    fn process_hosts_task(&self, member: &str, id: &str, partition: i32) -> bool {
-        let process = &self.candidates[member].process_id;
-        self.targets.iter().any(|(other, tasks)| {
-            let hosts_task = contains_task(&tasks.active, id, partition)
-                || contains_task(&tasks.standby, id, partition);
-            hosts_task && self.candidates[*other].process_id == *process
-        })
+    /// Returns the members that have the task, as active or standby.
+    fn hosts(&self, id: &str, partition: i32) -> Vec<&'a MemberSpec> {
+        let hosts = self.targets.iter().filter(|(_, tasks)| {
+            contains_task(&tasks.active, id, partition)
+                || contains_task(&tasks.standby, id, partition)
+        });
+        hosts.map(|(member, _)| &self.candidates[*member]).collect()
+    }
+}
+
+impl MemberSpec {
+    /// Returns the number of tags in which this member differs from all `hosts`, or `None` if it
+    /// shares a process with one.
+    fn spread_from(&self, hosts: &[&MemberSpec]) -> Option<usize> {
+        if hosts.iter().any(|host| host.process_id == self.process_id) {
+            return None;
+        }
+        let differs = |(index, value): &(usize, &Option<String>)| {
+            value.is_some() && hosts.iter().all(|host| host.tags.get(*index) != Some(value))
+        };
+        Some(self.tags.iter().enumerate().filter(differs).count())
     }
 }
 
@@ -166,7 +184,7 @@ mod tests {
     fn new_members(members: &[(&str, &str)]) -> BTreeMap<String, MemberSpec> {
         let candidate = |&(id, process): &(&str, &str)| {
             let process_id = process.to_owned();
-            (id.to_owned(), MemberSpec { process_id, previous: Tasks::default() })
+            (id.to_owned(), MemberSpec { process_id, tags: Vec::new(), previous: Tasks::default() })
         };
         members.iter().map(candidate).collect()
     }
@@ -239,6 +257,23 @@ mod tests {
             after.values().all(|tasks| tasks.standby.is_empty()),
             "standbys need two processes"
         );
+    }
+
+    #[test]
+    fn standbys_run_in_another_zone() {
+        let mut members = new_members(&[("a", "p"), ("b", "q"), ("c", "r"), ("d", "s")]);
+        for (member, zone) in members.values_mut().zip(["east", "east", "west", "west"]) {
+            member.tags = vec![Some(zone.to_owned())];
+        }
+        let assignment = assign(&members, &specs(&[("0", 8, true)]), 1);
+        for partition in 0..8 {
+            let hosts = assignment.iter().filter(|(_, tasks)| {
+                [&tasks.active, &tasks.standby].iter().any(|ids| contains_task(ids, "0", partition))
+            });
+            let zones: Vec<_> = hosts.map(|(id, _)| &members[id].tags).collect();
+            assert!(zones.len() == 2 && zones[0] != zones[1], "task {partition}: {zones:?}");
+        }
+        assert_eq!(loads(&assignment), [(2, 2); 4]);
     }
 
     #[test]

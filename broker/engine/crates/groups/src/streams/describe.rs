@@ -2,36 +2,66 @@
 
 use headrace_wire::messages::streams_group_describe::{
     Assignment, DescribedGroup, Endpoint, KeyValue, Member as DescribedMember, Subtopology,
-    TaskIds as DescribedTaskIds, TopicInfo, Topology,
+    TaskIds as DescribedTaskIds, TaskOffset, TopicInfo, Topology,
 };
 use headrace_wire::messages::streams_group_topology_record as persisted;
 use headrace_wire::messages::StreamsGroupTopologyValue;
 use headrace_wire::Str;
 
+use super::description::Description;
 use super::member::Member;
-use super::tasks::{TaskIds, Tasks};
+use super::tasks::{TaskIds, TaskOffsets, Tasks};
 use super::topology::{configure, ConfiguredTopology};
-use super::StreamsState;
+use super::StreamsGroup;
 use crate::modern::GroupContext;
 
-impl StreamsState {
-    pub(crate) fn describe(&self, ctx: GroupContext) -> DescribedGroup {
-        let members =
-            self.members.iter().map(|(id, member)| describe_member(id, member, &self.target(id)));
-        DescribedGroup {
+/// The name of the only assignor (KIP-1357).
+const ASSIGNOR: &str = "sticky";
+/// Topology description statuses.
+const NOT_STORED: i8 = 1;
+const AVAILABLE: i8 = 3;
+
+impl StreamsGroup {
+    /// Describes the durable state, if any, always with the topology description.
+    pub(crate) fn describe(&self, ctx: GroupContext) -> Option<DescribedGroup> {
+        let state = self.durable()?;
+        let members = state.members.iter().map(|(id, member)| {
+            let reported = self.local.task_offsets.get(id);
+            let [task_offsets, task_end_offsets] =
+                reported.map(|both| both.each_ref().map(describe_offsets)).unwrap_or_default();
+            let member = describe_member(id, member, &state.target(id));
+            DescribedMember { task_offsets, task_end_offsets, ..member }
+        });
+        let (topology_description, topology_description_status) = match &self.local.description {
+            Description::Stored(description) => (Some(description.clone()), AVAILABLE),
+            _ => (None, NOT_STORED),
+        };
+        Some(DescribedGroup {
             group_id: ctx.group_id.into(),
-            group_state: self.name().into(),
-            group_epoch: self.epoch,
-            assignment_epoch: self.target_epoch,
-            topology: self
+            group_state: state.name().into(),
+            group_epoch: state.epoch,
+            assignment_epoch: state.target_epoch,
+            topology: state
                 .protocol
                 .topology
                 .as_ref()
                 .map(|topology| describe_topology(topology, ctx)),
             members: members.collect(),
+            topology_description,
+            topology_description_status,
+            assignor_name: Some(ASSIGNOR.into()),
             ..Default::default()
-        }
+        })
     }
+}
+
+fn describe_offsets(offsets: &TaskOffsets) -> Vec<TaskOffset> {
+    let entries = offsets.iter().map(|((id, partition), offset)| TaskOffset {
+        subtopology_id: id.into(),
+        partition: *partition,
+        offset: *offset,
+    });
+    entries.collect()
 }
 
 fn describe_member(id: &str, member: &Member, target: &Tasks) -> DescribedMember {
@@ -40,6 +70,7 @@ fn describe_member(id: &str, member: &Member, target: &Tasks) -> DescribedMember
     DescribedMember {
         member_id: id.into(),
         member_epoch: member.current.epoch,
+        instance_id: profile.instance_id.as_ref().map(Str::from),
         rack_id: profile.rack_id.as_ref().map(Str::from),
         client_id: (&profile.client_id).into(),
         client_host: (&profile.client_host).into(),

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use headrace_wire::messages::streams_group_heartbeat::{
-    EndpointToPartitions, StreamsGroupHeartbeatResponseEndpoint,
-    StreamsGroupHeartbeatResponseTaskIds as ResponseTaskIds, TaskIds as RequestTaskIds,
+    EndpointToPartitions, Status as MemberStatus, StreamsGroupHeartbeatResponseEndpoint,
+    StreamsGroupHeartbeatResponseTaskIds as ResponseTaskIds, TaskIds as RequestTaskIds, TaskOffset,
     TopicPartition, Topology,
 };
 use headrace_wire::messages::streams_group_topology_record as persisted;
@@ -18,11 +18,20 @@ use super::member::{CurrentAssignment, Member, MemberMetadata};
 use super::reconcile::Reconciler;
 use super::tasks::{iter_tasks, TaskIds, Tasks};
 use super::topology::{sources_of, ConfiguredTopology, Status};
-use super::{AssignmentInputs, StreamsGroup, StreamsState, STANDBY_REPLICAS, STREAMS};
+use super::{
+    AssignmentInputs, StreamsGroup, StreamsState, RACK_AWARE_TAGS, STANDBY_REPLICAS, STREAMS,
+};
 use crate::api::{GroupRequestContext, Response};
 use crate::config::MAX_NAME_BYTES;
 use crate::modern::{GroupContext, LEAVE_EPOCH, STATIC_LEAVE_EPOCH};
 use crate::rejection::{invalid, Rejection};
+
+/// The first version with topology descriptions and the status for missing client tags.
+const DESCRIPTIONS_FROM: i16 = 1;
+/// How often members report their task offsets, and the lag at which they consider a task caught
+/// up. Apache Kafka has the same values and no public settings for them.
+const TASK_OFFSET_INTERVAL_MS: i32 = 60_000;
+const ACCEPTABLE_RECOVERY_LAG: i64 = 10_000;
 
 /// Performs the validation that does not depend on group state.
 pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
@@ -33,23 +42,28 @@ pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Reject
     if request.group_id.trim().is_empty() {
         return invalid("GroupId can't be empty.");
     }
+    if request.instance_id.as_deref().is_some_and(str::is_empty) {
+        return invalid("InstanceId can't be empty.");
+    }
     if request.rack_id.as_deref().is_some_and(str::is_empty) {
         return invalid("RackId can't be empty.");
     }
     check_lengths(request)?;
     match request.member_epoch {
         0 => check_join(request)?,
-        STATIC_LEAVE_EPOCH => return invalid("InstanceId can't be null."),
+        STATIC_LEAVE_EPOCH if request.instance_id.is_none() => {
+            return invalid("InstanceId can't be null.")
+        }
         ..STATIC_LEAVE_EPOCH => {
             let epoch = request.member_epoch;
             return invalid(format!(
                 "MemberEpoch is {epoch}, but must be greater than or equal to -2."
             ));
         }
-        LEAVE_EPOCH | 1.. if request.topology.is_some() => {
+        STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. if request.topology.is_some() => {
             return invalid("Topology can only be provided when (re-)joining.");
         }
-        LEAVE_EPOCH | 1.. => {}
+        STATIC_LEAVE_EPOCH | LEAVE_EPOCH | 1.. => {}
     }
     let reported = [&request.active_tasks, &request.standby_tasks, &request.warmup_tasks];
     let reported = reported.iter().filter(|tasks| tasks.is_some()).count();
@@ -61,18 +75,6 @@ pub(crate) fn check(request: &StreamsGroupHeartbeatRequest) -> Result<(), Reject
 
 /// Rejects protocol features that Apache Kafka does not support yet either.
 fn check_supported(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
-    if request.instance_id.is_some() {
-        return invalid("Static membership is not yet supported.");
-    }
-    if request.task_offsets.is_some() {
-        return invalid("TaskOffsets are not supported yet.");
-    }
-    if request.task_end_offsets.is_some() {
-        return invalid("TaskEndOffsets are not supported yet.");
-    }
-    if request.warmup_tasks.as_ref().is_some_and(|tasks| !tasks.is_empty()) {
-        return invalid("WarmupTasks are not supported yet.");
-    }
     let subtopologies = request.topology.iter().flat_map(|topology| &topology.subtopologies);
     if subtopologies.into_iter().any(|s| !s.source_topic_regex.is_empty()) {
         return invalid("Regular expressions for source topics are not supported yet.");
@@ -85,7 +87,8 @@ fn check_lengths(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection
     let tags = request.client_tags.iter().flatten().flat_map(|tag| [&tag.key, &tag.value]);
     let endpoint = request.user_endpoint.iter().map(|endpoint| &endpoint.host);
     let ids = [&request.member_id, &request.group_id];
-    let names = request.rack_id.iter().chain(&request.process_id).chain(ids);
+    let names =
+        request.rack_id.iter().chain(&request.instance_id).chain(&request.process_id).chain(ids);
     match names.chain(tags).chain(endpoint).any(|name| name.len() > MAX_NAME_BYTES) {
         true => invalid("An ID, client tag or endpoint host is too long."),
         false => Ok(()),
@@ -103,6 +106,9 @@ fn check_join(request: &StreamsGroupHeartbeatRequest) -> Result<(), Rejection> {
     }
     if non_empty(&request.standby_tasks) {
         return invalid("StandbyTasks must be empty when (re-)joining.");
+    }
+    if non_empty(&request.warmup_tasks) {
+        return invalid("WarmupTasks must be empty when (re-)joining.");
     }
     let Some(topology) = &request.topology else {
         return invalid("Topology must be non-null when (re-)joining.");
@@ -125,7 +131,14 @@ impl StreamsGroup {
         request: &StreamsGroupHeartbeatRequest,
     ) -> Result<Response, Rejection> {
         let id: &str = &request.member_id;
-        if request.member_epoch == LEAVE_EPOCH {
+        match request.instance_id.as_deref() {
+            Some(instance) if request.member_epoch == 0 => {
+                self.claim_instance(ctx, id, instance)?
+            }
+            Some(instance) => self.check_instance(id, instance)?,
+            None => {}
+        }
+        if matches!(request.member_epoch, LEAVE_EPOCH | STATIC_LEAVE_EPOCH) {
             return self
                 .leave(ctx, request)
                 .map(|response| Response::StreamsHeartbeat(response, Vec::new()));
@@ -136,7 +149,8 @@ impl StreamsGroup {
         update(&mut member.profile, caller, request);
         let mut statuses = Vec::new();
         let was_empty = self.state.members.is_empty();
-        let changed = !self.state.members.contains_key(id) || previous.profile != member.profile;
+        let changed = !self.state.members.contains_key(id)
+            || member.profile.needs_rebalance(&previous.profile);
         self.put(id, member);
         self.register_topology(request)?;
         let group_epoch =
@@ -150,8 +164,9 @@ impl StreamsGroup {
         }
         let configured = self.configure(ctx)?;
         if let (Some(owned), true) = (&owned, configured.is_ready()) {
-            check_tasks(&configured, owned)?;
+            check_tasks(&configured, owned, request)?;
         }
+        self.record_task_offsets(request, &configured);
         self.update_group_epoch(ctx, &configured, changed);
         if was_empty {
             self.start_initial_delay(ctx);
@@ -162,17 +177,27 @@ impl StreamsGroup {
         if request.shutdown_application {
             self.local.shutdown_by = Some(id.to_owned());
         }
-        statuses
-            .extend(configured.problem.iter().map(|(status, message)| status.with_detail(message)));
-        statuses.extend(self.local.shutdown_by.iter().map(|requester| {
+        statuses.extend(self.group_statuses(&configured));
+        let mut response = self.respond(ctx, request, &previous.current, &configured);
+        if caller.version >= DESCRIPTIONS_FROM {
+            statuses.extend(missing_tags(ctx, &self.state.members[id].profile));
+            response.topology_description_required =
+                member_epoch == group_epoch && self.local.description.request(ctx.now_ms);
+        }
+        response.status = Some(statuses);
+        Ok(Response::StreamsHeartbeat(response, configured.missing.clone()))
+    }
+
+    /// Returns the statuses that apply to every member.
+    fn group_statuses(&self, configured: &ConfiguredTopology) -> Vec<MemberStatus> {
+        let problem = configured.problem.iter().map(|(status, text)| status.with_detail(text));
+        let shutdown = self.local.shutdown_by.iter().map(|requester| {
             Status::ShutdownApplication.with_detail(format!(
                 "Streams group member {requester} encountered a fatal error and requested a \
                  shutdown for the entire application."
             ))
-        }));
-        let mut response = self.respond(ctx, request, &previous.current, &configured);
-        response.status = Some(statuses);
-        Ok(Response::StreamsHeartbeat(response, configured.missing.clone()))
+        });
+        problem.chain(shutdown).collect()
     }
 
     /// Validates and returns the existing member, or returns a new one on join.
@@ -195,6 +220,26 @@ impl StreamsGroup {
         match current.accepts_epoch(epoch, || owned.is_some_and(|o| current.assigned.covers(o))) {
             true => Ok((**member).clone()),
             false => Err(Rejection::fenced_epoch(STREAMS, "tasks", epoch, current.epoch)),
+        }
+    }
+
+    /// Keeps the reported offsets of the topology's tasks, for describe requests.
+    fn record_task_offsets(
+        &mut self,
+        request: &StreamsGroupHeartbeatRequest,
+        configured: &ConfiguredTopology,
+    ) {
+        let exists = |task: &&TaskOffset| {
+            let spec = configured.specs.as_ref().and_then(|specs| specs.get(&*task.subtopology_id));
+            spec.is_some_and(|spec| (0..spec.tasks).contains(&task.partition))
+        };
+        let reported = [&request.task_offsets, &request.task_end_offsets];
+        for (index, tasks) in reported.into_iter().enumerate() {
+            let Some(tasks) = tasks else { continue };
+            let offsets = tasks.iter().filter(exists);
+            let offsets = offsets.map(|t| ((t.subtopology_id.to_string(), t.partition), t.offset));
+            let stored = self.local.task_offsets.entry(request.member_id.to_string()).or_default();
+            stored[index] = offsets.collect();
         }
     }
 
@@ -228,10 +273,14 @@ impl StreamsGroup {
         let hash = self.state.hash(ctx.topics);
         let epoch = self.state.protocol.topology.as_ref().map(|topology| topology.epoch);
         let replicas = ctx.topics.streams_num_standby_replicas(ctx.group_id);
-        let inputs = AssignmentInputs {
+        let mut inputs = AssignmentInputs {
             validated_epoch: epoch.filter(|_| configured.is_ready()).unwrap_or(-1),
             settings: BTreeMap::from([(STANDBY_REPLICAS.to_owned(), replicas.to_string())]),
         };
+        let tags = ctx.topics.streams_rack_aware_tags(ctx.group_id);
+        if !tags.is_empty() {
+            inputs.settings.insert(RACK_AWARE_TAGS.to_owned(), tags.join(","));
+        }
         if changed || hash != self.state.metadata_hash || inputs != self.state.protocol.inputs {
             let state = self.edit();
             (state.metadata_hash, state.protocol.inputs) = (hash, inputs);
@@ -253,7 +302,7 @@ impl StreamsGroup {
         &mut self,
         ctx: GroupContext,
         configured: &ConfiguredTopology,
-    ) -> Option<headrace_wire::messages::streams_group_heartbeat::Status> {
+    ) -> Option<MemberStatus> {
         if !self.state.needs_targets() {
             return None;
         }
@@ -293,6 +342,8 @@ impl StreamsGroup {
             member_id: request.member_id.clone(),
             member_epoch: member.current.epoch,
             heartbeat_interval_ms: ctx.topics.streams_heartbeat_interval_ms(ctx.group_id),
+            task_offset_interval_ms: TASK_OFFSET_INTERVAL_MS,
+            acceptable_recovery_lag: ACCEPTABLE_RECOVERY_LAG,
             ..Default::default()
         };
         if request.member_epoch == 0 || tasks != previous.assigned.tasks() {
@@ -322,7 +373,10 @@ impl StreamsGroup {
         if request.shutdown_application {
             self.local.shutdown_by = Some(id.to_owned());
         }
-        self.remove(id);
+        match request.member_epoch {
+            STATIC_LEAVE_EPOCH => self.leave_temporarily(ctx, id),
+            _ => self.remove(id),
+        }
         Ok(StreamsGroupHeartbeatResponse {
             member_id: request.member_id.clone(),
             member_epoch: request.member_epoch,
@@ -369,10 +423,28 @@ impl StreamsState {
     }
 }
 
+fn missing_tags(ctx: GroupContext, profile: &MemberMetadata) -> Option<MemberStatus> {
+    let mut keys = ctx.topics.streams_rack_aware_tags(ctx.group_id);
+    keys.retain(|key| !profile.tags.contains_key(*key));
+    (!keys.is_empty()).then(|| {
+        Status::MissingClientTags.with_detail(format!(
+            "Rack-aware standby assignment needs the client tags [{}]; set client.tag.<key>.",
+            keys.join(", ")
+        ))
+    })
+}
+
 /// Checks that the reported tasks exist in the topology.
-fn check_tasks(configured: &ConfiguredTopology, owned: &Tasks) -> Result<(), Rejection> {
+fn check_tasks(
+    configured: &ConfiguredTopology,
+    owned: &Tasks,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), Rejection> {
     let Some(specs) = &configured.specs else { return Ok(()) };
-    for (id, partition) in iter_tasks(&owned.active).chain(iter_tasks(&owned.standby)) {
+    let warmup = request.warmup_tasks.iter().flatten();
+    let warmup = warmup.flat_map(|ids| ids.partitions.iter().map(|p| (&*ids.subtopology_id, *p)));
+    for (id, partition) in iter_tasks(&owned.active).chain(iter_tasks(&owned.standby)).chain(warmup)
+    {
         match specs.get(id) {
             None => return invalid(format!("Subtopology {id} does not exist in the topology.")),
             Some(spec) if !(0..spec.tasks).contains(&partition) => {
@@ -389,6 +461,9 @@ fn update(
     caller: &GroupRequestContext,
     request: &StreamsGroupHeartbeatRequest,
 ) {
+    if let Some(instance) = &request.instance_id {
+        profile.instance_id = Some(instance.to_string());
+    }
     if let Some(rack) = &request.rack_id {
         profile.rack_id = Some(rack.to_string());
     }

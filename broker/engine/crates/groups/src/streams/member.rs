@@ -11,6 +11,8 @@ pub(crate) type CurrentAssignment = modern::CurrentAssignment<Streams>;
 
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct MemberMetadata {
+    /// `group.instance.id` of a static member.
+    pub(crate) instance_id: Option<String>,
     pub(crate) rack_id: Option<String>,
     pub(crate) client_id: String,
     pub(crate) client_host: String,
@@ -21,6 +23,25 @@ pub(crate) struct MemberMetadata {
     /// The host and port for interactive queries.
     pub(crate) endpoint: Option<(String, u16)>,
     pub(crate) tags: BTreeMap<String, String>,
+}
+
+impl MemberMetadata {
+    /// Returns whether a change from `previous` needs a new assignment. A static member that only
+    /// restarts, possibly on another host, does not.
+    pub(crate) fn needs_rebalance(&self, previous: &Self) -> bool {
+        match self.instance_id {
+            None => self != previous,
+            Some(_) => {
+                (self.topology_epoch, &self.rack_id, &self.tags, &self.process_id)
+                    != (
+                        previous.topology_epoch,
+                        &previous.rack_id,
+                        &previous.tags,
+                        &previous.process_id,
+                    )
+            }
+        }
+    }
 }
 
 impl Member {

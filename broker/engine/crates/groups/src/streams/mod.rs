@@ -5,7 +5,9 @@
 
 mod assignor;
 mod describe;
+pub(crate) mod description;
 pub(crate) mod heartbeat;
+mod instances;
 mod member;
 mod reconcile;
 mod records;
@@ -28,15 +30,17 @@ use crate::rejection::Rejection;
 use crate::responses::streams_heartbeat_error;
 use crate::topics::{hash, Topics};
 use assignor::{MemberSpec, SubtopologySpec};
+use description::Description;
 use member::{CurrentAssignment, Member, MemberMetadata};
 pub(crate) use records::key_has_name;
-use tasks::{AssignedTasks, Tasks};
+use tasks::{AssignedTasks, TaskOffsets, Tasks};
 use topology::{subtopology_of, ConfiguredTopology};
 
 /// The group type and protocol type.
 pub(crate) const STREAMS: &str = "streams";
-/// The only setting that affects the assignment.
+/// The settings that affect the assignment.
 const STANDBY_REPLICAS: &str = "num.standby.replicas";
+const RACK_AWARE_TAGS: &str = "rack.aware.assignment.tags";
 /// A group's first epoch. Members stay at epoch 1 during the initial rebalance delay.
 const FIRST_EPOCH: i32 = 2;
 
@@ -74,6 +78,9 @@ pub(crate) struct Local {
     shutdown_by: Option<String>,
     /// Bumped when the tasks of a member with an endpoint change.
     endpoint_epoch: i32,
+    description: Description,
+    /// The offsets and end offsets that each member last reported.
+    task_offsets: BTreeMap<String, [TaskOffsets; 2]>,
 }
 
 impl Protocol for Streams {
@@ -161,9 +168,11 @@ impl StreamsState {
     fn compute_targets(&mut self, ctx: GroupContext, configured: &ConfiguredTopology) {
         let empty = BTreeMap::<String, SubtopologySpec>::new();
         let specs = configured.specs.as_ref().filter(|_| configured.is_ready()).unwrap_or(&empty);
+        let keys = ctx.topics.streams_rack_aware_tags(ctx.group_id);
         let candidate = |(id, member): (&String, &Arc<Member>)| {
             let process_id = member.profile.process_id.clone();
-            (id.clone(), MemberSpec { process_id, previous: (*self.target(id)).clone() })
+            let tags = keys.iter().map(|key| member.profile.tags.get(*key).cloned()).collect();
+            (id.clone(), MemberSpec { process_id, tags, previous: (*self.target(id)).clone() })
         };
         let candidates = self.members.iter().map(candidate).collect();
         let replicas = ctx.topics.streams_num_standby_replicas(ctx.group_id);
@@ -207,6 +216,7 @@ impl StreamsGroup {
     /// Removes a member. Its tasks are redistributed on the next heartbeat.
     fn remove(&mut self, id: &str) {
         self.timers.remove(id);
+        self.local.task_offsets.remove(id);
         let state = self.edit();
         if state.members.remove(id).is_none() {
             return;

@@ -140,7 +140,7 @@ impl StreamsState {
 impl MemberMetadata {
     fn to_value(&self) -> StreamsGroupMemberMetadataValue {
         StreamsGroupMemberMetadataValue {
-            instance_id: None,
+            instance_id: self.instance_id.as_ref().map(Str::from),
             rack_id: self.rack_id.as_ref().map(Str::from),
             client_id: (&self.client_id).into(),
             client_host: (&self.client_host).into(),
@@ -162,6 +162,7 @@ impl MemberMetadata {
     fn from_value(value: StreamsGroupMemberMetadataValue) -> Self {
         let tags = value.client_tags.iter();
         MemberMetadata {
+            instance_id: value.instance_id.map(|instance| instance.to_string()),
             rack_id: value.rack_id.map(|rack| rack.to_string()),
             client_id: value.client_id.to_string(),
             client_host: value.client_host.to_string(),

@@ -9,6 +9,9 @@ pub(crate) type TaskIds = BTreeMap<String, BTreeSet<i32>>;
 /// Like [`TaskIds`], with each task's assignment epoch.
 pub(crate) type TaskEpochs = BTreeMap<String, BTreeMap<i32, i32>>;
 
+/// Changelog offsets by subtopology and partition.
+pub(crate) type TaskOffsets = BTreeMap<(String, i32), i64>;
+
 /// A member's target or reported tasks.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct Tasks {

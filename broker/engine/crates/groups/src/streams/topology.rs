@@ -25,6 +25,7 @@ pub(crate) enum Status {
     ShutdownApplication = 4,
     /// The initial rebalance delay is running.
     AssignmentDelayed = 5,
+    MissingClientTags = 6,
 }
 
 impl Status {

@@ -10,7 +10,8 @@ use headrace_wire::messages::streams_group_describe::DescribedGroup;
 use headrace_wire::messages::streams_group_heartbeat::Topology;
 use headrace_wire::messages::{
     StreamsGroupDescribeRequest, StreamsGroupDescribeResponse, StreamsGroupHeartbeatRequest,
-    StreamsGroupHeartbeatResponse,
+    StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
+    StreamsGroupTopologyDescriptionUpdateResponse,
 };
 use headrace_wire::{ErrorCode, Str};
 
@@ -99,6 +100,21 @@ async fn create(cx: &RequestContext, missing: &[CreatableTopic]) -> Vec<String> 
         return vec![format!("Unauthorized to CREATE on topics {}.", rejected.join(", "))];
     }
     create_missing(cx, missing).await
+}
+
+pub(crate) async fn update_description(
+    cx: RequestContext,
+    request: StreamsGroupTopologyDescriptionUpdateRequest,
+) -> StreamsGroupTopologyDescriptionUpdateResponse {
+    if let Err(error) = cx.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+        return StreamsGroupTopologyDescriptionUpdateResponse {
+            error_code: cx.code(error),
+            ..Default::default()
+        };
+    }
+    let response = cx.broker.groups.update_topology_description(cx.caller(), request).await;
+    cx.count_error(response.error_code);
+    response
 }
 
 pub(crate) async fn describe(

@@ -94,6 +94,7 @@ async fn empty_requests(c: &mut Client) -> Vec<ApiKey> {
         .await,
         every_version::<RemoveRaftVoterRequest>(c, empty()).await,
         every_version::<UnregisterBrokerRequest>(c, empty()).await,
+        every_version::<StreamsGroupTopologyDescriptionUpdateRequest>(c, empty()).await,
         every_version::<UnregisterControllerRequest>(c, empty()).await,
         every_version(c, |_| DescribeLogDirsRequest { topics: None }).await,
         every_version(c, |_| ListConfigResourcesRequest::default()).await,
