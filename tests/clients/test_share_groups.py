@@ -7,7 +7,7 @@ import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Consumer, Producer, TopicPartition
 from javatools import JVM, JavaTools
 from records import WAIT_SECONDS, produce
 
@@ -93,6 +93,32 @@ def test_the_share_groups_command(run_tool, dev_cluster, make_topic, group):
     assert "Successful" in run_tool(GROUPS, "--delete-offsets", *target)
     assert "successful" in run_tool(GROUPS, "--delete", "--group", group)
     assert group not in run_tool(GROUPS, "--list").split()
+
+
+def test_rejected_records_reach_the_dead_letter_topic(run_tool, dev_cluster, make_topic, group):
+    """The consumer exits right after its last rejection."""
+    topic, dead_letters = make_topic(partitions=3), f"dlq.{group}"
+    producer = Producer({"bootstrap.servers": dev_cluster.bootstrap})
+    for partition in range(3):
+        producer.produce(topic, f"v{partition}", "key", partition)
+    assert producer.flush(WAIT_SECONDS) == 0
+    prefix = "errors.deadletterqueue"
+    create_args = ("--create", "--topic", dead_letters, "--partitions", "2")
+    run_tool(f"{TOOLS}.TopicCommand", *create_args, "--config", f"{prefix}.group.enable=true")
+    settings = f"{prefix}.topic.name={dead_letters},{prefix}.copy.record.enable=true"
+    run_tool(CONFIGS, "--group", group, "--alter", "--add-config", settings)
+    run_tool(CONSUMER, "--topic", topic, "--group", group, "--max-messages", "3", "--reject")
+    consumer = Consumer({"bootstrap.servers": dev_cluster.bootstrap, "group.id": f"{group}-reader"})
+    try:
+        consumer.assign([TopicPartition(dead_letters, partition, 0) for partition in range(2)])
+        letters = consumer.consume(3, WAIT_SECONDS)
+    finally:
+        consumer.close()
+    sources = [
+        (dict(letter.headers())["__dlq.errors.partition"], letter.partition(), letter.value())
+        for letter in letters
+    ]
+    assert sorted(sources) == [(b"0", 0, b"v0"), (b"1", 1, b"v1"), (b"2", 0, b"v2")]
 
 
 def test_repeatedly_released_records_are_delivered_in_smaller_batches(

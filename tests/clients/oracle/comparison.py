@@ -150,6 +150,9 @@ def batches(data: bytes) -> list[dict[str, Any]]:
             # Transaction markers contain the coordinator's timestamp and epoch.
             first = last = "<time>"
             records = records[:-5] + b"****" + records[-1:]
+        elif b"__dlq.errors." in records:
+            # Dead letters have the broker's timestamp.
+            first = last = "<time>"
         decoded.append(
             {
                 "base_offset": base,

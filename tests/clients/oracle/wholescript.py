@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 import script_admin
 import script_cluster
+import script_dead_letters
 import script_groups
 import script_members
 import script_records
@@ -29,6 +30,7 @@ def script() -> list[Step]:
         *script_groups.steps(),
         *script_members.steps(),
         *script_shares.steps(),
+        *script_dead_letters.steps(),
         *script_transactions.steps(),
         *script_security.steps(),
         *script_cluster.steps(),

@@ -132,7 +132,18 @@ impl Peers {
         topic: &str,
         batch: Bytes,
     ) -> Result<PartitionProduceResponse, PeerError> {
-        let partition = PartitionProduceData { index: 0, records: Some(batch.into()) };
+        self.write_partition(leader, topic, 0, batch).await
+    }
+
+    /// Like [`Self::write`], for any partition.
+    pub(crate) async fn write_partition(
+        &self,
+        leader: NodeId,
+        topic: &str,
+        index: i32,
+        batch: Bytes,
+    ) -> Result<PartitionProduceResponse, PeerError> {
+        let partition = PartitionProduceData { index, records: Some(batch.into()) };
         let topic = TopicProduceData {
             name: Str::from(topic),
             partition_data: vec![partition],

@@ -152,7 +152,7 @@ pub fn definition(image: &Image, env: &Env, name: &str) -> NewTopic {
     topic
 }
 
-fn create_command(node: &Node, image: &Image, topic: NewTopic) -> ControllerCommand {
+pub(crate) fn create_command(node: &Node, image: &Image, topic: NewTopic) -> ControllerCommand {
     let dead = image.nodes().map(|info| info.id).filter(|id| !node.is_alive(*id));
     ControllerCommand::CreateTopics {
         topics: vec![topic],

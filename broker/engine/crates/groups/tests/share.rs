@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headrace_groups::records::Record;
 use headrace_groups::share::{
-    assign, AcquireLimits, GroupsConfig, Heartbeat, MemberKey, Sessions, ShareGroups,
-    SharePartition, SharePartitionLimits, ShareStates, StateBatch, StateKey, StateUpdate,
-    StateWrite, CLOSE, OPEN,
+    assign, AcquireLimits, DeadLetter, DeadLetterCause, GroupsConfig, Heartbeat, MemberKey,
+    Sessions, ShareGroups, SharePartition, SharePartitionLimits, ShareStates, StateBatch, StateKey,
+    StateUpdate, StateWrite, CLOSE, OPEN,
 };
 use headrace_wire::messages::share_acknowledge::AcknowledgementBatch;
 use headrace_wire::messages::{ShareGroupHeartbeatRequest, ShareGroupHeartbeatResponse};
@@ -15,7 +15,7 @@ use proptest::prelude::*;
 use uuid::Uuid;
 
 const LIMITS: SharePartitionLimits =
-    SharePartitionLimits { max_deliveries: 3, window: 20, lock_ms: 1_000 };
+    SharePartitionLimits { max_deliveries: 3, window: 20, lock_ms: 1_000, dead_letters: false };
 const LARGE_FETCH: AcquireLimits =
     AcquireLimits { max_records: 100, strict: false, range_size: 100 };
 
@@ -103,6 +103,36 @@ fn locks_renew_and_expire_until_delivery_limit() {
 }
 
 #[test]
+fn dead_letters_stay_in_flight_until_archived() {
+    let limits = SharePartitionLimits { max_deliveries: 2, dead_letters: true, ..LIMITS };
+    let mut window = SharePartition::new(limits, 0, &[]);
+    acquire(&mut window, "a", (0, 3));
+    // Reject 0, gap 1, release 2, accept 3.
+    let all = acks(0, 3, &[3, 0, 2, 1]);
+    let failed = window.acknowledge("a", &all, 0).expect("accepted");
+    assert_eq!(window.dead_letters().count(), 0, "the rejection is not durable yet");
+    window.settle(failed, false);
+    assert_eq!(window.dead_letters().count(), 0, "the rejection was rolled back");
+    let update = window.acknowledge("a", &all, 0);
+    let (start, _, mut batches) = durable(&mut window, update);
+    assert_eq!(acquire(&mut window, "a", (0, 3)), [(2, 2, 2)]);
+    let update = window.expire(1_000).expect("lock expired");
+    batches[2] = durable(&mut window, Ok(update)).2[0];
+    let letters = [
+        DeadLetter { offset: 0, deliveries: 1, cause: DeadLetterCause::Rejected },
+        DeadLetter { offset: 2, deliveries: 2, cause: DeadLetterCause::DeliveryLimit },
+    ];
+    let after_failover = SharePartition::new(limits, start, &batches);
+    for mut window in [window, after_failover] {
+        assert_eq!(window.dead_letters().collect::<Vec<_>>(), letters);
+        assert_eq!((window.start(), window.next_fetch()), (0, Some(4)));
+        let update = window.archive(&letters);
+        assert_eq!(durable(&mut window, Ok(update)).0, 4);
+        assert_eq!(window.dead_letters().count(), 0);
+    }
+}
+
+#[test]
 fn lost_session_releases_all_records() {
     let mut window = SharePartition::new(LIMITS, 0, &[]);
     acquire(&mut window, "a", (0, 3));
@@ -133,7 +163,7 @@ fn acquire_respects_fetch_and_window_limits() {
 
 /// Returns the ranges delivered to a member that releases every record it gets.
 fn failures(max_deliveries: i16, batches: &[(i64, i64)]) -> Vec<(i64, i64, i16)> {
-    let limits = SharePartitionLimits { max_deliveries, window: 1_000, lock_ms: 1_000 };
+    let limits = SharePartitionLimits { max_deliveries, window: 1_000, ..LIMITS };
     let mut window = SharePartition::new(limits, 0, &[]);
     let end = batches.last().map_or(0, |(_, last)| last + 1);
     let mut delivered = Vec::new();
@@ -172,7 +202,7 @@ fn repeated_failures_shrink_deliveries() {
 #[test]
 fn poison_record_is_archived_alone() {
     const POISON: i64 = 7;
-    let limits = SharePartitionLimits { max_deliveries: 5, window: 1_000, lock_ms: 1_000 };
+    let limits = SharePartitionLimits { max_deliveries: 5, window: 1_000, ..LIMITS };
     let mut window = SharePartition::new(limits, 0, &[]);
     let mut processed = Vec::new();
     while let Some(from) = window.next_fetch().filter(|from| *from < 20) {

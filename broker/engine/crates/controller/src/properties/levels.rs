@@ -60,6 +60,11 @@ const NEW_IN_2: &[&str] = &[
 
 /// Keys introduced at level 3.
 const NEW_IN_3: &[&str] = &[
+    "errors.deadletterqueue.auto.create.topics.enable",
+    "errors.deadletterqueue.copy.record.enable",
+    "errors.deadletterqueue.group.enable",
+    "errors.deadletterqueue.topic.name",
+    "errors.deadletterqueue.topic.name.prefix",
     "group.streams.assignors",
     "group.streams.rack.aware.assignment.tags",
     "log.remote.copy.lag.bytes",

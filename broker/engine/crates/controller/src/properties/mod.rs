@@ -103,6 +103,8 @@ pub enum ValueKind {
     Replicas,
     /// `none`, or `racks:` and the names of racks, separated by commas.
     Racks,
+    /// Empty, or a topic name that does not start with `__`.
+    TopicName,
     /// `latest`, `earliest` or `by_duration:` and an ISO 8601 duration.
     Reset,
     /// Comma-separated `name=pattern` items, with names from [`MATCHES`].
@@ -221,9 +223,11 @@ impl Property {
             ValueKind::Int { .. } | ValueKind::Level { .. } => ConfigType::Int,
             ValueKind::Long { .. } => ConfigType::Long,
             ValueKind::Double { .. } => ConfigType::Double,
-            ValueKind::Choice(_) | ValueKind::Reset | ValueKind::Principals | ValueKind::Racks => {
-                ConfigType::String
-            }
+            ValueKind::Choice(_)
+            | ValueKind::Reset
+            | ValueKind::Principals
+            | ValueKind::Racks
+            | ValueKind::TopicName => ConfigType::String,
             ValueKind::List
             | ValueKind::ListOf(_)
             | ValueKind::AnyOf(_)

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{cluster_property, Property, Support, ValueKind, MATCHES};
+use crate::names;
 
 /// Returns the normalized value, or the reason it is invalid.
 pub(super) fn check(property: &Property, value: &str) -> Result<String, String> {
@@ -90,6 +91,7 @@ fn parse(kind: ValueKind, value: &str) -> Result<String, String> {
             Some(racks) if !racks.is_empty() => Ok(format!("racks:{}", join(racks))),
             _ => Err("must be none or racks:<rack>,…".into()),
         },
+        ValueKind::TopicName => parse_topic_name(value),
         ValueKind::Reset => match value.strip_prefix("by_duration:") {
             _ if matches!(value, "latest" | "earliest") => Ok(value.to_string()),
             Some(duration) if is_duration(duration) => Ok(value.to_string()),
@@ -115,6 +117,14 @@ fn parse(kind: ValueKind, value: &str) -> Result<String, String> {
             }
             Ok(join(parts))
         }
+    }
+}
+
+fn parse_topic_name(value: &str) -> Result<String, String> {
+    match names::check(value) {
+        Err(error) if !value.is_empty() => Err(error.message),
+        _ if value.starts_with("__") => Err("must not start with __".into()),
+        _ => Ok(value.to_string()),
     }
 }
 

@@ -33,6 +33,7 @@ fn values(kind: ValueKind) -> String {
         ValueKind::AnyOf(words) => format!("any of {}, or empty", words.join(", ")),
         ValueKind::Reset => "latest, earliest, by_duration:DURATION".to_owned(),
         ValueKind::Replicas => "* or a list of PARTITION:NODE".to_string(),
+        ValueKind::TopicName => "a topic name, or empty".into(),
         ValueKind::Racks => "none, or racks:RACK,…".into(),
         ValueKind::Matches => format!("a list of NAME=PATTERN; NAME: {}", MATCHES.join(", ")),
     }

@@ -102,6 +102,7 @@ fn keys_of_kafka_4_4_need_level_3() {
         (Scope::Topic, "remote.copy.lag.ms", "5"),
         (Scope::Cluster, "log.remote.copy.lag.bytes", "5"),
         (Scope::Group, "streams.rack.aware.assignment.tags", "zone"),
+        (Scope::Group, "errors.deadletterqueue.topic.name", "dlq.a"),
     ] {
         assert!(scope.check(2, key, value).is_err(), "{key}");
         assert!(scope.check(3, key, value).is_ok(), "{key}");

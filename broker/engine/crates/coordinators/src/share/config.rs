@@ -37,6 +37,7 @@ impl ShareConfig {
                     .unwrap_or(i16::MAX),
                 window: size(int("share.partition.max.record.locks")),
                 lock_ms: i64::from(int("share.record.lock.duration.ms")),
+                dead_letters: dead_letter_topic(image, group).is_some(),
             },
             reset: reset(text("share.auto.offset.reset")),
             isolation: match text("share.isolation.level") {
@@ -51,6 +52,10 @@ impl ShareConfig {
             },
         }
     }
+}
+
+pub(super) fn dead_letter_topic<'i>(image: &'i Image, group: &str) -> Option<&'i str> {
+    image.group_property(group, "errors.deadletterqueue.topic.name").filter(|name| !name.is_empty())
 }
 
 fn reset(text: &str) -> OffsetReset {

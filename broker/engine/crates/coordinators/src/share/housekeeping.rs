@@ -1,4 +1,4 @@
-//! Expires acquisition locks and cleans up after disconnects.
+//! Expires acquisition locks, resumes dead letters and cleans up after disconnects.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -20,6 +20,7 @@ pub(super) async fn run(shares: Arc<ShareService>) {
         }
         for partition in shares.leader_partitions() {
             shares.expire(&partition).await;
+            shares.start_dead_letters(&partition);
         }
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use headrace_cluster::PartitionHandle;
 use headrace_groups::share::{
@@ -13,7 +14,12 @@ use headrace_wire::ErrorCode;
 use tokio::sync::{watch, OnceCell};
 
 use super::config::OffsetReset;
+use super::dead_letters::Failure;
 use super::{lock, ShareConfig, ShareService};
+
+/// The first and the longest pause before a dead-letter topic is tried again.
+const MIN_BACKOFF: Duration = Duration::from_millis(100);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 /// One share partition under one leader epoch.
 pub struct LeaderPartition {
@@ -26,6 +32,8 @@ pub struct LeaderPartition {
     writing: tokio::sync::Mutex<()>,
     changed: watch::Sender<()>,
     fenced: AtomicBool,
+    /// Whether a task is writing dead letters.
+    archiving: AtomicBool,
 }
 
 /// A lazily loaded share partition.
@@ -54,6 +62,10 @@ impl LeaderPartition {
         now_ms: i64,
     ) -> Vec<AcquiredRecords> {
         lock(&self.window).acquire(member, read, batches, limits, now_ms)
+    }
+
+    fn has_dead_letters(&self) -> bool {
+        lock(&self.window).dead_letters().next().is_some()
     }
 
     fn is_current(&self) -> bool {
@@ -137,19 +149,72 @@ impl ShareService {
             writing: tokio::sync::Mutex::new(()),
             changed: watch::channel(()).0,
             fenced: AtomicBool::new(false),
+            archiving: AtomicBool::new(false),
         }))
     }
 
     /// Applies a member's acknowledgements and waits until they are durable.
     pub async fn acknowledge(
-        &self,
-        partition: &LeaderPartition,
+        self: &Arc<Self>,
+        partition: &Arc<LeaderPartition>,
         member: &str,
         batches: &[AcknowledgementBatch],
     ) -> Result<(), ErrorCode> {
         let _writing = partition.writing.lock().await;
         let update = lock(&partition.window).acknowledge(member, batches, self.now_ms())?;
-        self.persist(partition, update).await
+        self.persist(partition, update).await?;
+        self.start_dead_letters(partition);
+        Ok(())
+    }
+
+    /// Writes the partition's dead letters in the background, unless a task already does.
+    pub(super) fn start_dead_letters(self: &Arc<Self>, partition: &Arc<LeaderPartition>) {
+        if !partition.has_dead_letters() || partition.archiving.swap(true, Ordering::AcqRel) {
+            return;
+        }
+        let (shares, partition) = (Arc::clone(self), Arc::clone(partition));
+        self.runtime.spawn(async move {
+            let mut stop = shares.stop.subscribe();
+            tokio::select! {
+                _ = stop.wait_for(|stop| *stop) => return,
+                () = shares.archive(&partition) => {}
+            }
+            partition.archiving.store(false, Ordering::Release);
+            shares.unload_if_idle(&partition.key.group);
+        });
+    }
+
+    /// Archives records once their dead letters are written or, as in Apache Kafka, refused.
+    async fn archive(&self, partition: &LeaderPartition) {
+        let StateKey { group, topic, partition: index } = &partition.key;
+        let mut backoff = MIN_BACKOFF;
+        while partition.is_current() {
+            let letters: Vec<_> = lock(&partition.window).dead_letters().collect();
+            let Some(offset) = letters.first().map(|letter| letter.offset) else { return };
+            let (count, outcome) =
+                self.write_dead_letters(&partition.key, &partition.handle, &letters).await;
+            match outcome {
+                Ok(()) => {}
+                Err(Failure::Refused(reason)) => {
+                    tracing::warn!(%group, %topic, partition = index, offset, count, %reason,
+                        "records archived without dead letters");
+                }
+                Err(Failure::Unavailable(reason)) => {
+                    if backoff == MAX_BACKOFF {
+                        tracing::warn!(%group, %topic, partition = index, offset, %reason,
+                            "dead-letter topic unavailable; retrying");
+                    }
+                    tokio::time::sleep(backoff).await;
+                    backoff = MAX_BACKOFF.min(2 * backoff);
+                    continue;
+                }
+            }
+            backoff = MIN_BACKOFF;
+            let _writing = partition.writing.lock().await;
+            let update = lock(&partition.window).archive(&letters[..count]);
+            // If the write fails, the next leader may write these dead letters again.
+            let _ = self.persist(partition, update).await;
+        }
     }
 
     /// Releases records whose acquisition lock has expired.
@@ -164,18 +229,29 @@ impl ShareService {
     }
 
     /// Releases all records held by a member whose session has ended.
-    pub async fn release(&self, key: &MemberKey) {
+    pub async fn release(self: &Arc<Self>, key: &MemberKey) {
         for partition in self.group_partitions(&key.group) {
             let _writing = partition.writing.lock().await;
             let update = lock(&partition.window).release(&key.member);
             if let Some(update) = update {
                 let _ = self.persist(&partition, update).await;
             }
+            self.start_dead_letters(&partition);
         }
-        // An idle group's offsets can be reset without notice, so reload them on the next fetch.
-        if !lock(&self.sessions).has_group(&key.group) {
-            lock(&self.partitions).retain(|state_key, _| state_key.group != key.group);
+        self.unload_if_idle(&key.group);
+    }
+
+    /// An idle group's offsets can be reset without notice, so they are reloaded on the next fetch.
+    /// A partition stays loaded until its dead letters are written.
+    fn unload_if_idle(&self, group: &str) {
+        if lock(&self.sessions).has_group(group) {
+            return;
         }
+        let is_busy = |partition: &Arc<LeaderPartition>| {
+            partition.has_dead_letters() || partition.archiving.load(Ordering::Acquire)
+        };
+        let mut partitions = lock(&self.partitions);
+        partitions.retain(|key, slot| key.group != group || slot.get().is_some_and(is_busy));
     }
 
     fn group_partitions(&self, group: &str) -> Vec<Arc<LeaderPartition>> {

@@ -4,9 +4,11 @@
 //! |---|---|
 //! | `states` | requests to the share coordinator, and their handlers |
 //! | `leader` | share partitions that this node leads |
+//! | `dead_letters` | writes to dead-letter topics |
 //! | `housekeeping` | lock expiry and disconnects |
 
 mod config;
+mod dead_letters;
 mod housekeeping;
 mod leader;
 mod states;
@@ -15,7 +17,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use headrace_cluster::Node;
-use headrace_env::SteadyClock;
+use headrace_env::{Env, SteadyClock};
 use headrace_groups::share::{Sessions, StateKey};
 use tokio::runtime::Handle;
 use tokio::sync::watch;
@@ -33,6 +35,7 @@ const MAX_SESSIONS: usize = 2_000;
 /// A node's share coordinators, share partitions and share sessions.
 pub struct ShareService {
     node: Node,
+    env: Env,
     runtime: Handle,
     clock: SteadyClock,
     pub states: ShareCoordinators,
@@ -60,6 +63,7 @@ impl ShareService {
             watched: Mutex::default(),
             stop: watch::channel(false).0,
             node,
+            env,
             clock,
             runtime: runtime.clone(),
         });

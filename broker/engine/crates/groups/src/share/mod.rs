@@ -22,7 +22,8 @@ pub use crate::rejection::Rejection as HeartbeatError;
 pub use assignor::{assign, Assignment};
 pub use groups::{GroupsConfig, Heartbeat, ShareGroups};
 pub use partition::{
-    AcquireLimits, DeliveryState, SharePartition, SharePartitionLimits, StateUpdate,
+    AcquireLimits, DeadLetter, DeadLetterCause, DeliveryState, SharePartition,
+    SharePartitionLimits, StateUpdate,
 };
 pub use session::{MemberKey, Sessions, TopicIdPartition, CLOSE, OPEN};
 pub use state::{ShareState, ShareStates, StateBatch, StateKey, StateWrite, NO_OFFSET};

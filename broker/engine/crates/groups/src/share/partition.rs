@@ -8,6 +8,9 @@
 //!              (Archived once the delivery limit is reached)
 //! ```
 //!
+//! In a group with a dead-letter topic, a record that is rejected or reaches the delivery limit is
+//! Archiving until its dead letter has been written (KIP-1191).
+//!
 //! Completed records are not stored: an offset in `start..end` without an entry is complete. State
 //! changes apply immediately, but the records cannot be acquired or acknowledged until
 //! [`SharePartition::settle`] reports the outcome of the write.
@@ -32,6 +35,8 @@ const MAX_RESTORED: i64 = 1 << 20;
 pub enum DeliveryState {
     Available = 0,
     Acknowledged = 2,
+    /// Will not be delivered again, but its dead letter may not have been written yet.
+    Archiving = 3,
     /// Will not be delivered again.
     Archived = 4,
 }
@@ -66,6 +71,23 @@ pub struct SharePartitionLimits {
     pub window: usize,
     /// `share.record.lock.duration.ms`
     pub lock_ms: i64,
+    /// Whether the group has a dead-letter topic.
+    pub dead_letters: bool,
+}
+
+/// Why a record goes to the dead-letter topic.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeadLetterCause {
+    Rejected,
+    DeliveryLimit,
+}
+
+/// A record whose dead letter must be written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeadLetter {
+    pub offset: i64,
+    pub deliveries: i16,
+    pub cause: DeadLetterCause,
 }
 
 /// Limits on the records that one fetch acquires.
@@ -86,6 +108,7 @@ enum RecordState {
         member: Arc<str>,
         until_ms: i64,
     },
+    Archiving(DeadLetterCause),
     /// Complete; kept only until the change is durable.
     Done(DeliveryState),
 }
@@ -135,12 +158,19 @@ impl SharePartition {
             for (_, record) in records.range_mut(clamped(batch.first_offset, batch.last_offset)) {
                 record.deliveries = batch.delivery_count;
                 record.first_range_len = span(batch.first_offset, batch.last_offset);
-                if batch.delivery_state != DeliveryState::Available as i8 {
+                if batch.delivery_state == DeliveryState::Archiving as i8 {
+                    // The cause is not stored, but the delivery count usually implies it.
+                    record.state =
+                        RecordState::Archiving(match record.deliveries >= limits.max_deliveries {
+                            true => DeadLetterCause::DeliveryLimit,
+                            false => DeadLetterCause::Rejected,
+                        });
+                } else if batch.delivery_state != DeliveryState::Available as i8 {
                     record.state = RecordState::Done(DeliveryState::Archived);
                 }
             }
         }
-        records.retain(|_, record| record.state == RecordState::Available);
+        records.retain(|_, record| !record.is_done());
         let mut window = SharePartition { limits, start, end, records };
         window.advance();
         window
@@ -321,10 +351,9 @@ impl SharePartition {
             let Some(record) = self.records.get_mut(&offset) else { continue };
             let state = match ack {
                 AcknowledgeType::Accept => RecordState::Done(DeliveryState::Acknowledged),
-                AcknowledgeType::Gap | AcknowledgeType::Reject => {
-                    RecordState::Done(DeliveryState::Archived)
-                }
-                AcknowledgeType::Release => released(record.deliveries, self.limits.max_deliveries),
+                AcknowledgeType::Gap => RecordState::Done(DeliveryState::Archived),
+                AcknowledgeType::Reject => discarded(DeadLetterCause::Rejected, self.limits),
+                AcknowledgeType::Release => released(record.deliveries, self.limits),
                 AcknowledgeType::Renew => {
                     if let RecordState::Acquired { until_ms: until, .. } = &mut record.state {
                         *until = until_ms;
@@ -389,10 +418,26 @@ impl SharePartition {
         )
     }
 
+    /// Returns the records that wait for their dead letter, in offset order.
+    pub fn dead_letters(&self) -> impl Iterator<Item = DeadLetter> + '_ {
+        self.records.iter().filter_map(|(&offset, record)| match record.state {
+            RecordState::Archiving(cause) if !record.settling => {
+                Some(DeadLetter { offset, deliveries: record.deliveries, cause })
+            }
+            _ => None,
+        })
+    }
+
+    /// Completes records that [`Self::dead_letters`] returned.
+    pub fn archive(&mut self, letters: &[DeadLetter]) -> StateUpdate {
+        let archived = RecordState::Done(DeliveryState::Archived);
+        self.transition(letters.iter().map(|l| (l.offset, archived.clone())).collect(), false)
+    }
+
     fn release_where(&mut self, predicate: impl Fn(&RecordState) -> bool) -> Option<StateUpdate> {
-        let limit = self.limits.max_deliveries;
+        let limits = self.limits;
         let matching = self.records.iter().filter(|(_, r)| !r.settling && predicate(&r.state));
-        let changes: Vec<_> = matching.map(|(o, r)| (*o, released(r.deliveries, limit))).collect();
+        let changes: Vec<_> = matching.map(|(o, r)| (*o, released(r.deliveries, limits))).collect();
         (!changes.is_empty()).then(|| self.transition(changes, false))
     }
 
@@ -417,6 +462,7 @@ impl SharePartition {
             let Some(record) = self.records.get(&offset) else { continue };
             let delivery_state = match record.state {
                 RecordState::Done(delivery) => delivery as i8,
+                RecordState::Archiving(_) => DeliveryState::Archiving as i8,
                 _ => DeliveryState::Available as i8,
             };
             let delivery_count = record.deliveries;
@@ -489,10 +535,18 @@ impl StateUpdate {
 }
 
 /// Returns the state of a record that is released after `deliveries` attempts.
-fn released(deliveries: i16, limit: i16) -> RecordState {
-    match deliveries >= limit {
-        true => RecordState::Done(DeliveryState::Archived),
+fn released(deliveries: i16, limits: SharePartitionLimits) -> RecordState {
+    match deliveries >= limits.max_deliveries {
+        true => discarded(DeadLetterCause::DeliveryLimit, limits),
         false => RecordState::Available,
+    }
+}
+
+/// Returns the state of a record that could not be processed.
+fn discarded(cause: DeadLetterCause, limits: SharePartitionLimits) -> RecordState {
+    match limits.dead_letters {
+        true => RecordState::Archiving(cause),
+        false => RecordState::Done(DeliveryState::Archived),
     }
 }
 

@@ -10,7 +10,7 @@ use crate::context::RequestContext;
 /// Kafka feature levels (KIP-584), sorted by name. They are fixed for each release.
 pub(super) const FEATURES: &[(&str, i16)] = &[
     ("group.version", 1),
-    ("share.version", 1),
+    ("share.version", 2),
     ("streams.version", 1),
     ("transaction.version", 2),
 ];

@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod authorization;
+mod dead_letters;
 mod disk;
 mod edges;
 mod group_types;

@@ -215,12 +215,12 @@ async fn share_version_is_advertised() {
         client_software_version: Str::from("1.0"),
         ..Default::default()
     };
-    for version in 0..=4 {
+    for version in 0..=5 {
         let response = client.call(version, &request).await;
         let finalized = response.finalized_features.iter();
         let share = finalized.filter(|feature| &*feature.name == "share.version");
         let levels: Vec<i16> = share.map(|feature| feature.max_version_level).collect();
-        assert_eq!(levels, if version >= 3 { vec![1] } else { vec![] }, "{version}");
+        assert_eq!(levels, if version >= 3 { vec![2] } else { vec![] }, "{version}");
     }
     broker.stop().await;
 }
