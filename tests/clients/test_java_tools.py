@@ -19,7 +19,7 @@ from transcript import VERSION, check, documented_differences, read_tools, repla
 
 TOOLS = "org.apache.kafka.tools"
 TOPICS = f"{TOOLS}.TopicCommand"
-CONFIGS = {"3.9.1": "kafka.admin.ConfigCommand", "4.4.0": "kafka.admin.ConfigCommand"}
+CONFIGS = {"3.9.1": "kafka.admin.ConfigCommand", "4.4.0": f"{TOOLS}.ConfigCommand"}
 GROUPS = f"{TOOLS}.consumer.group.ConsumerGroupCommand"
 TRANSACTIONS = f"{TOOLS}.TransactionsCommand"
 PROGRAM = Path(__file__).parent / "java/TransactionCheck.java"

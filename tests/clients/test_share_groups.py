@@ -14,7 +14,7 @@ from records import WAIT_SECONDS, produce
 TOOLS = "org.apache.kafka.tools"
 GROUPS = f"{TOOLS}.consumer.group.ShareGroupCommand"
 CONSUMER = f"{TOOLS}.consumer.ConsoleShareConsumer"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = f"{TOOLS}.ConfigCommand"
 pytestmark = pytest.mark.timeout(600)
 
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 JAVA = Path(__file__).parent / "java"
 PROGRAM = JAVA / "WordCount.java"
 GROUPS = "org.apache.kafka.tools.streams.StreamsGroupCommand"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 SETTLE_SECONDS = 120
 pytestmark = pytest.mark.timeout(600)
 

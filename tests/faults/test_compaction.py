@@ -96,7 +96,7 @@ def configure(bootstrap: str) -> None:
     added = ",".join(f"{key}={value}" for key, value in SETTINGS.items())
     target = ("--bootstrap-server", bootstrap, "--entity-type", "brokers", "--entity-default")
     tools = JavaTools.assemble("4.4.0")
-    tools.run("kafka.admin.ConfigCommand", *target, "--alter", "--add-config", added)
+    tools.run("org.apache.kafka.tools.ConfigCommand", *target, "--alter", "--add-config", added)
 
 
 def is_compacted(cluster: DevCluster, topic: str, segments: int = 2) -> bool:

@@ -11,7 +11,7 @@ import java.lang.reflect.InvocationTargetException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import org.apache.kafka.common.utils.Exit;
+import org.apache.kafka.common.utils.internals.Exit;
 
 /**
  * Runs Kafka's tools sequentially in one JVM. Each input line is a JSON request with the class, its
@@ -92,7 +92,8 @@ public class Toolbox {
                 recordExit(1);
             }
         } catch (ReflectiveOperationException error) {
-            throw new IllegalArgumentException(error);
+            // A missing tool must not be recorded as its output.
+            Runtime.getRuntime().halt(1);
         }
     }
 }

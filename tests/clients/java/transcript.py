@@ -42,7 +42,7 @@ AUTHORIZER = {
 # Time for metadata to propagate between Apache Kafka brokers.
 SETTLING_SECONDS = 0.5
 RETRY_SECONDS = 10
-REASSIGNMENT_PENDING = "is still in progress"
+REASSIGNMENT_PENDING = re.compile("is still in progress|but replica set is")
 READ_ONLY = re.compile(r" (--list|--describe|--verify|list|describe)\b")
 
 CLASSES = {
@@ -50,7 +50,7 @@ CLASSES = {
     "broker-api-versions": "BrokerApiVersionsCommand",
     "client-metrics": "ClientMetricsCommand",
     "cluster": "ClusterTool",
-    "configs": "kafka.admin.ConfigCommand",
+    "configs": "ConfigCommand",
     "console-consumer": "consumer.ConsoleConsumer",
     "console-producer": "ConsoleProducer",
     "console-share-consumer": "consumer.ConsoleShareConsumer",
@@ -98,7 +98,7 @@ MASKS = [
     (r"(Configs: ?)?min\.insync\.replicas=1(,|$)", r"\1"),
     # Throughput and latency figures.
     (r"\d+\.\d+ (records|MB|ms)|(?<=th = )\d+|\b\d+ ms\b", "N"),
-    (r"^(TIME, TIME),.* (\d{3}),.*", r"\1, …, \2, …"),
+    (r"^(TIME, TIME),.*? (\d{3}),.*", r"\1, …, \2, …"),
     (r"^0 \d+\.\d+$", "0 N"),
     # Table columns with coordinator IDs, producer IDs and quorum state.
     (r"^(tools-\S+) \d+ \d+ ([A-Z]\w+)$", r"\1 N N \2"),
@@ -199,8 +199,7 @@ def run_command(toolbox: Toolbox, bootstrap: str, command: str, directory: Path)
             file = directory / "argument.json"
             file.write_text(arg, encoding="utf-8")
             args[index] = str(file)
-    name = CLASSES[tool.removeprefix("kafka-")]
-    name = name if name.startswith("kafka.") else f"org.apache.kafka.tools.{name}"
+    name = "org.apache.kafka.tools." + CLASSES[tool.removeprefix("kafka-")]
     status, text = toolbox.run(name, *args, stdin=stdin.replace("\\n", "\n"), until=until)
     return [*normalize(text), f"exit {status}"]
 
@@ -236,7 +235,7 @@ def record() -> None:
         sections = [HEADER]
         for command, _ in read_tools():
             output = run_command(toolbox, kafka.bootstrap, command, Path(name))
-            while any(REASSIGNMENT_PENDING in line for line in output):
+            while any(map(REASSIGNMENT_PENDING.search, output)):
                 output = run_command(toolbox, kafka.bootstrap, command, Path(name))
             sections.append("\n".join(["", f"$ {command}", *output]))
             time.sleep(SETTLING_SECONDS)

@@ -41,7 +41,7 @@ EPOCHS = {"LeaderEpoch", "CurrentLeaderEpoch", "FinalizedFeaturesEpoch", "Coordi
 GROUP_EPOCHS = {"MemberEpoch", "GroupEpoch", "AssignmentEpoch"}
 # Sort keys of the list fields whose order is not significant.
 UNORDERED = {
-    "Topics": ("Name", "TopicName", "Topic", "TopicId"),
+    "Topics": ("Name", "TopicName", "Topic", "TopicId", "Partitions"),
     "Responses": ("Name", "TopicName", "Topic", "TopicId", "ErrorCode"),
     "Partitions": ("PartitionIndex", "Partition", "Index"),
     "Configs": ("Name",),
@@ -113,10 +113,10 @@ def normalize(value: Any, name: str = "") -> Any:
 
 
 def sort_unordered(items: list[Any], by: tuple[str, ...] | None) -> list[Any]:
-    """Sort structs by the fields in `by`, or strings by value; None keeps the order."""
+    """Sort structs by the fields in `by`, or scalars by value; None keeps the order."""
     if by is not None and items and isinstance(items[0], dict):
         items.sort(key=lambda item: [str(item.get(key, "")).zfill(12) for key in by])
-    elif by is not None and items and isinstance(items[0], str):
+    elif by is not None and items and isinstance(items[0], str | int):
         items.sort()
     return items
 

@@ -95,6 +95,8 @@ def invalid_requests() -> list[Step]:
 def join_steps() -> list[Step]:
     """Join the group and query it through each group API."""
     return [
+        # Kafka would otherwise defer an assignment that follows another within a second.
+        *group_settings("of consumers", CONSUMERS, {"consumer.assignment.interval.ms": "0"}),
         heartbeat(1, "joins", JOIN, **JOIN_FIELDS),
         api_step(
             *("ConsumerGroupHeartbeat", 1, "owns its partitions"),
@@ -364,6 +366,7 @@ def static_streams_members() -> list[Step]:
     group = "fixed-workers"
     settings = {
         "streams.initial.rebalance.delay.ms": "0",
+        "streams.assignment.interval.ms": "0",
         "streams.assignor.name": "sticky",
         "streams.rack.aware.assignment.tags": "zone",
     }
