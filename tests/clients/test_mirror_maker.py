@@ -32,6 +32,7 @@ VALUES = {
     "compression.type": "zstd",
     "compression.zstd.level": "5",
     "delete.retention.ms": "90000000",
+    "errors.deadletterqueue.group.enable": "true",
     "file.delete.delay.ms": "50000",
     "flush.messages": "1000",
     "flush.ms": "2000",
@@ -49,6 +50,8 @@ VALUES = {
     "min.compaction.lag.ms": "1000",
     "min.insync.replicas": "2",
     "preallocate": "true",
+    "remote.copy.lag.bytes": "500000",
+    "remote.copy.lag.ms": "60000",
     "remote.log.copy.disable": "true",
     "remote.log.delete.on.disable": "true",
     "retention.bytes": "500000000",
@@ -170,6 +173,7 @@ def test_all_configs_and_records_are_mirrored(clusters, request):
         future.result(SECONDS)
     defaults = topic_configs(source, "copied-plain")
     assert defaults.keys() - values.keys() <= {
+        "max.decompressed.message.bytes",
         "remote.storage.enable",
         "unclean.leader.election.enable",
     }

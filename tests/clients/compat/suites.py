@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 FRANZ_GO = ("github.com/twmb/franz-go", "v1.22.2")
 SARAMA = ("github.com/IBM/sarama", "v1.61.1")
 KAFKA_PYTHON = "3.0.12"
-KAFKA = "4.4.0"
+KAFKA = "4.3.1"
 SCRAM_USER = ("ann", "s3cret")
 
 

@@ -104,12 +104,13 @@ fn hosts_are_validated_from_the_cidr_level() {
         ["10.0.0.0/8", "2001:db8::/128", "", "10.0.0.0/33", "10.0.0.0/+8", "::ffff:1.2.3.4/8"];
     let acls = hosts.map(|host| Acl { host: host.into(), ..acl("a", 3) }).to_vec();
     let mut cluster = Cluster::with_racks(&["-"]);
-    let stored = codes(&mut cluster, AccessCommand::CreateAcls(acls.clone()));
-    assert_eq!(stored, [0; 6], "older releases store any host");
+    let create = || AccessCommand::CreateAcls(acls.clone());
+    assert_eq!(codes(&mut cluster, create()), [0, 0, 42, 42, 42, 42]);
+    cluster.state = State::default();
+    assert_eq!(codes(&mut cluster, create()), [0; 6], "older releases store any host");
     assert!(check_cidr_support(CIDR_HOSTS_LEVEL - 1, &acls[..1]).is_err());
     assert!(check_cidr_support(CIDR_HOSTS_LEVEL - 1, &[acl("a", 3)]).is_ok());
-    cluster.ok(ControllerCommand::SetFeatureLevel { level: CIDR_HOSTS_LEVEL });
-    assert_eq!(codes(&mut cluster, AccessCommand::CreateAcls(acls)), [0, 0, 42, 42, 42, 42]);
+    assert!(check_cidr_support(CIDR_HOSTS_LEVEL, &acls[..1]).is_ok());
 }
 
 fn quota(entity: &[(&str, Option<&str>)], key: &str, value: Option<f64>) -> QuotaChange {

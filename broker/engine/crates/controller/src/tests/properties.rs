@@ -149,7 +149,8 @@ fn every_default_is_valid_and_described() {
             let is_vendor_key =
                 ["confluent.", "redpanda."].iter().any(|prefix| p.name.starts_with(prefix));
             assert!(
-                is_vendor_key || p.name == "write.caching",
+                is_vendor_key
+                    || matches!(p.name, "write.caching" | "errors.deadletterqueue.group.enable"),
                 "{} inherits from the cluster",
                 p.name
             );
