@@ -67,7 +67,7 @@ def test_api_versions_of_an_unknown_version_falls_back(first_broker):
     error, count = struct.unpack_from(">hi", response)
     assert error == KafkaError.UNSUPPORTED_VERSION
     assert count == 1
-    assert struct.unpack_from(">hhh", response, 6) == (API_VERSIONS, 0, 4)
+    assert struct.unpack_from(">hhh", response, 6) == (API_VERSIONS, 0, 5)
     assert len(response) == 12
     # The connection stays open so that the client can retry with a supported version.
     assert first_broker.api_versions()[API_VERSIONS] == (0, 4)

@@ -57,11 +57,11 @@ impl GroupCoordinators {
         for group_id in request.group_ids {
             let describe = Request::DescribeStreams(group_id.to_string());
             groups.push(match self.route(&caller, describe).await {
-                Response::DescribeStreams(group) if request.include_topology_description => group,
+                Response::DescribeStreams(group) if request.include_topology_description => *group,
                 Response::DescribeStreams(group) => DescribedGroup {
                     topology_description: None,
                     topology_description_status: NOT_REQUESTED,
-                    ..group
+                    ..*group
                 },
                 _ => DescribedGroup {
                     group_id,

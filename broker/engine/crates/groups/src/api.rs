@@ -123,7 +123,7 @@ pub enum Response {
     /// Includes the internal topics that the caller must create.
     StreamsHeartbeat(StreamsGroupHeartbeatResponse, Vec<CreatableTopic>),
     /// Includes the topology description.
-    DescribeStreams(streams_group_describe::DescribedGroup),
+    DescribeStreams(Box<streams_group_describe::DescribedGroup>),
     UpdateTopologyDescription(StreamsGroupTopologyDescriptionUpdateResponse),
 }
 

@@ -112,11 +112,11 @@ impl Request {
                 description_update(Err(Rejection(code, code.text().into())))
             }
             Request::DescribeStreams(group) => {
-                Response::DescribeStreams(streams_group_describe::DescribedGroup {
+                Response::DescribeStreams(Box::new(streams_group_describe::DescribedGroup {
                     group_id: group.into(),
                     error_code: code.code(),
                     ..Default::default()
-                })
+                }))
             }
         }
     }

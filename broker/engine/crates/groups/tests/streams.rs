@@ -60,7 +60,7 @@ impl Harness {
 
     fn describe(&mut self) -> DescribedGroup {
         match self.send(0, Request::DescribeStreams(GROUP.to_owned())) {
-            Response::DescribeStreams(group) => group,
+            Response::DescribeStreams(group) => *group,
             other => panic!("unexpected response: {other:?}"),
         }
     }

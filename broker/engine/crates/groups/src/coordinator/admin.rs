@@ -86,7 +86,7 @@ impl Coordinator {
                 ..Default::default()
             },
         };
-        self.context.reply(caller.token, Response::DescribeStreams(described));
+        self.context.reply(caller.token, Response::DescribeStreams(Box::new(described)));
     }
 
     /// Explains why there is no group of this type.
