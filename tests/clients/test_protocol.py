@@ -70,7 +70,7 @@ def test_api_versions_of_an_unknown_version_falls_back(first_broker):
     assert struct.unpack_from(">hhh", response, 6) == (API_VERSIONS, 0, 5)
     assert len(response) == 12
     # The connection stays open so that the client can retry with a supported version.
-    assert first_broker.api_versions()[API_VERSIONS] == (0, 4)
+    assert first_broker.api_versions()[API_VERSIONS] == (0, 5)
 
 
 def test_api_versions_with_a_malformed_client_name(first_broker):
