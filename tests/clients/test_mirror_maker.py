@@ -112,7 +112,7 @@ def clusters(request, tmp_path) -> Iterator[tuple[RunningCluster, RunningCluster
 @pytest.fixture
 def mirror(clusters, tmp_path) -> Iterator[subprocess.Popen[bytes]]:
     """Run MirrorMaker 2 for the topics named `copied-*`."""
-    libs = JavaTools.assemble("4.4.0", POM, "kafka-mirror").libs
+    libs = JavaTools.assemble("4.3.1", POM, "kafka-mirror").libs
     settings = tmp_path / "mirror.properties"
     source, target = (cluster.bootstrap for cluster in clusters)
     settings.write_text(SETTINGS.format(source=source, target=target))
