@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 JAVA = Path(__file__).parent / "java"
 PROGRAM = JAVA / "WordCount.java"
 GROUPS = "org.apache.kafka.tools.streams.StreamsGroupCommand"
-CONFIGS = "kafka.admin.ConfigCommand"
+CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 SETTLE_SECONDS = 120
 pytestmark = pytest.mark.timeout(600)
 
@@ -54,10 +54,10 @@ class Application:
         self.instances: list[Instance] = []
         self.sent = 0
 
-    def start(self) -> Instance:
+    def start(self, *instance_id: str) -> Instance:
         directory = str(self.state / str(len(self.instances)))
         arguments = (self.bootstrap, self.name, self.source, self.target, directory)
-        self.instances.append(Instance(self.libs, *arguments))
+        self.instances.append(Instance(self.libs, *arguments, *instance_id))
         return self.instances[-1]
 
     def feed(self, lines: int) -> None:
@@ -101,7 +101,7 @@ class Application:
 
 @pytest.fixture(scope="module")
 def tools() -> JavaTools:
-    return JavaTools.assemble("4.3.1")
+    return JavaTools.assemble("4.4.0")
 
 
 @pytest.fixture
@@ -114,7 +114,7 @@ def run_tool(tools, bootstrap):
 
 @pytest.fixture
 def application(bootstrap, make_topic, unique, tmp_path) -> Iterator[Application]:
-    libs = JavaTools.assemble("4.3.1", JAVA / "streams.xml", "kafka-streams").libs
+    libs = JavaTools.assemble("4.4.0", JAVA / "streams.xml", "kafka-streams").libs
     names = (unique("app"), make_topic(partitions=4), make_topic(partitions=2))
     app = Application(libs, bootstrap, names, tmp_path)
     yield app
@@ -146,6 +146,9 @@ def test_counts_stay_exact_as_instances_join_and_leave(application, run_tool, ad
     listed = run_tool("--list", "--state")
     assert re.search(rf"{re.escape(application.name)}\s+Stable", listed)
     assert len(members(run_tool, application)) == 1
+    described = run_tool("--describe", "--group", application.name, "--topology")
+    assert "stores: [counts]" in described
+    assert f"topic: {application.target}" in described
 
     second = application.start()
     eventually(lambda: len(members(run_tool, application)) == 2, "two members", SETTLE_SECONDS)
@@ -160,6 +163,6 @@ def test_counts_stay_exact_as_instances_join_and_leave(application, run_tool, ad
     assert len(members(run_tool, application)) == 1
 
     second.kill()
-    application.start()
+    application.start("static")
     application.feed(200)
     application.wait_for_counts()

@@ -95,8 +95,8 @@ def configure(bootstrap: str) -> None:
     """Set the broker defaults with the Java tool; the other clients cannot address them."""
     added = ",".join(f"{key}={value}" for key, value in SETTINGS.items())
     target = ("--bootstrap-server", bootstrap, "--entity-type", "brokers", "--entity-default")
-    tools = JavaTools.assemble("4.3.1")
-    tools.run("kafka.admin.ConfigCommand", *target, "--alter", "--add-config", added)
+    tools = JavaTools.assemble("4.4.0")
+    tools.run("org.apache.kafka.tools.ConfigCommand", *target, "--alter", "--add-config", added)
 
 
 def is_compacted(cluster: DevCluster, topic: str, segments: int = 2) -> bool:

@@ -9,13 +9,13 @@ from typing import TYPE_CHECKING, Any
 from conversation import api_step
 from rawkafka import batch
 from script_admin import RETAIN_FOREVER, SET, UNKNOWN_ID, create, resource, wait_for_topics
+from script_groups import GROUP_RESOURCE
 from script_records import TIMESTAMP_MS, produce
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step
 
 GROUP, TOPIC, MEMBER = "sharers", "shared", "AAAAAAAAAAAAAAAAAAAAAQ"
-GROUP_RESOURCE = 32
 GAP, ACCEPT, RELEASE, REJECT, RENEW = range(5)
 JOIN, LEAVE = 0, -1
 OPEN, CLOSE = 0, -1
@@ -160,6 +160,7 @@ def join_steps() -> list[Step]:
         api_step("DescribeGroups", 6, "a share group", {"Groups": [GROUP]}),
         api_step("ConsumerGroupDescribe", 1, "a share group", {"GroupIds": [GROUP]}),
         api_step("StreamsGroupDescribe", 0, "a share group", {"GroupIds": [GROUP]}),
+        api_step("DeleteGroups", 3, "a share group with members", {"GroupsNames": [GROUP]}),
         api_step("DeleteGroups", 2, "a share group with members", {"GroupsNames": [GROUP]}),
         api_step(
             *("ConsumerGroupHeartbeat", 1, "a share group's name"),

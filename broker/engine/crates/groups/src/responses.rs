@@ -14,7 +14,8 @@ use headrace_wire::messages::txn_offset_commit::{
 use headrace_wire::messages::{
     ConsumerGroupHeartbeatResponse, HeartbeatResponse, JoinGroupResponse, LeaveGroupRequest,
     LeaveGroupResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetDeleteRequest,
-    OffsetDeleteResponse, StreamsGroupHeartbeatResponse, SyncGroupResponse, TxnOffsetCommitRequest,
+    OffsetDeleteResponse, StreamsGroupHeartbeatResponse,
+    StreamsGroupTopologyDescriptionUpdateResponse, SyncGroupResponse, TxnOffsetCommitRequest,
     TxnOffsetCommitResponse,
 };
 use headrace_wire::{ErrorCode, Str};
@@ -38,6 +39,14 @@ pub(crate) fn streams_heartbeat_error(Rejection(code, message): Rejection) -> Re
         ..Default::default()
     };
     Response::StreamsHeartbeat(response, Vec::new())
+}
+
+pub(crate) fn description_update(outcome: Result<(), Rejection>) -> Response {
+    let mut response = StreamsGroupTopologyDescriptionUpdateResponse::default();
+    if let Err(Rejection(code, message)) = outcome {
+        (response.error_code, response.error_message) = (code.code(), Some(message.into()));
+    }
+    Response::UpdateTopologyDescription(response)
 }
 
 /// Builds a JoinGroup error response. The protocol name is not nullable before version 7.
@@ -64,7 +73,7 @@ pub(crate) fn leave_error(code: ErrorCode) -> LeaveGroupResponse {
 }
 
 pub(crate) fn delete_result(group: &str, code: ErrorCode) -> DeletableGroupResult {
-    DeletableGroupResult { group_id: group.into(), error_code: code.code() }
+    DeletableGroupResult { group_id: group.into(), error_code: code.code(), error_message: None }
 }
 
 /// Builds an OffsetCommit response from one code per partition, in request order.
@@ -143,7 +152,8 @@ pub(crate) fn txn_commit_response(
             partition_index: partition.partition_index,
             error_code: code.code(),
         });
-        TxnOffsetCommitResponseTopic { name: topic.name.clone(), partitions: partitions.collect() }
+        let (name, topic_id) = (topic.name.clone(), topic.topic_id);
+        TxnOffsetCommitResponseTopic { name, topic_id, partitions: partitions.collect() }
     });
     let topics = topics.collect();
     Response::TxnOffsetCommit(TxnOffsetCommitResponse { topics, ..Default::default() })

@@ -466,6 +466,7 @@ fn decode_admin(cx: RequestContext, body: &mut Reader) -> Decoded {
         ApiKey::DescribeQuorum => simple(cx, body, handlers::leadership::describe_quorum),
         ApiKey::AddRaftVoter => audited(cx, body, handlers::voters::add_raft_voter),
         ApiKey::RemoveRaftVoter => audited(cx, body, handlers::voters::remove_raft_voter),
+        ApiKey::UnregisterController => audited(cx, body, handlers::voters::unregister_controller),
         ApiKey::UpdateFeatures => audited(cx, body, handlers::membership::update_features),
         ApiKey::UnregisterBroker => audited(cx, body, handlers::membership::unregister_broker),
         ApiKey::GetTelemetrySubscriptions => {
@@ -475,6 +476,9 @@ fn decode_admin(cx: RequestContext, body: &mut Reader) -> Decoded {
         ApiKey::ListConfigResources => simple(cx, body, handlers::configs::list_config_resources),
         ApiKey::StreamsGroupHeartbeat => simple(cx, body, handlers::streams_groups::heartbeat),
         ApiKey::StreamsGroupDescribe => simple(cx, body, handlers::streams_groups::describe),
+        ApiKey::StreamsGroupTopologyDescriptionUpdate => {
+            simple(cx, body, handlers::streams_groups::update_description)
+        }
         ApiKey::DescribeTopicPartitions => {
             simple(cx, body, handlers::topic_partitions::describe_topic_partitions)
         }

@@ -1,6 +1,6 @@
 //! Topic and cluster properties with their defaults and limits.
 //!
-//! Names and defaults follow Apache Kafka 4.3 (its configuration reference and KIP-1030), unless
+//! Names and defaults follow Apache Kafka 4.4 (its configuration reference and KIP-1030), unless
 //! the description says otherwise. Unimplemented properties that are harmless to ignore are
 //! accepted and described as having no effect, so that migrations work. Those that users would rely
 //! on accept only their default.
@@ -96,6 +96,8 @@ pub const TOPIC: &[Property] = &[
     topic("delete.retention.ms", "log.cleaner.delete.retention.ms", UNSIGNED, "86400000",
         Support::Full,
         "How long a compacted topic retains tombstones."),
+    topic_only("errors.deadletterqueue.group.enable", ValueKind::Bool, "false",
+        "Whether share groups can use this topic as their dead-letter topic."),
     topic("file.delete.delay.ms", "log.segment.delete.delay.ms", UNSIGNED, "60000",
         Support::NoEffect("files are removed as soon as no reader holds them"),
         "Delay before a deleted segment is removed from disk."),
@@ -123,6 +125,10 @@ pub const TOPIC: &[Property] = &[
     topic("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", POSITIVE,
         "9223372036854775807", Support::Full,
         "Maximum time that a record remains ineligible for compaction."),
+    topic("max.decompressed.message.bytes", "max.decompressed.message.bytes",
+        ValueKind::Int { min: 1, max: MAX_I32 - 8 }, "2147483639",
+        Support::OnlyDefault("a batch can expand to at most 100 MiB"),
+        "Maximum size of one record after decompression."),
     topic("max.message.bytes", "message.max.bytes",
         INT_FROM_0, "1048588", Support::Full,
         "Maximum size of a produced record batch, after the producer's compression."),
@@ -158,6 +164,10 @@ pub const TOPIC: &[Property] = &[
         "Equivalent to confluent.value.schema.validation."),
     topic_only("redpanda.value.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
         "Equivalent to confluent.value.subject.name.strategy."),
+    topic("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", OR_UNLIMITED, "-1", ALL_LOCAL,
+        "Bytes of newer data after which a segment is copied to remote storage."),
+    topic("remote.copy.lag.ms", "log.remote.copy.lag.ms", OR_UNLIMITED, "0", ALL_LOCAL,
+        "Age at which a segment is copied to remote storage."),
     topic("remote.log.copy.disable", "remote.log.copy.disable", ValueKind::Bool, "false", ALL_LOCAL,
         "Stops copying to remote storage."),
     topic("remote.log.delete.on.disable", "remote.log.delete.on.disable", ValueKind::Bool, "false",
@@ -235,6 +245,10 @@ pub const CLUSTER: &[Property] = &[
          nodes. Clusters created before this default was introduced use 1."),
     cluster("delete.topic.enable", ValueKind::Bool, "true", Support::Full,
         "Whether topics may be deleted."),
+    cluster("errors.deadletterqueue.auto.create.topics.enable", ValueKind::Bool, "false",
+        Support::Full, "Whether the missing dead-letter topic of a share group is created."),
+    cluster("errors.deadletterqueue.topic.name.prefix", ValueKind::TopicName, "dlq.", Support::Full,
+        "Required prefix of the dead-letter topics of share groups. Empty allows any name."),
     cluster("feature.level.auto.raise", ValueKind::Bool, "true", Support::Full,
         "Whether the feature level is raised automatically once all nodes support it. If false, \
          a rollback remains possible until you run `headrace cluster finalize`."),
@@ -306,6 +320,8 @@ pub const CLUSTER: &[Property] = &[
         "Time without a heartbeat after which a share group member is removed."),
     cluster("group.streams.assignment.interval.ms", INT_FROM_0, "1000", ON_DEMAND,
         "Minimum time between assignment updates for streams groups."),
+    cluster("group.streams.assignors", ValueKind::ListOf(&["sticky"]), "sticky", Support::Full,
+        "Task assignors for streams groups. Custom assignors are not supported."),
     cluster("group.streams.heartbeat.interval.ms", COUNT, "5000", Support::Full,
         "Heartbeat interval for streams group members."),
     cluster("group.streams.initial.rebalance.delay.ms", INT_FROM_0, "3000", Support::Full,
@@ -327,6 +343,8 @@ pub const CLUSTER: &[Property] = &[
     cluster("group.streams.num.standby.replicas", ValueKind::Int { min: 0, max: 2 }, "0",
         Support::Full,
         "Number of standby replicas for each stateful task."),
+    cluster("group.streams.rack.aware.assignment.tags", ValueKind::List, "", Support::Full,
+        "Client tag keys, such as a zone, across whose values standby tasks are spread."),
     cluster("group.streams.session.timeout.ms", COUNT, "45000", Support::Full,
         "Time without a heartbeat after which a streams group member is removed."),
     cluster("leader.replication.throttled.rate", UNSIGNED, "9223372036854775807", Support::Full,
