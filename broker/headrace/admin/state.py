@@ -10,6 +10,7 @@ from headrace.bridge.client import stall_reason
 from headrace.bridge.peers import Peers
 from headrace.cluster.api import Cluster
 from headrace.errors import UnavailableError
+from headrace.links.agent import LinkAgent
 from headrace.settings.table import NodeSettings
 from headrace.transforms.manager import Transforms
 
@@ -37,11 +38,13 @@ class AdminState:
     cluster: Cluster = field(init=False)
     peers: Peers = field(init=False)
     transforms: Transforms = field(init=False)
+    links: LinkAgent = field(init=False)
     leaving: ShutdownCoordinator = field(init=False)
 
     def __post_init__(self) -> None:
         self.cluster = Cluster(self.engine)
         self.peers = Peers(self.engine)
+        self.links = LinkAgent(self.engine, self.peers)
         self.leaving = ShutdownCoordinator(self)
         self.transforms = Transforms(
             self.engine,

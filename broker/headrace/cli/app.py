@@ -6,6 +6,7 @@ from headrace.cli.cluster import commands as cluster
 from headrace.cli.cluster import partition
 from headrace.cli.dev import commands as dev
 from headrace.cli.kube import commands as kube
+from headrace.cli.link import commands as link
 from headrace.cli.migrate import commands as migrate
 from headrace.cli.node import commands as node
 from headrace.cli.node import config, debug, mode, start, tune
@@ -35,6 +36,7 @@ app.add_typer(quota.app, name="quota")
 app.add_typer(security.app, name="security")
 app.add_typer(cluster.app, name="cluster")
 app.add_typer(migrate.app, name="migrate")
+app.add_typer(link.app, name="link")
 app.add_typer(node.app, name="node")
 app.add_typer(kube.app, name="kube")
 app.add_typer(debug.app, name="debug")

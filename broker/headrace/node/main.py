@@ -194,6 +194,7 @@ class _Node:
         self.background_tasks.append(asyncio.create_task(state.peers.run()))
         self.background_tasks.append(asyncio.create_task(state.leaving.release_when_caught_up()))
         self.background_tasks.append(asyncio.create_task(state.transforms.follow()))
+        self.background_tasks.append(asyncio.create_task(state.links.run()))
         for server in (self.registry, self.proxy, self.console):
             if server is not None:
                 self.background_tasks.append(asyncio.create_task(server.serve()))

@@ -6,9 +6,9 @@ Properties that only tune an application are ignored. Errors never quote a value
 import re
 import ssl
 import tempfile
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from headrace.acl_syntax import PLACEHOLDER
 from headrace.client_properties import (
@@ -17,7 +17,7 @@ from headrace.client_properties import (
     read_entries,
     restore_line_breaks,
 )
-from headrace.source.keystores import read_key_store, read_trust_store
+from headrace.source.keystores import decrypt_key, read_key_store, read_trust_store
 from headrace.textfile import InputError, read_pem
 from headrace.units import InvalidValueError
 from headrace.web.trust import trust
@@ -32,6 +32,12 @@ ADDRESS = re.compile(
 )
 JAAS = "sasl.jaas.config"
 OAUTH = "sasl.oauthbearer"
+VERIFICATION = "enable.ssl.certificate.verification"
+TRUST_INLINE = ("ssl.truststore.certificates", "ssl.ca.pem")
+TRUST_LOCATION = ("ssl.truststore.location", "ssl.ca.location")
+CERTIFICATE = re.compile(r"-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----")
+# The names that `openssl rehash` gives to the certificates of a directory.
+HASHED_NAMES = "[0-9a-f]" * 8 + ".[0-9]"
 
 
 class Address(NamedTuple):
@@ -101,7 +107,39 @@ class _Properties:
 
 def load_client_config(file: Path) -> ClientConfig:
     """Read a client file and the stores that it names. Raise InputError or OSError."""
+    return _load(_Properties(file))
+
+
+def export_client_config(file: Path) -> tuple[str, dict[str, Any]]:
+    """Return a client file's bootstrap servers, and its `security` for a link.
+
+    The nodes cannot read the stores that the file names, so they are included as PEM text, with
+    the key decrypted. Raise InputError or OSError.
+    """
     properties = _Properties(file)
+    config = _load(properties)
+    tls = None
+    if config.tls is not None:
+        if config.tls.verify_mode == ssl.CERT_NONE:
+            reason = "a link always verifies certificates; set ssl.ca.location instead"
+            raise properties.error(f"{VERIFICATION}: {reason}", VERIFICATION)
+        identity = _identity(properties)
+        key = decrypt_key(file, identity, properties.get("ssl.key.password")) if identity else ""
+        tls = {
+            "ca_pem": _certificates(_trusted_pem(properties)),
+            "identity_pem": _certificates(identity) + key,
+            "verify_hostname": config.tls.check_hostname,
+        }
+    login = asdict(config.login) if config.login else None
+    return config.bootstrap_servers, {"tls": tls, "sasl": login}
+
+
+def _certificates(pem: str) -> str:
+    """Drop keys, comments and duplicates."""
+    return "".join(f"{block}\n" for block in dict.fromkeys(CERTIFICATE.findall(pem)))
+
+
+def _load(properties: _Properties) -> ClientConfig:
     protocol = properties.get("security.protocol").upper()
     if not protocol and any(key.startswith(("sasl.", "ssl.")) for key in properties.values):
         raise properties.error("has SASL or TLS settings, but no security.protocol")
@@ -165,7 +203,7 @@ def _tls(properties: _Properties) -> ssl.SSLContext:
     context = _trust(properties)
     # As in Java, any certificate in the trust store is an anchor, even an intermediate one.
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    is_unverified = properties.get("enable.ssl.certificate.verification").lower() == "false"
+    is_unverified = properties.get(VERIFICATION).lower() == "false"
     if is_unverified or properties.get(HOSTNAME_CHECK).lower() == "none":
         context.check_hostname = False
     if is_unverified:
@@ -186,25 +224,33 @@ def _tls(properties: _Properties) -> ssl.SSLContext:
 
 
 def _trust(properties: _Properties) -> ssl.SSLContext:
-    inline = ("ssl.truststore.certificates", "ssl.ca.pem")
-    located = ("ssl.truststore.location", "ssl.ca.location")
-    location = properties.get(*located)
-    if pem := properties.get(*inline):
+    pem = _trusted_pem(properties)
+    try:
+        return trust(ca_pem=pem or None)
+    except InputError:
+        raise _no_certificate(properties) from None
+
+
+def _trusted_pem(properties: _Properties) -> str:
+    """Return the trusted certificates, or an empty string for the system's."""
+    location = properties.get(*TRUST_LOCATION)
+    if pem := properties.get(*TRUST_INLINE):
         pem = _inline_pem(pem)
     elif location in {"", "probe"}:
-        return trust()
+        return ""
     elif Path(location).is_dir():
-        context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-        context.load_verify_locations(capath=location)
-        return context
+        files = sorted(Path(location).glob(HASHED_NAMES))
+        pem = "".join(read_pem(file) for file in files if file.is_file())
     else:
         pem = read_trust_store(Path(location), properties.get("ssl.truststore.password"))
-    try:
-        # An empty string would select the system's trust store.
-        return trust(ca_pem=pem or "-")
-    except InputError:
-        reason = "the trust store contains no valid certificate"
-        raise properties.error(reason, *inline, *located) from None
+    if not CERTIFICATE.search(pem):
+        raise _no_certificate(properties)
+    return pem
+
+
+def _no_certificate(properties: _Properties) -> InputError:
+    reason = "the trust store contains no valid certificate"
+    return properties.error(reason, *TRUST_INLINE, *TRUST_LOCATION)
 
 
 def _identity(properties: _Properties) -> str:

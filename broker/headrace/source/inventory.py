@@ -16,6 +16,7 @@ class Section(StrEnum):
     ACLS = "acls"
     QUOTAS = "quotas"
     USERS = "users"
+    PRODUCERS = "producers"
 
 
 class Config(NamedTuple):

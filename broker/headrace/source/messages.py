@@ -65,6 +65,20 @@ LIST_OFFSETS = Api(
     ),
     _fields(_THROTTLE, topics=_fields("name", partitions=_OFFSET)),
 )
+_PRODUCER = _fields(
+    "id:int64 epoch:int32 sequence:int32 timestamp:int64 coordinator_epoch:int32 open_at:int64"
+)
+DESCRIBE_PRODUCERS = Api(
+    "DescribeProducers",
+    61,
+    0,
+    _fields("", topics=_fields("name", partitions="int32")),
+    _fields(
+        _THROTTLE,
+        topics=_fields("name", partitions=_fields(f"index:int32 {_ERROR}", producers=_PRODUCER)),
+    ),
+    flexible=True,
+)
 _REPLICA = _fields("index:int32 size:int64 offset_lag:int64 is_future:bool")
 DESCRIBE_LOG_DIRS = Api(
     "DescribeLogDirs",

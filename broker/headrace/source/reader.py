@@ -33,6 +33,7 @@ PERMISSIONS = {
     Section.ACLS: "Describe on the cluster",
     Section.QUOTAS: "DescribeConfigs on the cluster",
     Section.USERS: "Describe on the cluster",
+    Section.PRODUCERS: "Read on the topics",
 }
 MAYBE_HIDDEN = "unauthorized ones may be hidden; ruling that out needs Describe on the cluster"
 OWN_SOURCES = {ConfigSource.DYNAMIC_TOPIC_CONFIG, ConfigSource.DYNAMIC_GROUP_CONFIG}
@@ -63,6 +64,13 @@ async def read_inventory(cluster: SourceCluster, sample_s: float) -> Inventory:
         if Section.SIZES not in inventory.gaps:
             inventory.write_bytes_per_s = growth / (time.monotonic() - sampled_at)
     return inventory
+
+
+async def read_transactional_topics(
+    cluster: SourceCluster, inventory: Inventory
+) -> dict[str, bool]:
+    """Return whether each topic has recent transactional producers, omitting unknown ones."""
+    return await _Reader(cluster, inventory).read_producers()
 
 
 async def _sleep_until(deadline: float) -> None:
@@ -225,6 +233,32 @@ class _Reader:
             for partition in topic["partitions"]
             if self._succeeded(Section.OFFSETS, partition, f"{topic['name']}-{partition['index']}")
         }
+
+    async def read_producers(self) -> dict[str, bool]:
+        topics = self._inventory.topics
+        transactional, unread = set(), {name: set(topics[name].leaders) for name in topics}
+
+        async def read(broker: int) -> None:
+            led = [
+                {"name": name, "partitions": indexes}
+                for name, topic in topics.items()
+                if (indexes := [i for i, leader in topic.leaders.items() if leader == broker])
+            ]
+            for batch in _batches(led):
+                api, request = messages.DESCRIBE_PRODUCERS, {"topics": batch}
+                response = await self._send(Section.PRODUCERS, api, request, broker)
+                for topic in response["topics"] if response else ():
+                    name = str(topic["name"])
+                    for partition in topic["partitions"]:
+                        if self._succeeded(Section.PRODUCERS, partition, name):
+                            unread.get(name, set()).discard(partition["index"])
+                        # Only transaction markers set a producer's coordinator epoch.
+                        producers = partition["producers"]
+                        if any(max(p["coordinator_epoch"], p["open_at"]) >= 0 for p in producers):
+                            transactional.add(name)
+
+        await asyncio.gather(*map(read, self._inventory.brokers))
+        return {n: n in transactional for n in topics if n in transactional or not unread[n]}
 
     async def read_groups(self) -> None:
         if not self._can_describe_cluster:

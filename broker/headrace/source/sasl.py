@@ -25,7 +25,7 @@ async def authenticate(login: Login, exchange: Exchange, timeout_s: float) -> No
     if login.mechanism == "PLAIN":
         await exchange(f"\0{login.username}\0{login.password}".encode())
     elif login.mechanism == "OAUTHBEARER":
-        fields = {"auth": f"Bearer {await _fetch_token(login, timeout_s)}", **login.extensions}
+        fields = {"auth": f"Bearer {await fetch_token(login, timeout_s)}", **login.extensions}
         pairs = "".join(f"{name}={value}\x01" for name, value in fields.items())
         if await exchange(f"n,,\x01{pairs}\x01".encode()):
             raise AuthenticationError("the broker rejected the OAuth token")
@@ -59,7 +59,7 @@ async def _scram(login: Login, exchange: Exchange) -> None:
         raise AuthenticationError("the broker did not prove that it knows the password")
 
 
-async def _fetch_token(login: Login, timeout_s: float) -> str:
+async def fetch_token(login: Login, timeout_s: float) -> str:
     """Use the client credentials grant (RFC 6749). Errors omit the URL and the response body."""
     form = {"grant_type": "client_credentials", **({"scope": login.scope} if login.scope else {})}
     auth = (quote_plus(login.username), quote_plus(login.password))

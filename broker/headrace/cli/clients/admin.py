@@ -134,9 +134,8 @@ class AdminApi:
         If it carries a password and the address has no scheme, try TLS first.
         """
         body = options.get("json")
-        has_password = (
-            self._credentials or "@" in address or (isinstance(body, dict) and "password" in body)
-        )
+        has_secret = isinstance(body, dict) and ("password" in body or body.get("security"))
+        has_password = self._credentials or "@" in address or has_secret
         if "://" not in address and has_password and address not in self._plaintext_addresses:
             try:
                 return self._send(f"https://{address}", method, path, **options)

@@ -13,34 +13,37 @@ from headrace.units import parse_byte_rate
 
 if TYPE_CHECKING:
     from headrace.cli.migrate.report import Report
+    from headrace.source.client_config import Address
     from headrace.source.cluster import SourceCluster
 
 app = command_group("Prepare a migration from another Kafka cluster.")
 
 DEFAULT_RATES = ["10MiB/s", "100MiB/s", "1GiB/s"]
 EXIT_STATUSES = {"ready": SUCCESS, "blocked": REJECTED, "incomplete": INCOMPLETE}
+FromOption = Annotated[
+    str | None,
+    typer.Option(
+        "--from",
+        metavar="HOST:PORT,...",
+        help="Bootstrap servers of the source cluster. Default: those in --client-config.",
+    ),
+]
+ClientConfigOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--client-config",
+        metavar="FILE",
+        help="Java or librdkafka client properties for the source cluster.",
+        allow_dash=True,
+        dir_okay=False,
+    ),
+]
 
 
 @app.command("check")
 def check(
-    servers: Annotated[
-        str | None,
-        typer.Option(
-            "--from",
-            metavar="HOST:PORT,...",
-            help="Bootstrap servers of the source cluster. Default: those in --client-config.",
-        ),
-    ] = None,
-    client_config: Annotated[
-        Path | None,
-        typer.Option(
-            "--client-config",
-            metavar="FILE",
-            help="Java or librdkafka client properties for the source cluster.",
-            allow_dash=True,
-            dir_okay=False,
-        ),
-    ] = None,
+    servers: FromOption = None,
+    client_config: ClientConfigOption = None,
     rates: Annotated[
         list[str] | None,
         typer.Option(
@@ -69,25 +72,38 @@ def check(
     from dataclasses import asdict
 
     from headrace.cli.migrate.page import render
-    from headrace.source.client_config import ClientConfig, load_client_config, parse_addresses
-    from headrace.source.cluster import SourceCluster
 
     bytes_per_s = [parse_byte_rate("--rate", rate) for rate in rates or DEFAULT_RATES]
     if 0 in bytes_per_s:
         raise CliError("--rate: expected more than 0", USAGE)
-    # $HEADRACE_CLIENT_CONFIG is ignored: Headrace's credentials must not go to another cluster.
-    config = load_client_config(client_config) if client_config else ClientConfig()
-    if servers is not None:
-        addresses = parse_addresses("--from", servers)
-    elif config.bootstrap_servers:
-        addresses = parse_addresses(f"{client_config}: bootstrap.servers", config.bootstrap_servers)
-    else:
-        raise CliError("no source cluster specified: pass --from HOST:PORT", USAGE)
+    cluster = source_cluster(servers, client_config, timeout)
     if sys.stderr.isatty():
         note("reading the source cluster...")
-    report = asyncio.run(_check(SourceCluster(addresses, config, timeout), sample, bytes_per_s))
+    report = asyncio.run(_check(cluster, sample, bytes_per_s))
     emit(fmt, asdict(report), render(report, show_all=show_all))
     raise typer.Exit(EXIT_STATUSES[report.result])
+
+
+def source_cluster(servers: str | None, file: Path | None, timeout_s: float) -> "SourceCluster":
+    """Return a client for the values of --from and --client-config."""
+    from headrace.source.client_config import ClientConfig, load_client_config
+    from headrace.source.cluster import SourceCluster
+
+    # $HEADRACE_CLIENT_CONFIG is ignored: Headrace's credentials must not go to another cluster.
+    config = load_client_config(file) if file else ClientConfig()
+    addresses = source_addresses(servers, file, config.bootstrap_servers)
+    return SourceCluster(addresses, config, timeout_s)
+
+
+def source_addresses(servers: str | None, file: Path | None, in_file: str) -> "list[Address]":
+    """Parse --from, or else the bootstrap servers of the client file."""
+    from headrace.source.client_config import parse_addresses
+
+    if servers is not None:
+        return parse_addresses("--from", servers)
+    if in_file:
+        return parse_addresses(f"{file}: bootstrap.servers", in_file)
+    raise CliError("no source cluster specified: pass --from HOST:PORT", USAGE)
 
 
 async def _check(cluster: "SourceCluster", sample_s: float, rates: list[int]) -> "Report":

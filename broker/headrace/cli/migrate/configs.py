@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from headrace.cli.migrate.findings import Default, Finding, Findings, count
 from headrace.cli.migrate.reference import Reference, has_no_effect
 from headrace.cluster.configs import ResourceType
+from headrace.source.configs import is_same, with_current_names
 from headrace.source.inventory import Config, Group, Inventory, Topic
 
 # Headrace caps this default at the number of nodes, so the one reference node cannot show it.
@@ -15,8 +16,6 @@ REPLICATION_FACTOR_KEY, REPLICATION_FACTOR = "default.replication.factor", 3
 UNQUOTED = {"super.users"}
 RETENTION_KEYS = {"log.retention.ms", "log.retention.bytes", "log.cleanup.policy"}
 LARGER_UNITS_MS = {"minutes": 60_000, "hours": 3_600_000}
-# Java's maximum values, which both mean "no limit".
-NO_LIMIT = {str(2**31 - 1), str(2**63 - 1)}
 
 
 async def check_overrides(inventory: Inventory, reference: Reference, findings: Findings) -> None:
@@ -71,7 +70,7 @@ async def compare_defaults(
         ours = entry["value"]
         if key == REPLICATION_FACTOR_KEY:
             ours = str(min(REPLICATION_FACTOR, len(inventory.brokers)))
-        different = sorted((v for v in source_values if not _is_same(v, ours)), key=str)
+        different = sorted((v for v in source_values if not is_same(v, ours)), key=str)
         # Read-only keys identify the node, such as its listeners.
         if not different or entry["read_only"] or has_no_effect(entry):
             continue
@@ -114,7 +113,7 @@ def _source_defaults(
     """Return the values by Headrace's cluster key, and how many topics inherit each."""
     values: dict[str, set[str | None]] = defaultdict(set)
     inheriting: dict[tuple[str, str | None], int] = defaultdict(int)
-    for configs in map(_with_current_names, inventory.broker_configs.values()):
+    for configs in map(with_current_names, inventory.broker_configs.values()):
         for key in configs.keys() & reference.broker_configs.keys():
             value = _broker_value(configs, key)
             if value is not None or configs[key].is_override:
@@ -127,22 +126,11 @@ def _source_defaults(
         if synonym["name"] in reference.broker_configs
     }
     for topic in inventory.topics.values():
-        for key, config in _with_current_names(topic.configs).items():
+        for key, config in with_current_names(topic.configs).items():
             if key in cluster_keys and not config.is_override and config.value is not None:
                 values[cluster_keys[key]].add(config.value)
                 inheriting[cluster_keys[key], config.value] += 1
     return values, inheriting
-
-
-def _with_current_names(configs: dict[str, Config]) -> dict[str, Config]:
-    """Before Kafka 3.6, one key limited timestamps in both directions (KIP-937)."""
-    implied = {
-        f"{prefix}message.timestamp.{direction}.max.ms": configs[key]
-        for prefix in ("", "log.")
-        if (key := f"{prefix}message.timestamp.difference.max.ms") in configs
-        for direction in ("before", "after")
-    }
-    return implied | configs
 
 
 def _broker_value(configs: dict[str, Config], key: str) -> str | None:
@@ -153,11 +141,3 @@ def _broker_value(configs: dict[str, Config], key: str) -> str | None:
             if config and config.value and config.value.removeprefix("-").isdecimal():
                 return str(max(-1, int(config.value) * factor))
     return configs[key].value
-
-
-def _is_same(theirs: str | None, ours: str | None) -> bool:
-    if theirs is None or ours is None:
-        return theirs == ours
-    if {theirs, ours} <= NO_LIMIT:
-        return True
-    return theirs.replace(" ", "").lower() == ours.replace(" ", "").lower()

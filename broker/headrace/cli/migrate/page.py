@@ -3,10 +3,10 @@
 import textwrap
 from collections.abc import Sequence
 
-from headrace.cli.migrate.configs import NO_LIMIT
 from headrace.cli.migrate.findings import Default, Finding, count
 from headrace.cli.migrate.report import Clients, Compatible, Data, Gap, Report
 from headrace.cli.output import escape, table
+from headrace.source.configs import NO_LIMIT
 from headrace.units import format_duration, format_size
 
 PAGE_LINES, COLUMNS = 60, 100
@@ -26,6 +26,14 @@ def render(report: Report, *, show_all: bool = False) -> str:
         if len(lines := _lines(report, blockers, others)) <= PAGE_LINES:
             break
     return "\n".join(lines)
+
+
+def format_findings(findings: list[Finding]) -> list[str]:
+    return _list(list(map(_finding, findings)), None)
+
+
+def format_gaps(gaps: list[Gap]) -> list[str]:
+    return _list(_gaps(gaps), None)
 
 
 def _lines(report: Report, blockers_max: int | None, others_max: int | None) -> list[str]:

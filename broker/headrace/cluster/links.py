@@ -1,0 +1,88 @@
+"""Links to source clusters, and the state of their mirror topics."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Any, Literal, TypedDict
+
+from headrace.errors import NotFoundError
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from headrace.bridge import models
+    from headrace.bridge.client import EngineApi
+
+Action = Literal["switch", "switch_without_reverse", "failover", "switch_back", "end_reverse"]
+# The states in which this cluster owns a topic and no transition is under way.
+OWNED = frozenset({"reversed", "switched", "failed_over"})
+
+
+class NewMirror(TypedDict):
+    name: str
+    source_id: str
+    partitions: int
+    replication_factor: int
+    configs: dict[str, str]
+
+
+@dataclass(frozen=True)
+class Links:
+    """Methods raise EngineError. No result contains credentials."""
+
+    _engine: EngineApi
+
+    async def all(self) -> list[models.LinkView]:
+        return await self._engine.call("links")
+
+    async def get(self, name: str) -> models.LinkView:
+        for link in await self.all():
+            if link["name"] == name:
+                return link
+        message = f"link '{name}' not found; list links with: headrace link list"
+        raise NotFoundError("not_found", message)
+
+    async def put(self, name: str, settings: Mapping[str, Any], *, create: bool) -> bool:
+        """Connect to the source, then create or update a link. Return whether it changed."""
+        result = await self._engine.call("link_put", {**settings, "name": name, "create": create})
+        return result.get("changed", True)
+
+    async def delete(self, name: str) -> None:
+        await self._engine.call("link_delete", {"name": name})
+
+    async def set_paused(self, name: str, *, paused: bool) -> None:
+        """Pause or resume a link. Resuming also clears the errors of its topics."""
+        await self._engine.call("link_pause", {"name": name, "paused": paused})
+
+    async def add_topics(self, name: str, topics: Iterable[NewMirror]) -> dict[str, str]:
+        """Create mirror topics or add partitions to them. Return the errors by topic."""
+        results = await self._engine.call("link_add_topics", {"name": name, "topics": list(topics)})
+        return {result["name"]: result["error"] for result in results if result["error"]}
+
+    async def begin_transition(self, name: str, topics: list[str], action: Action) -> None:
+        arguments = {"name": name, "topics": topics, "action": action}
+        await self._engine.call("link_transition", arguments)
+
+    async def record_copied(self, name: str, keys: Iterable[str]) -> None:
+        """Replace the keys of the ACLs and quotas that the link has copied."""
+        await self._engine.call("link_record", {"name": name, "copied": sorted(keys)})
+
+    async def led_partitions(self) -> list[models.LinkPartitionStatus]:
+        """Return the status of the linked partitions that this node leads."""
+        return await self._engine.call("link_status")
+
+    async def call_source(
+        self,
+        name: str,
+        api: str,
+        request: dict[str, Any],
+        *,
+        broker: int | None = None,
+        group: str | None = None,
+    ) -> dict[str, Any]:
+        """Send a Kafka request to any source broker, to `broker`, or to the coordinator of `group`.
+
+        Error codes in the response are left for the caller to check.
+        """
+        arguments = {"name": name, "api": api, "request": request, "broker": broker, "group": group}
+        return await self._engine.call("link_call", arguments)

@@ -1,0 +1,200 @@
+"""Requests and results of link operations, which are also the admin API's bodies.
+
+Credentials appear only in requests. Class names appear in the OpenAPI schema and must not change.
+"""
+
+from typing import Annotated, Literal
+
+from pydantic import BaseModel, ConfigDict, Field, StrictBool
+
+from headrace.links.selection import LINK_NAME, TOPIC_PATTERN
+
+Mode = Literal["migration", "standby"]
+TopicState = Literal[
+    "mirroring", "switching", "reversed", "returning", "switched", "failing_over", "failed_over"
+]
+Pattern = Annotated[str, Field(pattern=TOPIC_PATTERN)]
+TopicName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,249}$")]
+# Leaves no room for credentials, because audit events quote it.
+Server = Annotated[
+    str, Field(pattern=r"^([A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}$")
+]
+Text = Annotated[str, Field(max_length=4096)]
+Pem = Annotated[str, Field(max_length=512 * 1024)]
+
+
+class _Request(BaseModel):
+    model_config = ConfigDict(extra="forbid", hide_input_in_errors=True)
+
+
+class LinkTls(_Request):
+    ca_pem: Pem = Field(default="", description="Trusted certificates. Default: the system's.")
+    identity_pem: Pem = Field(
+        default="", repr=False, description="Client certificates and their unencrypted key."
+    )
+    verify_hostname: StrictBool = True
+
+
+class LinkSasl(_Request):
+    mechanism: Literal["PLAIN", "SCRAM-SHA-256", "SCRAM-SHA-512", "OAUTHBEARER"]
+    username: Text = Field(repr=False, description="With OAUTHBEARER, the client ID.")
+    password: Text = Field(repr=False, description="With OAUTHBEARER, the client secret.")
+    token_url: Text = Field(default="", repr=False, description="The OAuth token endpoint.")
+    scope: Text = ""
+    extensions: dict[Text, Text] = Field(default_factory=dict, repr=False, max_length=32)
+
+
+class LinkSecurity(_Request):
+    """How to connect to the source. No response contains it."""
+
+    tls: LinkTls | None = None
+    sasl: LinkSasl | None = None
+
+
+class LinkSpec(_Request):
+    servers: list[Server] = Field(
+        min_length=1, max_length=64, description="Bootstrap servers of the source, as HOST:PORT."
+    )
+    mode: Mode = Field(
+        default="migration",
+        description="`migration` forwards writes to the source; `standby` refuses them. "
+        "It cannot be changed.",
+    )
+    include: list[Pattern] = Field(
+        default_factory=list,
+        max_length=1000,
+        description="Shell-style patterns of the topics to mirror. Default: all but system topics.",
+    )
+    exclude: list[Pattern] = Field(
+        default_factory=list, max_length=1000, description="Patterns of the topics to leave out."
+    )
+    sync_acls: StrictBool = True
+    sync_quotas: StrictBool = True
+    security: LinkSecurity | None = Field(
+        default=None, description="If omitted, a new link uses plaintext and an update keeps it."
+    )
+
+
+class NewLink(LinkSpec):
+    name: str = Field(pattern=LINK_NAME)
+
+
+class LinkTopics(_Request):
+    topics: list[TopicName] = Field(
+        default_factory=list, description="Default: all topics to which the operation applies."
+    )
+    dry_run: StrictBool = Field(default=False, description="Only run the checks.")
+
+
+class LinkSwitch(LinkTopics):
+    reverse: StrictBool = Field(
+        default=True, description="Copy new records back to the source, to allow switching back."
+    )
+    force: StrictBool = Field(default=False, description="Ignore lag and writers at the source.")
+
+
+class LinkProblem(BaseModel):
+    severity: Literal["error", "warning"] = Field(
+        description="An error means that something is not being copied."
+    )
+    code: str = Field(description="Machine-readable.", examples=["topic_conflict"])
+    message: str
+    resources: list[str] = Field(default_factory=list, description="For example, topic names.")
+
+
+class Link(BaseModel):
+    name: str
+    mode: Mode
+    servers: list[str]
+    protocol: str = Field(examples=["SASL_SSL"])
+    mechanism: str | None
+    source_cluster_id: str | None
+    include: list[str]
+    exclude: list[str]
+    sync_acls: bool
+    sync_quotas: bool
+    paused: bool
+    topic_states: dict[str, int] = Field(description="The number of topics in each state.")
+    failed_topics: int = Field(description="The number of topics that an error has stopped.")
+
+
+class LinkWriter(BaseModel):
+    """A producer that wrote directly to the source in the last minute."""
+
+    producer_id: int = Field(description="-1 stands for all producers that are not idempotent.")
+    records: int
+    idle_ms: int = Field(description="Time since its last write.")
+
+
+class LinkPartition(BaseModel):
+    partition: int
+    leader_id: int
+    end: int = Field(description="The high watermark in this cluster.")
+    source_end: int | None = Field(description="The last known end offset at the source.")
+    lag: int = Field(description="Records still to copy, in the current direction.")
+    lag_ms: int = Field(description="Time since the partition was last caught up.")
+    error: str | None = Field(description="A failure that is being retried.")
+    skipped: int = Field(description="Offsets that the source deleted before they were mirrored.")
+    pause_ms: int | None = Field(description="How long the last switch held writes.")
+    writers: list[LinkWriter]
+    observed_ms: int = Field(description="How long the leader has watched for writers.")
+
+
+class LinkTopic(BaseModel):
+    name: str
+    state: TopicState
+    error: str | None = Field(description="Why copying has stopped. Resuming the link clears it.")
+    notice: str | None = Field(description="Why the last switch was rolled back.")
+    partition_count: int
+    lag: int
+    lag_ms: int
+    pause_ms: int | None
+    partitions: list[LinkPartition] = Field(description="Omits partitions without a leader.")
+
+
+class LinkStatus(Link):
+    health: Literal["healthy", "degraded", "paused"] = Field(
+        description="`degraded` if any problem is an error."
+    )
+    lag: int
+    lag_ms: int
+    synced_ms_ago: int | None = Field(
+        description="Time since topics, settings, ACLs, quotas and offsets were last copied."
+    )
+    problems: list[LinkProblem]
+    topics: list[LinkTopic]
+
+
+class LinkUpdate(BaseModel):
+    changed: bool
+
+
+class LinkDeletion(BaseModel):
+    warnings: list[str]
+
+
+class LinkTransition(BaseModel):
+    """The result of a switch, a switch back or the end of reverse copying."""
+
+    topics: list[str]
+    state: TopicState = Field(description="The new state of the topics.")
+    pause_ms: int | None = Field(description="The longest time for which writes were held.")
+    warnings: list[str]
+
+
+class LinkLoss(BaseModel):
+    """The records of a partition that had not been mirrored at the failover."""
+
+    topic: str
+    partition: int
+    end: int | None = Field(description="The first missing offset; null without a leader.")
+    source_end: int | None = Field(description="The last known end offset at the source.")
+    records: int | None = Field(description="Null if either offset is unknown.")
+    lag_ms: int | None = Field(description="Time since the partition was last caught up.")
+
+
+class LinkFailover(BaseModel):
+    topics: list[str]
+    partitions: list[LinkLoss]
+    paused: bool = Field(description="Whether the link was paused, as no topic is mirrored now.")
+    warnings: list[str]

@@ -1,0 +1,87 @@
+"""Typed reads from a link's source, over the engine's connections."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
+
+from headrace.cluster.errors import KafkaError
+from headrace.cluster.kafka import LATEST, TopicPartition
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from headrace.cluster.kafka import Positions
+    from headrace.cluster.links import Links
+
+T = TypeVar("T")
+RESOURCES_PER_REQUEST = 200
+
+
+class SourceTopic(NamedTuple):
+    # Nil if the source has no topic IDs.
+    id: str
+    leaders: dict[int, int]
+    replication_factor: int
+
+
+class SourceMetadata(NamedTuple):
+    cluster_id: str | None
+    brokers: list[int]
+    topics: dict[str, SourceTopic]
+
+
+class Remote:
+    """Methods raise EngineError if the source is unavailable."""
+
+    def __init__(self, links: Links, name: str) -> None:
+        self._links = links
+        self._name = name
+
+    async def call(self, api: str, request: dict[str, Any], **route: Any) -> dict[str, Any]:
+        return await self._links.call_source(self._name, api, request, **route)
+
+    async def metadata(self) -> SourceMetadata:
+        response = await self.call("Metadata", {"topics": None, "allow_auto_topic_creation": False})
+        topics = {
+            topic["name"]: SourceTopic(
+                topic["topic_id"],
+                {p["partition_index"]: p["leader_id"] for p in topic["partitions"]},
+                # A partition that is being reassigned has extra replicas.
+                min(len(p["replica_nodes"]) for p in topic["partitions"]),
+            )
+            for topic in response["topics"]
+            if topic["partitions"] and not topic["is_internal"]
+        }
+        brokers = [broker["node_id"] for broker in response["brokers"]]
+        return SourceMetadata(response["cluster_id"], brokers, topics)
+
+    async def end_offsets(self, metadata: SourceMetadata, names: Iterable[str]) -> Positions:
+        """Return the high watermarks of the partitions that have a leader."""
+        by_leader: dict[int, dict[str, list[dict[str, int]]]] = defaultdict(dict)
+        for name in names:
+            for index, leader in metadata.topics[name].leaders.items():
+                query = {"partition_index": index, "current_leader_epoch": -1, "timestamp": LATEST}
+                by_leader[leader].setdefault(name, []).append(query)
+        ends = {}
+        for leader in by_leader.keys() & metadata.brokers:
+            topics = [{"name": k, "partitions": v} for k, v in by_leader[leader].items()]
+            request = {"replica_id": -1, "topics": topics}
+            for topic in (await self.call("ListOffsets", request, broker=leader))["topics"]:
+                for p in topic["partitions"]:
+                    if not p["error_code"]:
+                        ends[TopicPartition(topic["name"], p["partition_index"])] = p["offset"]
+        return ends
+
+
+def explain(error_code: int, permission: str) -> str:
+    """Describe an error of the source. Its own message is omitted, as it can name the user."""
+    name = KafkaError(error_code).name
+    if name.endswith("AUTHORIZATION_FAILED"):
+        return f"access denied at the source; grant the link's user {permission}"
+    return f"the source returned {name}"
+
+
+def batches(items: Sequence[T]) -> Iterator[Sequence[T]]:
+    for start in range(0, len(items), RESOURCES_PER_REQUEST):
+        yield items[start : start + RESOURCES_PER_REQUEST]

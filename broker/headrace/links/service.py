@@ -1,0 +1,315 @@
+"""Link operations. They run with the node's privileges, so authorize the user first."""
+
+from __future__ import annotations
+
+import asyncio
+import contextlib
+import time
+from typing import TYPE_CHECKING
+
+from headrace.cluster.links import OWNED, Links
+from headrace.cluster.nodes import Nodes
+from headrace.errors import (
+    DeadlineError,
+    EngineError,
+    InvalidArgumentError,
+    NotFoundError,
+    RefusedError,
+    UnavailableError,
+)
+from headrace.links import checks
+from headrace.links.models import (
+    LinkDeletion,
+    LinkFailover,
+    LinkLoss,
+    LinkTransition,
+    LinkUpdate,
+)
+from headrace.links.peer_services import STATUS_SERVICE, SYNC_SERVICE
+from headrace.links.status import aggregate, summarize, unreported
+from headrace.links.sync import SyncReport
+from headrace.source.client_config import parse_addresses
+from headrace.units import InvalidValueError
+from headrace.words import abridged
+
+if TYPE_CHECKING:
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.models import LinkView, MirrorTopicView
+    from headrace.bridge.peers import Peers
+    from headrace.cluster.links import Action
+    from headrace.links.models import (
+        Link,
+        LinkSpec,
+        LinkStatus,
+        LinkSwitch,
+        LinkTopic,
+        LinkTopics,
+        TopicState,
+    )
+
+STATUS_TIMEOUT_S = 3.0
+SYNC_TIMEOUT_S = 30.0
+TRANSITION_TIMEOUT_S = 20.0
+# How long new leaders may take to be elected and to report.
+LEADER_TIMEOUT_S = 5.0
+STATE_POLL_S, STATUS_POLL_S = 0.05, 0.25
+CAUSES_SHOWN = 20
+IN_TRANSITION = {"switching", "returning", "failing_over"}
+OUTCOMES: dict[Action, TopicState] = {
+    "switch": "reversed",
+    "switch_without_reverse": "switched",
+    "switch_back": "mirroring",
+    "end_reverse": "switched",
+}
+
+
+class LinkService:
+    """Methods raise EngineError."""
+
+    def __init__(self, engine: EngineApi, peers: Peers) -> None:
+        self._links = Links(engine)
+        self._nodes = Nodes(engine)
+        self._peers = peers
+
+    async def list_links(self) -> list[Link]:
+        return [summarize(link) for link in await self._links.all()]
+
+    async def status(self, name: str) -> LinkStatus:
+        link = await self._links.get(name)
+        responses = await self._peers.broadcast(
+            STATUS_SERVICE, {"name": name}, STATUS_TIMEOUT_S, include_self=True
+        )
+        return aggregate(link, responses)
+
+    async def create(self, name: str, spec: LinkSpec) -> LinkStatus:
+        await self._put(name, spec, create=True)
+        await self._try_sync(name)
+        deadline = time.monotonic() + LEADER_TIMEOUT_S
+        while True:
+            status = await self.status(name)
+            if not any(map(unreported, status.topics)) or time.monotonic() > deadline:
+                return status
+            await asyncio.sleep(STATUS_POLL_S)
+
+    async def update(self, name: str, spec: LinkSpec) -> LinkUpdate:
+        link = summarize(await self._links.get(name))
+        if link.mechanism and spec.security is None and set(spec.servers) - set(link.servers):
+            # Otherwise, whoever may change a link could have its password sent to any server.
+            message = "stored credentials are not sent to new servers; provide them again "
+            raise InvalidArgumentError("invalid_argument", f"{message}(--client-config)")
+        if changed := await self._put(name, spec, create=False):
+            await self._try_sync(name)
+        return LinkUpdate(changed=changed)
+
+    async def _put(self, name: str, spec: LinkSpec, *, create: bool) -> bool:
+        try:
+            servers = parse_addresses("servers", ",".join(spec.servers))
+        except InvalidValueError as error:
+            raise InvalidArgumentError("invalid_argument", str(error)) from None
+        settings = spec.model_dump() | {"servers": [server._asdict() for server in servers]}
+        if create and spec.security is None:
+            settings["security"] = {"tls": None, "sasl": None}
+        return await self._links.put(name, settings, create=create)
+
+    async def pause(self, name: str) -> Link:
+        await self._links.get(name)
+        await self._links.set_paused(name, paused=True)
+        return summarize(await self._links.get(name))
+
+    async def resume(self, name: str) -> Link:
+        await self._links.get(name)
+        await self._links.set_paused(name, paused=False)
+        return summarize(await self._links.get(name))
+
+    async def delete(self, name: str) -> LinkDeletion:
+        topics = (await self._links.get(name))["topics"]
+        if mirrors := [topic["name"] for topic in topics if topic["state"] not in OWNED]:
+            raise RefusedError(
+                "refused",
+                f"link '{name}' still mirrors {abridged(mirrors)}; switch or fail over these "
+                "topics, or pause the link and delete them",
+            )
+        warnings = []
+        if switched := [topic["name"] for topic in topics if topic["state"] != "failed_over"]:
+            sync = await self._try_sync(name, offsets_only=True)
+            if sync is None:
+                warnings.append("committed offsets were not copied a last time: the sync timed out")
+            else:
+                warnings += map(checks.describe, sync.problems)
+                warnings += checks.stranded_groups(switched, sync)
+        await self._links.delete(name)
+        return LinkDeletion(warnings=warnings)
+
+    async def switch(self, name: str, request: LinkSwitch) -> LinkTransition:
+        _require_active(await self._links.get(name))
+        sync = await self._sync(name)
+        names = _select(await self._links.get(name), request.topics, "mirroring")
+        if await self._check_switch(name, names, sync, force=request.force):
+            sync = await self._sync(name)
+            await self._check_switch(name, names, sync, force=request.force)
+        warnings = checks.warnings(names, sync, reverse=request.reverse)
+        action: Action = "switch" if request.reverse else "switch_without_reverse"
+        return await self._transition(name, names, action, warnings, dry_run=request.dry_run)
+
+    async def _check_switch(
+        self, name: str, names: list[str], sync: SyncReport, *, force: bool
+    ) -> bool:
+        """Raise RefusedError unless the topics can switch. Return whether that took waiting."""
+        deadline = time.monotonic() + checks.QUIET_MS / 1000 + LEADER_TIMEOUT_S
+        waited = False
+        while True:
+            topics = await self._topics(name, names)
+            causes = checks.sync_failures(topics, sync, force=force) + checks.failures(topics)
+            unready = checks.unready(topics, force=force)
+            if causes or not unready or time.monotonic() > deadline:
+                break
+            waited = True
+            await asyncio.sleep(STATUS_POLL_S)
+        forceable = [] if force else checks.high_lag(topics) + checks.recent_writers(topics)
+        hint = "--force ignores lag and writers" if forceable and not causes else ""
+        _refuse(f"cannot switch link '{name}'", (causes or unready) + forceable, hint)
+        return waited
+
+    async def switch_back(self, name: str, request: LinkTopics) -> LinkTransition:
+        link = await self._links.get(name)
+        _require_active(link)
+        names = _select(link, request.topics, "reversed")
+        topics = await self._topics(name, names)
+        causes = checks.failures(topics) + checks.unready(topics, force=True)
+        _refuse(f"cannot switch link '{name}' back", causes + checks.high_lag(topics))
+        return await self._transition(name, names, "switch_back", [], dry_run=request.dry_run)
+
+    async def end_reverse(self, name: str, request: LinkTopics) -> LinkTransition:
+        link = await self._links.get(name)
+        names = _select(link, request.topics, "reversed")
+        sync = await self._try_sync(name, offsets_only=True)
+        warnings = checks.stranded_groups(names, sync) if sync else []
+        return await self._transition(name, names, "end_reverse", warnings, dry_run=request.dry_run)
+
+    async def _transition(
+        self, name: str, names: list[str], action: Action, warnings: list[str], *, dry_run: bool
+    ) -> LinkTransition:
+        state = OUTCOMES[action]
+        result = LinkTransition(topics=names, state=state, pause_ms=None, warnings=warnings)
+        if dry_run:
+            return result
+        topics = await self._run(name, names, action)
+        if pending := [topic["name"] for topic in topics if topic["state"] in IN_TRANSITION]:
+            message = f"the switch of {abridged(pending)} has not finished; follow it with: "
+            raise DeadlineError("timed_out", f"{message}headrace link status {name}")
+        done = [topic["name"] for topic in topics if topic["state"] == state]
+        _refuse(
+            "the switch was rolled back",
+            [f"{t['name']}: {t['notice'] or t['error']}" for t in topics if t["state"] != state],
+            f"the other topics were switched: {abridged(done)}" if done else "",
+        )
+        if action != "end_reverse":
+            # Picks up the commits that the source accepted since the checks.
+            await self._try_sync(name, offsets_only=True)
+            pauses = [topic.pause_ms for topic in await self._topics(name, names)]
+            result.pause_ms = max((pause for pause in pauses if pause is not None), default=None)
+        return result
+
+    async def failover(self, name: str, request: LinkTopics) -> LinkFailover:
+        names = _select(await self._links.get(name), request.topics, "mirroring")
+        before = await self._topics(name, names)
+        ends: dict[str, dict[str, int]] = {}
+        warnings, paused = [], False
+        if not request.dry_run:
+            topics = await self._run(name, names, "failover")
+            ends = {topic["name"]: topic["ends"] for topic in topics}
+            if pending := [t["name"] for t in topics if t["state"] != "failed_over"]:
+                message = f"{abridged(pending)} will be writable once all partitions have a leader"
+                warnings.append(message)
+            states = {topic["state"] for topic in (await self._links.get(name))["topics"]}
+            # If the source returns, it must not create topics here.
+            if paused := states <= {"failed_over", "failing_over", "switched"}:
+                await self._links.set_paused(name, paused=True)
+        losses = [loss for topic in before for loss in _losses(topic, ends.get(topic.name, {}))]
+        return LinkFailover(topics=names, partitions=losses, paused=paused, warnings=warnings)
+
+    async def _run(self, name: str, names: list[str], action: Action) -> list[MirrorTopicView]:
+        """Begin a transition, and return the topics once it has ended or timed out."""
+        await self._links.begin_transition(name, names, action)
+        deadline = time.monotonic() + TRANSITION_TIMEOUT_S
+        selected = set(names)
+        while True:
+            topics = [t for t in (await self._links.get(name))["topics"] if t["name"] in selected]
+            if all(t["state"] not in IN_TRANSITION for t in topics) or time.monotonic() > deadline:
+                return topics
+            await asyncio.sleep(STATE_POLL_S)
+
+    async def _topics(self, name: str, names: list[str]) -> list[LinkTopic]:
+        selected = set(names)
+        return [topic for topic in (await self.status(name)).topics if topic.name in selected]
+
+    async def _sync(self, name: str, *, offsets_only: bool = False) -> SyncReport:
+        """Have the active controller sync the link now."""
+        request = {"name": name, "offsets_only": offsets_only}
+        deadline = time.monotonic() + LEADER_TIMEOUT_S
+        while time.monotonic() < deadline:
+            controller = (await self._nodes.cluster_info())["controller_id"]
+            if controller is not None and (
+                report := await self._peers.request(
+                    controller, SYNC_SERVICE, request, SYNC_TIMEOUT_S
+                )
+            ):
+                return SyncReport.model_validate(report)
+            await asyncio.sleep(STATUS_POLL_S)
+        raise UnavailableError("no_leader", f"cannot sync link '{name}': no active controller")
+
+    async def _try_sync(self, name: str, *, offsets_only: bool = False) -> SyncReport | None:
+        with contextlib.suppress(EngineError):
+            return await self._sync(name, offsets_only=offsets_only)
+        return None
+
+
+def _require_active(link: LinkView) -> None:
+    if link["paused"]:
+        name = link["name"]
+        message = f"link '{name}' is paused; resume it with: headrace link resume {name}"
+        raise RefusedError("refused", message)
+
+
+def _select(link: LinkView, requested: list[str], state: TopicState) -> list[str]:
+    """Return the requested topics, which must be in `state`, or else all that are."""
+    states = {topic["name"]: topic["state"] for topic in link["topics"]}
+    if unknown := [name for name in requested if name not in states]:
+        raise NotFoundError("not_found", f"link '{link['name']}' has no topic {abridged(unknown)}")
+    if wrong := [f"{name} is {states[name]}" for name in requested if states[name] != state]:
+        raise RefusedError("refused", f"topics must be {state}, but {abridged(wrong)}")
+    names = sorted(set(requested) or (name for name in states if states[name] == state))
+    if not names:
+        raise RefusedError("refused", f"link '{link['name']}' has no topic that is {state}")
+    return names
+
+
+def _refuse(failure: str, causes: list[str], hint: str = "") -> None:
+    """Raise RefusedError with one line for each cause, if there are any."""
+    if not causes:
+        return
+    lines = [f"{failure}:", *(f"  {cause}" for cause in causes[:CAUSES_SHOWN])]
+    if len(causes) > CAUSES_SHOWN:
+        lines.append(f"  and {len(causes) - CAUSES_SHOWN} more")
+    raise RefusedError("refused", "\n".join([*lines, hint] if hint else lines))
+
+
+def _losses(topic: LinkTopic, ends: dict[str, int]) -> list[LinkLoss]:
+    """Compare the offsets of the failover, or else the current ones, with the source's."""
+    reported = {partition.partition: partition for partition in topic.partitions}
+    losses = []
+    for index in range(topic.partition_count):
+        status = reported.get(index)
+        end = ends.get(str(index), status.end if status else None)
+        source_end = status.source_end if status else None
+        losses.append(
+            LinkLoss(
+                topic=topic.name,
+                partition=index,
+                end=end,
+                source_end=source_end,
+                records=None if end is None or source_end is None else max(0, source_end - end),
+                lag_ms=status.lag_ms if status else None,
+            )
+        )
+    return losses

@@ -1,0 +1,208 @@
+"""Create mirror topics, and copy added partitions and topic settings."""
+
+from __future__ import annotations
+
+import logging
+from typing import TYPE_CHECKING, Any
+
+from headrace.cluster.configs import (
+    ClusterConfig,
+    ConfigChange,
+    Configs,
+    ConfigSource,
+    ResourceType,
+)
+from headrace.cluster.errors import KafkaError
+from headrace.cluster.links import Links, NewMirror
+from headrace.cluster.nodes import Nodes
+from headrace.cluster.partitions import Partitions
+from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
+from headrace.cluster.topics import Topics
+from headrace.links import configs
+from headrace.links.remote import batches, explain
+from headrace.links.selection import Selection, conflict_message
+from headrace.source.configs import is_same
+from headrace.source.inventory import Config
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from headrace.bridge.models import LinkView
+    from headrace.cluster.kafka import Kafka
+    from headrace.links.problems import Problems
+    from headrace.links.remote import Remote, SourceMetadata
+
+    Call = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
+
+log = logging.getLogger(__name__)
+
+# Only validated, never created.
+VALIDATION_TOPIC = "_headrace_link_validation"
+VALIDATIONS_MAX = 10_000
+NIL_ID = "00000000-0000-0000-0000-000000000000"
+
+
+class TopicSync:
+    def __init__(self, kafka: Kafka, remote: Remote) -> None:
+        self._kafka = kafka
+        self._engine = kafka.engine
+        self._links = Links(kafka.engine)
+        self._remote = remote
+        # Why this cluster rejects a setting, or None. Each validation costs a controller write.
+        self._rejections: dict[tuple[str, str], str | None] = {}
+        self._source_ids: dict[str, str] = {}
+
+    def intact(self, link: LinkView, source: SourceMetadata) -> set[str]:
+        """Return the mirror topics whose source topic is still the one that was mirrored.
+
+        The engine also detects a recreated topic, but perhaps only after its settings were copied.
+        """
+        names = {topic["name"] for topic in link["topics"]}
+        known = {name: value for name, value in self._source_ids.items() if name in names}
+        current = {name: source.topics[name].id for name in names & source.topics.keys()}
+        self._source_ids = {k: v for k, v in current.items() if v != NIL_ID} | known
+        return {
+            topic["name"]
+            for topic in link["topics"]
+            if topic["name"] in current
+            and not (topic["error"] and topic["state"] == "mirroring")
+            and known.get(topic["name"], current[topic["name"]]) == current[topic["name"]]
+        }
+
+    async def run(self, link: LinkView, source: SourceMetadata, problems: Problems) -> None:
+        new = await self._new_topics(link, source, problems)
+        intact = self.intact(link, source)
+        mirrors = {t["name"]: t["partitions"] for t in link["topics"] if t["state"] == "mirroring"}
+        for name in mirrors.keys() - source.topics.keys():
+            message = "not found at the source; it was deleted, or the link's user lacks Describe"
+            problems.error("source_topic_missing", message, name)
+        existing = [name for name in mirrors if name in intact]
+        properties = {p["name"]: p["value"] for p in await ClusterConfig(self._engine).describe()}
+        nodes = sum(not broker.get("leaving") for broker in await Nodes(self._engine).brokers())
+        for batch in batches(existing + new):
+            described, errors = await _describe(self._remote.call, list(batch))
+            for name, code in errors.items():
+                cause = explain(code, "DescribeConfigs on the topic")
+                problems.error("topic_not_synced", f"cannot read its settings: {cause}", name)
+            local, _ = await _describe(self._kafka.call, [n for n in described if n in mirrors])
+            additions = []
+            for name, settings in described.items():
+                overrides = await self._accepted(name, settings, properties, problems)
+                if overrides is None:
+                    continue
+                if name in local:
+                    await self._alter(link, name, _changes(settings, overrides, local[name]))
+                topic = source.topics[name]
+                if len(topic.leaders) > mirrors.get(name, 0):
+                    factor = min(topic.replication_factor, nodes)
+                    if factor <= int(properties["default.replication.factor"]):
+                        factor = CLUSTER_DEFAULT
+                    additions.append(
+                        NewMirror(
+                            name=name,
+                            source_id=topic.id,
+                            partitions=len(topic.leaders),
+                            replication_factor=factor,
+                            configs=overrides,
+                        )
+                    )
+            await self._add(link, additions, problems)
+
+    async def _new_topics(
+        self, link: LinkView, source: SourceMetadata, problems: Problems
+    ) -> list[str]:
+        selection = Selection(link["include"], link["exclude"])
+        unlinked = source.topics.keys() - {topic["name"] for topic in link["topics"]}
+        selected = set(filter(selection.matches, unlinked))
+        if not selected and not link["topics"]:
+            message = "no topic matches; check the patterns, and that the link's user has Describe"
+            problems.warning("no_topics", message)
+        local = {t["name"] for t in await Partitions(self._engine).topics()} if selected else set()
+        for name in sorted(selected & local):
+            problems.error("topic_conflict", conflict_message(name), name)
+        return sorted(selected - local)
+
+    async def _accepted(
+        self, name: str, source: dict[str, Config], properties: dict[str, str], problems: Problems
+    ) -> dict[str, str] | None:
+        """Return a topic's overrides, or None if a rejected one protects its records."""
+        for key in configs.cluster_specific(source):
+            message = f"{key} is not copied: {configs.CLUSTER_SPECIFIC_REASON}"
+            problems.warning("config_not_copied", message, name)
+        overrides = configs.mirror_overrides(source, properties)
+        for key, value in list(overrides.items()):
+            if reason := await self._rejection(key, value):
+                if key in configs.RETENTION:
+                    problems.error("topic_not_synced", f"cannot copy {key}: {reason}", name)
+                    return None
+                problems.warning("config_not_copied", f"{key} is not copied: {reason}", name)
+                del overrides[key]
+        return overrides
+
+    async def _rejection(self, key: str, value: str) -> str | None:
+        if (key, value) not in self._rejections:
+            if len(self._rejections) >= VALIDATIONS_MAX:
+                self._rejections.clear()
+            spec = TopicSpec(VALIDATION_TOPIC, 1, 1, configs=((key, value),))
+            reason = None
+            try:
+                await Topics(self._kafka).create(spec, validate_only=True)
+            except KafkaError as error:
+                if error.name != "INVALID_CONFIG":
+                    raise
+                reason = str(error).partition("; did you mean")[0]
+            self._rejections[key, value] = reason
+        return self._rejections[key, value]
+
+    async def _alter(self, link: LinkView, name: str, changes: list[ConfigChange]) -> None:
+        if changes:
+            await Configs(self._kafka).alter(ResourceType.TOPIC, name, changes)
+            keys = ",".join(change.name for change in changes)
+            log.info("copied topic settings: link=%s topic=%s keys=%s", link["name"], name, keys)
+
+    async def _add(self, link: LinkView, topics: list[NewMirror], problems: Problems) -> None:
+        # An operator who abandons a link pauses it and then deletes its topics.
+        if not topics or (await self._links.get(link["name"]))["paused"]:
+            return
+        errors = await self._links.add_topics(link["name"], topics)
+        for topic in topics:
+            if error := errors.get(topic["name"]):
+                problems.error("topic_not_synced", f"cannot mirror it: {error}", topic["name"])
+            else:
+                event = "mirroring topic: link=%s topic=%s partitions=%d"
+                log.info(event, link["name"], topic["name"], topic["partitions"])
+
+
+async def _describe(
+    call: Call, names: list[str]
+) -> tuple[dict[str, dict[str, Config]], dict[str, int]]:
+    """Return the settings of topics, and the error codes of the others."""
+    resources = [
+        {"resource_type": ResourceType.TOPIC, "resource_name": name, "configuration_keys": None}
+        for name in names
+    ]
+    results = (await call("DescribeConfigs", {"resources": resources}))["results"] if names else []
+    described = {
+        result["resource_name"]: {
+            entry["name"]: Config(
+                None if entry["is_sensitive"] else entry["value"],
+                entry["config_source"] == ConfigSource.DYNAMIC_TOPIC_CONFIG,
+            )
+            for entry in result["configs"]
+        }
+        for result in results
+        if not result["error_code"]
+    }
+    return described, {r["resource_name"]: r["error_code"] for r in results if r["error_code"]}
+
+
+def _changes(
+    source: dict[str, Config], overrides: dict[str, str], local: dict[str, Config]
+) -> list[ConfigChange]:
+    """Keep the local overrides of settings that the source lacks, such as `write.caching`."""
+    current = {key: config.value for key, config in local.items() if config.is_override}
+    dropped = (current.keys() & source.keys()) - overrides.keys() - configs.CLUSTER_SPECIFIC
+    return [
+        *(ConfigChange(k, v) for k, v in overrides.items() if not is_same(v, current.get(k))),
+        *(ConfigChange(key, delete=True) for key in sorted(dropped)),
+    ]
