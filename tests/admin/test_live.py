@@ -194,11 +194,16 @@ ZERO_WITHOUT_FAULTS = {
     "headrace_transform_lag",
     "headrace_transform_worker_deaths_total",
 }
-# Present only while a user holds or awaits response memory, or if a listener uses TLS.
+# Present only while a user holds or awaits response memory, a listener uses TLS or a link exists.
 CONDITIONAL = {
     "headrace_kafka_answer_bytes",
     "headrace_kafka_waiting_fetches",
     "headrace_kafka_certificate_expiry_timestamp_seconds",
+    "headrace_link_failing_partitions",
+    "headrace_link_forwarded_bytes_total",
+    "headrace_link_lag_records",
+    "headrace_link_lag_seconds",
+    "headrace_link_mirrored_bytes_total",
 }
 
 

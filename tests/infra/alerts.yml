@@ -150,3 +150,31 @@ tests:
         exp_samples:
           - labels: '{}'
             value: 1
+  # Leadership moves from a to b after six minutes. The link "brief" recovers after two.
+  - interval: 1m
+    input_series:
+      - series: headrace_link_failing_partitions{host="a",link="old",topic="t"}
+        values: 2x5 stale
+      - series: headrace_link_failing_partitions{host="b",link="old",topic="t"}
+        values: _x6 2x20
+      - series: headrace_link_failing_partitions{host="b",link="old",topic="u"}
+        values: 1x26
+      - series: headrace_link_failing_partitions{host="a",link="brief",topic="v"}
+        values: 0x4 1x2 0x20
+      - series: headrace_link_lag_seconds{host="a",link="old",topic="t"}
+        values: 120+60x5 stale
+      - series: headrace_link_lag_seconds{host="b",link="old",topic="t"}
+        values: _x6 5+60x20
+      - series: headrace_link_lag_seconds{host="a",link="brief",topic="v"}
+        values: 0x4 60+60x2 0x20
+    promql_expr_test:
+      - expr: count by (link) (ALERTS{alertname="HeadraceLinkFailing", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - labels: '{link="old"}'
+            value: 1
+      - expr: count by (link) (ALERTS{alertname="HeadraceLinkLagging", alertstate="firing"})
+        eval_time: 11m
+        exp_samples:
+          - labels: '{link="old"}'
+            value: 1

@@ -117,6 +117,28 @@ groups:
           summary: Lag of transform {{ $labels.transform }} is growing
           description: >-
             Records arrive faster than they are processed. Increase `workers` or add CPU cores.
+      - alert: HeadraceLinkFailing
+        # One alert per link, because an unreachable source affects all its topics.
+        expr: sum by (link) (headrace_link_failing_partitions) > 0
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Link {{ $labels.link }} is failing on {{ $value }} partitions
+          description: >-
+            Their records are not copied, and writes that are forwarded to the source fail. Run
+            `headrace link status {{ $labels.link }}` for the error.
+      - alert: HeadraceLinkLagging
+        # A new partition leader starts measuring from zero, which must not restart the timer.
+        expr: max by (link) (max_over_time(headrace_link_lag_seconds[2m])) > 60
+        for: 10m
+        labels:
+          severity: warning
+        annotations:
+          summary: Link {{ $labels.link }} lags by {{ $value | humanizeDuration }}
+          description: >-
+            A failover would lose the records that are not copied yet. Run `headrace link status
+            {{ $labels.link }}` for the lag of each topic.
       - alert: HeadraceClockWrong
         expr: max(headrace_nodes_with_wrong_clock) > 0
         for: 5m
