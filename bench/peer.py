@@ -46,17 +46,21 @@ rootLogger.appenderRef.f.ref=F
 
 def assemble(cache: Path) -> Path:
     """Download Kafka's JARs unless cached, and return their directory."""
-    libs = cache / f"kafka-{VERSION}"
-    if (libs / ".done").exists():
-        return libs
-    shutil.rmtree(libs, ignore_errors=True)
-    libs.mkdir(parents=True)
     artifacts = [
         ("org.apache.kafka", "kafka_2.13", VERSION),
         ("org.apache.kafka", "kafka-tools", VERSION),
         ("org.apache.logging.log4j", "log4j-slf4j-impl", LOG4J_VERSION),
         ("org.apache.logging.log4j", "log4j-core", LOG4J_VERSION),
     ]
+    return download(cache / f"kafka-{VERSION}", artifacts)
+
+
+def download(libs: Path, artifacts: list[tuple[str, str, str]]) -> Path:
+    """Download Maven artifacts and their dependencies into `libs` unless cached, and return it."""
+    if (libs / ".done").exists():
+        return libs
+    shutil.rmtree(libs, ignore_errors=True)
+    libs.mkdir(parents=True)
     pom = libs / "pom.xml"
     pom.write_text(POM.format("".join(DEPENDENCY.format(*item) for item in artifacts)))
     subprocess.run(
@@ -168,24 +172,26 @@ class KafkaPeer:
     def launch(self) -> None:
         """Start the nodes on their existing data and wait until they accept connections."""
         for i in range(self.nodes):
-            node_dir = self.directory / f"node{i}"
-            (node_dir / "server.log").unlink(missing_ok=True)
-            options = [
-                f"-Xms{self.heap}",
-                f"-Xmx{self.heap}",
-                f"-Dpeer.log={node_dir}/server.log",
-                f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties",
-            ]
-            command = self._java("kafka.Kafka", str(node_dir / "server.properties"))
-            with (node_dir / "stdout").open("wb") as output:
-                process = subprocess.Popen(
-                    [command[0], *options, *command[1:]],
-                    stdout=output,
-                    stderr=subprocess.STDOUT,
-                    cwd=node_dir,
-                )
-            self.processes.append(process)
+            self.processes.append(self._spawn(i))
         self._wait()
+
+    def _spawn(self, position: int) -> subprocess.Popen[bytes]:
+        node_dir = self.directory / f"node{position}"
+        (node_dir / "server.log").unlink(missing_ok=True)
+        options = [
+            f"-Xms{self.heap}",
+            f"-Xmx{self.heap}",
+            f"-Dpeer.log={node_dir}/server.log",
+            f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties",
+        ]
+        command = self._java("kafka.Kafka", str(node_dir / "server.properties"))
+        with (node_dir / "stdout").open("wb") as output:
+            return subprocess.Popen(
+                [command[0], *options, *command[1:]],
+                stdout=output,
+                stderr=subprocess.STDOUT,
+                cwd=node_dir,
+            )
 
     def _wait(self) -> None:
         deadline = time.monotonic() + START_TIMEOUT_SECONDS
