@@ -88,7 +88,7 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 
 ##@ Tests and benchmarks
 .PHONY: test test-long test-tools tidy test-rust test-python test-hosts test-kube compat sim fuzz flames
-.PHONY: bench bench-proxy bench-console bench-transforms
+.PHONY: bench bench-proxy bench-console bench-transforms bench-mirror
 # test-python is mostly idle, so the Rust checks run in parallel with it.
 test: build test-tools docs ## run the checks required before merging (see also test-hosts)
 	@$(MAKE) --no-print-directory -j2 --output-sync=line -o docs test-python tidy test-rust
@@ -177,6 +177,10 @@ bench-proxy: build ## compare the HTTP proxy with a native client
 bench-transforms: build ## compare data transforms with a consume-produce loop on Apache Kafka
 	@tools/setup test
 	$(PY) bench/functions.py $(BENCH)
+
+bench-mirror: build ## compare the CPU time and lag of a link with MirrorMaker 2
+	@tools/setup test
+	$(PY) bench/mirror.py $(BENCH)
 
 bench-console: build ## compare console latency at 100,000 partitions with an empty cluster
 	@tools/setup extras
