@@ -30,6 +30,7 @@ ADMIN_ENDPOINTS = {
     "replicas": "/v1/replicas",
     "moves": "/v1/moves",
     "topics": "/v1/topics",
+    "links": "/v1/links",
     "properties": "/v1/cluster_config/schema",
     "security": "/v1/security/report",
 }

@@ -1,0 +1,45 @@
+"""Two single-node clusters that the tests share, and a link between them for each test."""
+
+from __future__ import annotations
+
+import itertools
+
+import pytest
+from devcluster import DevCluster
+from linking import Link, Side
+
+SERIAL = itertools.count()
+QUICK_GROUPS = (
+    "headrace.group_initial_rebalance_delay_ms=0",
+    "headrace.offsets_topic_num_partitions=2",
+)
+
+
+def shared_cluster(directory, *settings):
+    cluster = DevCluster.up(directory, 1, *QUICK_GROUPS, *settings)
+    try:
+        yield cluster
+    finally:
+        cluster.down()
+    assert not cluster.unexpected_log_lines()
+
+
+@pytest.fixture(scope="package")
+def source_cluster(tmp_path_factory):
+    yield from shared_cluster(tmp_path_factory.mktemp("source"))
+
+
+@pytest.fixture(scope="package")
+def target_cluster(tmp_path_factory):
+    yield from shared_cluster(tmp_path_factory.mktemp("target"))
+
+
+@pytest.fixture
+def link_name():
+    return f"link-{next(SERIAL)}"
+
+
+@pytest.fixture
+def link(link_name, source_cluster, target_cluster):
+    with Link(link_name, Side(source_cluster.bootstrap), target_cluster).removed_afterward() as new:
+        yield new
