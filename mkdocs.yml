@@ -33,6 +33,7 @@ nav:
       - Data disks: operate/disks.md
       - Host tuning: operate/tuning.md
       - Migrate from Apache Kafka: operate/migrate.md
+      - Check a cluster before migrating: operate/migrate-check.md
       - Security: operate/security.md
       - Node certificates: operate/certificates.md
   - Build applications:
@@ -50,6 +51,7 @@ nav:
       - Rolling restarts and upgrades: operate/rolling.md
       - Upgrade notes: operate/upgrade-notes.md
       - Backup and restore: operate/backup.md
+      - Disaster recovery: operate/disaster-recovery.md
   - Troubleshoot:
       - Troubleshooting: operate/troubleshooting.md
       - Failure scenarios: operate/reliability.md
@@ -59,6 +61,7 @@ nav:
       - Files and values: operate/input.md
       - Node configuration: operate/configuration.md
       - Topic and cluster configuration: protocol/configuration-keys.md
+      - Links: operate/links.md
       - Admin API: operate/admin-api.md
       - Glossary: glossary.md
       - Protocol compatibility:
@@ -87,3 +90,4 @@ nav:
           - decisions/0013-lag-from-the-log.md
           - decisions/0014-simulating-whole-nodes.md
           - decisions/0015-one-coordinator-host.md
+          - decisions/0016-links-forward-writes.md

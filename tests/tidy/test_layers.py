@@ -24,12 +24,33 @@ ALLOWED_DEPENDENCIES = {
     "transforms": {"wire"},
     "access": {"cluster", "env", "wire"},
     "coordinators": {"cluster", "env", "groups", "txn", "wire"},
-    "kafka": {"access", "cluster", "coordinators", "env", "groups", "tls", "txn", "wire"},
-    "server": {"access", "cluster", "coordinators", "env", "groups", "kafka", "transforms", "wire"},
+    "links": {"access", "cluster", "coordinators", "env", "tls", "wire"},
+    "kafka": {"access", "cluster", "coordinators", "env", "groups", "links", "tls", "txn", "wire"},
+    "server": {
+        "access",
+        "cluster",
+        "coordinators",
+        "env",
+        "groups",
+        "kafka",
+        "links",
+        "transforms",
+        "wire",
+    },
     "sim": {"cluster", "env", "log", "raft", "wire"},
     "sim-nodes": {"cluster", "env", "history", "server", "wire"},
     "fuzz": {"cluster", "env", "log", "raft", "server", "wire"},
-    "pybridge": {"access", "cluster", "env", "groups", "server", "tls", "transforms", "wire"},
+    "pybridge": {
+        "access",
+        "cluster",
+        "env",
+        "groups",
+        "links",
+        "server",
+        "tls",
+        "transforms",
+        "wire",
+    },
 }
 PURE = ("wire", "raft", "controller", "groups", "txn")
 SIDE_EFFECTS = re.compile(
@@ -93,7 +114,7 @@ def test_log_crate_does_io_only_through_env():
             )
 
 
-@pytest.mark.parametrize("crate", ["cluster", "access", "coordinators", "kafka", "server"])
+@pytest.mark.parametrize("crate", ["cluster", "access", "coordinators", "links", "kafka", "server"])
 def test_simulated_crates_get_sockets_and_threads_from_env(crate):
     for path, text in sources(crate):
         bypass = re.search(

@@ -74,6 +74,9 @@ pub enum PartitionError {
     /// Clears once deletion or retention frees space.
     #[error("this node's disk is nearly full")]
     DiskFull,
+    /// A link did not accept the write, or its source did not.
+    #[error("{reason}")]
+    Rejected { code: headrace_wire::ErrorCode, reason: String },
     /// Retry with backoff.
     #[error("too many appends are in flight")]
     Overloaded,

@@ -10,6 +10,7 @@ use uuid::Uuid;
 
 use super::access::{AccessCommand, AccessReply};
 use super::error::{reject, ControllerError, ErrorCode};
+use super::links::{LinkSettings, Report, Transition};
 use super::properties::ConfigEntry;
 pub use super::properties::{ConfigOp, ConfigOpKind};
 use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId};
@@ -241,6 +242,8 @@ pub enum ControllerCommand {
     },
     /// Changes ACLs, quotas or credentials. Reply: `Access`.
     Access(AccessCommand),
+    /// Changes a link or its topics. Reply: `Done`, unless the command says otherwise.
+    Link(LinkCommand),
     /// Advances the schema ID counter. Reply: `SchemaId`.
     #[serde(rename = "count_schemas")]
     AdvanceSchemaId {
@@ -253,6 +256,48 @@ pub enum ControllerCommand {
         #[serde(rename = "take")]
         allocate: bool,
     },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LinkCommand {
+    /// `random` selects the cluster's producer IDs if this is its first link.
+    Create {
+        name: String,
+        settings: LinkSettings,
+        random: u32,
+    },
+    Update {
+        name: String,
+        settings: LinkSettings,
+    },
+    /// Turns the link's topics into ordinary ones. All of them must be owned locally.
+    Delete {
+        name: String,
+    },
+    /// Resuming also clears the errors of the link's topics.
+    SetPaused {
+        name: String,
+        paused: bool,
+    },
+    SetCopied {
+        name: String,
+        copied: Vec<String>,
+    },
+    /// Creates or expands mirror topics, given their source topic IDs. Reply: `Topics`.
+    AddTopics {
+        name: String,
+        topics: Vec<(NewTopic, Uuid)>,
+        avoid: Vec<NodeId>,
+    },
+    /// Applies to all of the topics or to none.
+    Transition {
+        name: String,
+        topics: Vec<String>,
+        action: Transition,
+    },
+    /// Never fails. Without reports, it only brings the proposer's image up to date.
+    Report(Vec<Report>),
 }
 
 /// One partition of a [`ControllerCommand::AlterReassignments`].

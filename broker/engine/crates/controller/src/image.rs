@@ -12,6 +12,7 @@ use uuid::Uuid;
 
 use crate::access::{Acl, Credentials, DelegationTokens, Quotas, Roles, Secret, SessionKey};
 use crate::command::ConfigResource;
+use crate::links::{Link, Mirror};
 pub use crate::properties::{
     CleanupPolicy, ClusterConfig, SchemaValidation, SubjectNameStrategy, TimestampType, TopicConfig,
 };
@@ -194,6 +195,15 @@ pub struct Topic {
     /// The effective configuration: `overrides` applied on top of [`Image::local_config`].
     #[serde(skip)]
     pub config: TopicConfig,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mirror: Option<Mirror>,
+}
+
+impl Topic {
+    /// Returns the mirror while only its link may change the topic's logs.
+    pub fn active_mirror(&self) -> Option<&Mirror> {
+        self.mirror.as_ref().filter(|mirror| !mirror.state.is_owned_locally())
+    }
 }
 
 /// The topic-partition that a group replicates.
@@ -234,6 +244,8 @@ pub struct Image {
     pub(crate) permit: Option<Arc<RestartPermit>>,
     pub(crate) session_keys: Arc<Vec<SessionKey>>,
     pub(crate) decoy_key: Option<Secret>,
+    pub(crate) links: Arc<BTreeMap<String, Arc<Link>>>,
+    pub(crate) low_producer_ids: i64,
 }
 
 impl Image {
@@ -434,6 +446,25 @@ impl Image {
     /// Returns the console's session signing keys, newest first.
     pub fn session_keys(&self) -> &[SessionKey] {
         &self.session_keys
+    }
+
+    pub fn links(&self) -> &BTreeMap<String, Arc<Link>> {
+        &self.links
+    }
+
+    /// Returns a link's topics, by name.
+    pub fn mirrors<'a>(
+        &'a self,
+        link: &'a str,
+    ) -> impl Iterator<Item = (&'a Arc<Topic>, &'a Mirror)> {
+        let mirrors = self.topics().filter_map(|topic| Some((topic, topic.mirror.as_ref()?)));
+        mirrors.filter(move |(_, mirror)| mirror.link == link)
+    }
+
+    /// Returns the producer IDs that were allocated before the first link. A source may have
+    /// allocated the same ones.
+    pub fn low_producer_ids(&self) -> std::ops::Range<i64> {
+        0..self.low_producer_ids
     }
 
     /// Returns the group ID that the next partition gets.

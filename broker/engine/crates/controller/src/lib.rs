@@ -11,6 +11,8 @@ pub mod error;
 pub mod health;
 pub mod image;
 pub mod internal_topics;
+mod link_changes;
+pub mod links;
 pub mod lists;
 pub mod names;
 mod nodes;
@@ -151,6 +153,7 @@ impl State {
                 self.finish_reassignment(group, &replicas, version)
             }
             ControllerCommand::Access(command) => self.change_access(command),
+            ControllerCommand::Link(command) => self.change_links(command),
             ControllerCommand::AdvanceSchemaId { context, highest_used, allocate } => {
                 self.advance_schema_id(context, highest_used, allocate)
             }

@@ -17,6 +17,7 @@ use uuid::Uuid;
 use super::access::{
     Acl, DelegationTokens, QuotaEntity, Rate, Roles, ScramCredential, Secret, SessionKey,
 };
+use super::links::Link;
 use super::properties::{ClusterConfig, Overrides};
 use super::State;
 use crate::image::{GroupOwner, Image, NodeId, NodeInfo, ReplicaGroupId, RestartPermit, Topic};
@@ -81,6 +82,14 @@ struct SnapshotBody {
     session_keys: Arc<Vec<SessionKey>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     decoy_key: Option<Secret>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    links: Option<SavedLinks>,
+}
+
+#[derive(Default, PartialEq, Serialize, Deserialize)]
+struct SavedLinks {
+    by_name: Arc<BTreeMap<String, Arc<Link>>>,
+    low_producer_ids: i64,
 }
 
 /// Converts a map to pairs, because JSON objects allow only string keys.
@@ -91,6 +100,8 @@ fn pairs<K: Clone, V: Clone>(map: &BTreeMap<K, V>) -> Vec<(K, V)> {
 impl State {
     /// Serializes the state with a checksum.
     pub fn snapshot(&self) -> Bytes {
+        let by_name = self.image.links.clone();
+        let links = SavedLinks { by_name, low_producer_ids: self.image.low_producer_ids };
         let saved = SnapshotBody {
             index: self.image.version,
             cluster_uuid: self.image.cluster_uuid,
@@ -116,6 +127,7 @@ impl State {
             permit: self.image.permit().cloned(),
             session_keys: self.image.session_keys.clone(),
             decoy_key: self.image.decoy_key.clone(),
+            links: Some(links).filter(|links| *links != SavedLinks::default()),
         };
         // Cannot fail: the state contains only strings, numbers and lists.
         let body = serde_json::to_vec(&saved).unwrap_or_default();
@@ -165,6 +177,7 @@ impl From<SnapshotBody> for State {
             }
         }
         let cluster = Arc::new(ClusterConfig::from(saved.cluster));
+        let links = saved.links.unwrap_or_default();
         let mut state = State {
             image: Image {
                 version: saved.index,
@@ -192,6 +205,8 @@ impl From<SnapshotBody> for State {
                 permit: saved.permit.map(Arc::new),
                 session_keys: saved.session_keys,
                 decoy_key: saved.decoy_key,
+                links: links.by_name,
+                low_producer_ids: links.low_producer_ids,
             },
             next_node: saved.next_node,
             schema_ids: saved.schema_ids,

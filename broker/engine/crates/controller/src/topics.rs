@@ -174,6 +174,7 @@ impl State {
             partitions: Vec::new(),
             config: TopicConfig::effective(&overrides, &self.image.local_config.overrides),
             overrides,
+            mirror: None,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
         result.groups = self.append_partitions(topic, replicas, !new.assignments.is_empty());
@@ -247,6 +248,19 @@ impl State {
                 ErrorCode::INVALID_PARTITIONS,
                 format!("cannot add partitions to internal topic '{}'", topic.name),
             );
+        }
+        if let Some(mirror) = topic.mirror.as_ref().filter(|mirror| !mirror.state.is_final()) {
+            let (name, link) = (&topic.name, &mirror.link);
+            let reason = match mirror.state.is_owned_locally() {
+                true => format!(
+                    "the source of link '{link}' follows topic '{name}'; first run: headrace link \
+                     end-reverse {link} --topic {name}"
+                ),
+                false => format!(
+                    "topic '{name}' is mirrored by link '{link}'; add partitions at the source"
+                ),
+            };
+            return reject(ErrorCode::POLICY_VIOLATION, reason);
         }
         let added = match usize::try_from(request.total) {
             Ok(total) if total > current => total - current,

@@ -19,7 +19,8 @@ impl ProducerIds {
     /// Returns a cluster-wide unique ID.
     pub async fn next(&self, node: &Node) -> Result<i64, ControllerError> {
         let mut block = self.block.lock().await;
-        if let Some(id) = block.next() {
+        // The first link retires all blocks, because its source may have allocated the same IDs.
+        if let Some(id) = block.next().filter(|id| !node.image().low_producer_ids().contains(id)) {
             return Ok(id);
         }
         let node_id = node.node_id().ok_or(ControllerError::NoLeader)?;

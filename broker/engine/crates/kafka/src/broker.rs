@@ -10,6 +10,7 @@ use headrace_coordinators::{
     TransactionCoordinators,
 };
 use headrace_env::Env;
+use headrace_links::Links;
 
 use crate::activity::Activity;
 use crate::config::ServerConfig;
@@ -26,6 +27,7 @@ pub struct Broker {
     pub authenticator: Arc<Authenticator>,
     pub schema_checks: Arc<SchemaChecks>,
     pub activity: Arc<Activity>,
+    pub links: Links,
     /// Memory for fetched records waiting to be sent.
     pub(crate) response_memory: ResponseMemory,
     pub(crate) node: Node,
@@ -49,6 +51,7 @@ impl Broker {
         principal_mapper: PrincipalMapper,
         deps: ServiceDeps,
         coordinators: Coordinators,
+        links: Links,
         audit: Audit,
     ) -> Broker {
         let ServiceDeps { node, env, disk, peers, .. } = deps;
@@ -71,6 +74,7 @@ impl Broker {
             fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
             quotas: QuotaManager::default(),
             config,
+            links,
             metrics,
             node,
             env,

@@ -60,6 +60,7 @@ pub(crate) fn partition_error(error: PartitionError) -> ApiError {
         E::Fenced(reason) | E::Storage(reason) => {
             ApiError::new(ErrorCode::KafkaStorageError, reason)
         }
+        E::Rejected { code, reason } => ApiError::new(code, reason),
         E::DiskFull => ApiError::new(ErrorCode::KafkaStorageError, error.to_string()),
         E::Overloaded => ApiError::new(
             ErrorCode::RequestTimedOut,

@@ -29,6 +29,7 @@ pub use broker::Broker;
 pub use config::{ListenerConfig, ServerConfig};
 pub use dispatch::KafkaService;
 pub use error::{error_code, ApiError};
+pub use handlers::metadata::cluster_id;
 pub use http_users::{User, UserIdentity};
 pub use metrics::Metrics;
 pub use net::{BindError, Listeners};

@@ -159,6 +159,7 @@ impl Engine {
             client: running.server.internal_client(),
             schemas: running.server.schemas(),
             transforms: running.server.transforms(),
+            links: running.server.links(),
             size_cache: running.size_cache.clone(),
             certificate_expires: running.server.certificate_expires(),
             request_max_bytes: self.config.kafka.socket_request_max_bytes,

@@ -9,7 +9,9 @@ mod server;
 mod shared_log;
 mod transforms;
 
-pub use headrace_kafka::{ListenerConfig, Metrics, SchemaLookup, SchemaVerdict, ServerConfig};
+pub use headrace_kafka::{
+    cluster_id, ListenerConfig, Metrics, SchemaLookup, SchemaVerdict, ServerConfig,
+};
 pub use schemas::Schemas;
 pub use server::{Server, ServerError};
 pub use shared_log::{Change, Page, SharedLog};

@@ -11,6 +11,7 @@ use headrace_cluster::{BoxFuture, Node};
 use headrace_coordinators::{Coordinators, DiskReads, PeerHandler, ServiceDeps};
 use headrace_env::Env;
 use headrace_kafka::{BindError, Broker, KafkaService, Listeners, Metrics, ServerConfig};
+use headrace_links::{Links, TokenSource};
 use tokio::runtime::Handle;
 
 use crate::events::EventQueue;
@@ -72,20 +73,24 @@ impl Server {
         let coordinators = Coordinators::start(&deps);
         let events = Box::new(EventQueue::start(AUDIT_LOG, &deps));
         let audit = Audit::new(deps.node.clone(), Arc::clone(&deps.env.clock), events);
+        let peer_requests = Arc::<PeerRequests>::default();
+        let links = Links::start(&deps, token_source(Arc::clone(&peer_requests)));
         let broker =
-            Broker::new(config, principal_mapper, deps.clone(), coordinators.clone(), audit);
+            Broker::new(config, principal_mapper, deps.clone(), coordinators.clone(), links, audit);
         let broker = Arc::new(broker);
         if broker.config.listeners.iter().any(|listener| !listener.sasl.is_empty()) {
             let authenticator = Arc::downgrade(&broker.authenticator);
             deps.runtime.spawn(Authenticator::ensure_decoy_key(authenticator));
         }
         let kafka = Arc::new(KafkaService::new(Arc::clone(&broker)));
-        let peer_requests = Arc::<PeerRequests>::default();
         let router =
             PeerRouter { kafka: Arc::clone(&kafka), control_plane: Arc::clone(&peer_requests) };
         let peer_handler: Arc<dyn PeerHandler> = Arc::new(router);
         deps.peers.serve(&peer_handler, deps.runtime.clone());
-        let listeners = kafka.listen(&deps.runtime).inspect_err(|_| coordinators.shutdown())?;
+        let listeners = kafka.listen(&deps.runtime).inspect_err(|_| {
+            broker.links.shutdown();
+            coordinators.shutdown();
+        })?;
         let run_check = password_check_runner(Arc::clone(&deps.disk));
         Ok(Server {
             listeners,
@@ -126,6 +131,10 @@ impl Server {
         self.transforms.clone()
     }
 
+    pub fn links(&self) -> Links {
+        self.broker.links.clone()
+    }
+
     /// Returns the client that sends Kafka requests for HTTP users.
     pub fn internal_client(&self) -> InternalClient {
         self.internal_client.clone()
@@ -143,12 +152,15 @@ impl Server {
 
     /// Returns Prometheus text without the final `# EOF`.
     pub fn metrics_text(&self) -> String {
-        self.broker.metrics_text(&self.listeners) + &self.transforms.metrics_text()
+        self.broker.metrics_text(&self.listeners)
+            + &self.transforms.metrics_text()
+            + &self.broker.links.metrics_text()
     }
 
     /// Stops accepting connections and waits up to the grace period for in-flight requests.
     pub async fn shutdown(&self) {
         self.transforms.shutdown();
+        self.broker.links.shutdown();
         // Fail pending group requests first, so that their connections can drain.
         self.coordinators.shutdown();
         self.listeners.stop(Duration::from_millis(self.broker.config.shutdown_grace_ms)).await;
@@ -170,6 +182,26 @@ impl PeerHandler for PeerRouter {
             }
         })
     }
+}
+
+/// Obtains OAuth tokens for links from this node's control plane, which has the HTTP client.
+fn token_source(peer_requests: Arc<PeerRequests>) -> TokenSource {
+    Arc::new(move |sasl| {
+        let question = serde_json::json!({
+            "token_url": sasl.token_url,
+            "username": sasl.username,
+            "password": sasl.password,
+            "scope": sasl.scope,
+        });
+        let request = serde_json::json!({ "port": "link_token", "question": question });
+        let peer_requests = Arc::clone(&peer_requests);
+        Box::pin(async move {
+            let response = peer_requests.call(request.to_string()).await?;
+            let response: serde_json::Value = serde_json::from_slice(&response).unwrap_or_default();
+            let error = response["error"].as_str().unwrap_or("the control plane returned no token");
+            response["token"].as_str().map(str::to_owned).ok_or_else(|| error.to_owned())
+        })
+    })
 }
 
 /// Password checks share the fair queue of disk reads, so one client cannot occupy all threads.

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::{HostPort, Listener, Node, NodeConfig};
+use headrace_cluster::{ControllerCommand, HostPort, Listener, Node, NodeConfig};
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, Env, Random, Threads};
 use headrace_server::{ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
@@ -72,7 +72,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    pub fn new(host: Host, network: &SimNetwork) -> Machine {
+    /// The cluster's seeds are the three hosts from `first_seed`.
+    pub fn new(host: Host, first_seed: Host, network: &SimNetwork) -> Machine {
         let address = |host: Host| HostPort { host: ip(host).to_string(), port: RPC_PORT };
         let kafka = Listener { name: "kafka".into(), host: ip(host).to_string(), port: KAFKA_PORT };
         let properties = CLUSTER_PROPERTIES.iter().map(|&(key, value)| (key.into(), value.into()));
@@ -82,7 +83,7 @@ impl Machine {
             rpc_listen: address(host),
             rpc_advertised: address(host),
             kafka_advertised: vec![kafka],
-            seeds: (0..3).map(address).collect(),
+            seeds: (first_seed..first_seed + 3).map(address).collect(),
             empty_seed_starts_cluster: false,
             cluster_properties: properties.collect(),
             shards: pick(&[1, 1, 2]),
@@ -110,6 +111,14 @@ impl Machine {
 
     pub fn node(&self) -> Option<&Node> {
         self.running.as_ref().map(|running| &running.node)
+    }
+
+    /// Sends a command through this node if it is running, without waiting for the result.
+    pub fn submit(&self, command: ControllerCommand) {
+        if let Some(Running { node, process, .. }) = &self.running {
+            let node = node.clone();
+            process.handle().spawn(async move { node.controller_request(command).await });
+        }
     }
 
     /// Returns why the node is not fully in service, if it is not.

@@ -1,8 +1,9 @@
-//! `sim-nodes SEED [HISTORY_FILE]` runs one simulation and checks its history. See README.md.
+//! `sim-nodes [link] SEED [HISTORY_FILE]` runs one simulation and checks its history.
 
 mod clients;
 mod faults;
 mod machine;
+mod migration;
 mod network;
 mod process;
 mod recorder;
@@ -22,9 +23,10 @@ use world::World;
 const REAL_TIME_LIMIT_S: u32 = 600;
 
 fn main() -> ExitCode {
-    let mut arguments = std::env::args().skip(1);
+    let mut arguments = std::env::args().skip(1).peekable();
+    let has_link = arguments.next_if_eq("link").is_some();
     let Some(seed) = arguments.next().and_then(|seed| seed.parse().ok()) else {
-        eprintln!("usage: [RUST_LOG=info] sim-nodes SEED [HISTORY_FILE]");
+        eprintln!("usage: [RUST_LOG=info] sim-nodes [link] SEED [HISTORY_FILE]");
         return ExitCode::from(2);
     };
     system::seed(seed);
@@ -34,7 +36,12 @@ fn main() -> ExitCode {
     log_with_simulated_time();
 
     let recorder = Recorder::default();
-    let outcome = World::new(recorder.clone()).run();
+    let outcome = if has_link {
+        migration::run(&mut World::new(recorder.clone(), &[migration::SOURCE, migration::TARGET]))
+    } else {
+        let hosts = 0..system::pick(&[3, 3, 3, 4, 5]);
+        World::new(recorder.clone(), &[hosts]).run()
+    };
     let history = recorder.take();
     let lines = history.iter().map(|op| serde_json::to_string(op).expect("plain data") + "\n");
     let text: String = lines.collect();

@@ -67,6 +67,14 @@ impl Recorder {
         }
     }
 
+    /// Gives a record a sequence of its own, unless its outcome is known.
+    pub fn unorder_if_unknown(&self, pending: Pending) {
+        let Operation { outcome, action, .. } = &mut self.state().operations[pending.0];
+        if let (Outcome::Unknown, Action::Produce(record)) = (outcome, action) {
+            record.sequence = Some(format!("record {}", record.id));
+        }
+    }
+
     /// Records a successful operation that began at `start`.
     pub fn observe(&self, client: &str, start: Time, action: Action) {
         let end = self.now();

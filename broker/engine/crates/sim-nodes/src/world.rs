@@ -1,6 +1,7 @@
 //! One run: starts a cluster and its clients, injects faults, lets it recover and reads everything.
 
 use std::future::Future;
+use std::ops::Range;
 
 use headrace_cluster::image::Partition;
 use headrace_cluster::Node;
@@ -14,27 +15,27 @@ use crate::process::Process;
 use crate::recorder::Recorder;
 use crate::system::{advance_ms, now_ms, one_in, pick};
 
-const FAULT_PHASE_MS: u64 = 45_000;
+pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
 const RECOVERY_LIMIT_MS: u64 = 120_000;
 const FIRST_CLIENT_HOST: Host = 100;
 
 pub struct World {
-    network: SimNetwork,
-    machines: Vec<Machine>,
+    pub network: SimNetwork,
+    pub machines: Vec<Machine>,
+    pub client_hosts: Vec<Host>,
+    pub recorder: Recorder,
     clients: Process,
-    client_hosts: Vec<Host>,
-    recorder: Recorder,
     step_ms: u32,
 }
 
 impl World {
-    pub fn new(recorder: Recorder) -> World {
+    /// `clusters` lists the hosts of each cluster, consecutively from 0.
+    pub fn new(recorder: Recorder, clusters: &[Range<Host>]) -> World {
         let network = SimNetwork::default();
+        let hosts = clusters.iter().flat_map(|hosts| hosts.clone().map(|host| (host, hosts.start)));
         World {
-            machines: (0..pick(&[3, 3, 3, 4, 5]))
-                .map(|host| Machine::new(host, &network))
-                .collect(),
+            machines: hosts.map(|(host, first)| Machine::new(host, first, &network)).collect(),
             network,
             clients: Process::start(),
             client_hosts: Vec::new(),
@@ -46,11 +47,13 @@ impl World {
     /// Returns a description of the run, or the reason why it could not finish.
     pub fn run(&mut self) -> Result<String, String> {
         self.wait("the cluster did not start", World::unhealthy_node)?;
-        let setup = self.spawn("setup", clients::admin::create_topics);
+        let hosts = 0..self.machines.len() as Host;
+        let setup = self.spawn("setup", hosts.clone(), clients::admin::create_topics);
         self.wait_for_clients(&[setup])?;
 
         let workload = clients::workload().into_iter();
-        let running: Vec<_> = workload.map(|(name, run)| self.spawn(name, run)).collect();
+        let running: Vec<_> =
+            workload.map(|(name, run)| self.spawn(name, hosts.clone(), run)).collect();
         let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
         let end_ms = now_ms() + FAULT_PHASE_MS;
         let has_single_replicas = one_in(2);
@@ -60,7 +63,7 @@ impl World {
             true => (Some(faults.unlucky_node.into()), pick(&[0..middle_ms, middle_ms..end_ms])),
             false => (None, 0..pick(&[0, end_ms])),
         };
-        let (_, operator) = self.spawn("operator", |client| {
+        let (_, operator) = self.spawn("operator", hosts, |client| {
             clients::admin::run_reassignments(client, single_replica, period_ms)
         });
         // On the way to or from a single replica, a partition has two voters. If one loses its
@@ -98,13 +101,16 @@ impl World {
     }
 
     fn audit(&mut self) -> Result<(), String> {
-        let audit = self.spawn("audit", clients::consumer::read_all_replicas);
+        let read = |client| clients::consumer::read_all_replicas(client, Vec::new());
+        let audit = self.spawn("audit", 0..self.machines.len() as Host, read);
         self.wait_for_clients(&[audit])
     }
 
-    fn spawn<F>(
+    /// Starts a client of the cluster on the hosts `nodes`.
+    pub fn spawn<F>(
         &mut self,
         name: &'static str,
+        nodes: Range<Host>,
         run: impl FnOnce(Client) -> F,
     ) -> (&'static str, JoinHandle<()>)
     where
@@ -115,13 +121,13 @@ impl World {
         let client = Client::new(
             name,
             self.network.interface(host),
-            self.machines.len(),
+            nodes.start.into()..nodes.end.into(),
             self.recorder.clone(),
         );
         (name, self.clients.handle().spawn(run(client)))
     }
 
-    fn step(&mut self) {
+    pub fn step(&mut self) {
         advance_ms(self.step_ms.into());
         self.network.step();
         self.machines.iter_mut().for_each(|machine| machine.step(self.step_ms));
@@ -129,7 +135,7 @@ impl World {
     }
 
     /// Runs until `obstacle` returns `None`.
-    fn wait(
+    pub fn wait(
         &mut self,
         failure: &str,
         obstacle: impl Fn(&World) -> Option<String>,
@@ -144,7 +150,7 @@ impl World {
         Ok(())
     }
 
-    fn wait_for_clients(&mut self, clients: &[(&str, JoinHandle<()>)]) -> Result<(), String> {
+    pub fn wait_for_clients(&mut self, clients: &[(&str, JoinHandle<()>)]) -> Result<(), String> {
         self.wait("clients made no progress", |_| {
             let running = clients.iter().filter(|(_, task)| !task.is_finished());
             Some(running.map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
@@ -167,7 +173,7 @@ impl World {
         self.unhealthy_node().or_else(|| nodes.find_map(unsettled))
     }
 
-    fn unhealthy_node(&self) -> Option<String> {
+    pub fn unhealthy_node(&self) -> Option<String> {
         let mut machines = self.machines.iter().enumerate();
         machines.find_map(|(id, machine)| Some(format!("node {id}: {}", machine.problem()?)))
     }

@@ -2,6 +2,7 @@
 //!
 //! [`Tls::accept`] and [`Tls::connect`] always use the most recently loaded files.
 
+mod connector;
 mod files;
 mod issue;
 mod names;
@@ -16,6 +17,7 @@ use headrace_env::Socket;
 use rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
+pub use connector::Connector;
 pub use files::{ClientCertificates, LoadError, MinVersion, TlsFiles};
 pub use issue::{request, CertificateAuthority, Issued};
 pub use names::{cluster_of, cluster_of_pem, node_marks, subject, Subject};

@@ -241,6 +241,18 @@ pub fn set_create_time(batch: &mut [u8], max_timestamp_ms: i64) {
     seal(batch);
 }
 
+/// Sets the producer ID, epoch and base sequence, and recomputes the CRC.
+///
+/// # Panics
+/// See [`stamp`].
+pub fn set_producer(batch: &mut [u8], id: i64, epoch: i16, base_sequence: i32) {
+    assert!(batch.len() >= HEADER_BYTES, "set_producer requires a complete batch");
+    batch[43..51].copy_from_slice(&id.to_be_bytes());
+    batch[51..53].copy_from_slice(&epoch.to_be_bytes());
+    batch[53..57].copy_from_slice(&base_sequence.to_be_bytes());
+    seal(batch);
+}
+
 /// Updates the header after records were removed. The caller must recompute the CRC.
 pub(crate) fn set_retained(batch: &mut [u8], record_count: i32, max_timestamp_ms: i64) {
     assert!(batch.len() >= HEADER_BYTES, "set_retained requires a complete batch");

@@ -19,7 +19,7 @@ use headrace_wire::marker::Marker;
 use tokio::sync::oneshot;
 
 use super::producers::{Producers, Verdict};
-use super::types::{Acks, AppendOptions, Appended, PartitionConfig, ProducerChecks};
+use super::types::{Acks, AppendOptions, Appended, PartitionConfig};
 use super::verification::{Admission, Verifications, GUARD_TTL_MS};
 use crate::error::PartitionError;
 use crate::image::NodeId;
@@ -167,13 +167,15 @@ impl Leader {
             // The caller may have stopped waiting.
             Err(error) => return drop(reply.send(Err(error))),
         };
+        let stamps_time = config.log_append_time && !options.is_mirrored;
+        let append_time_ms = stamps_time.then_some(status.now.wall_ms);
         let appended = Appended {
             base_offset: self.next_offset,
-            log_append_time_ms: if config.log_append_time { status.now.wall_ms } else { -1 },
+            log_append_time_ms: append_time_ms.unwrap_or(-1),
             log_start_offset: status.log_start,
             epoch: self.epoch,
         };
-        match self.check_producer(&header, &batch, options.producer, status) {
+        match self.check_producer(&header, &batch, &options, status) {
             Ok(ProducerCheck::New) => {}
             Ok(ProducerCheck::Duplicate { base_offset, end_offset }) => {
                 let appended = Appended { base_offset, ..appended };
@@ -192,9 +194,9 @@ impl Leader {
             }
             Err(error) => return drop(reply.send(Err(error))),
         }
-        let stamped = self.stamp(batch, config, status.now.wall_ms);
+        let stamped = self.stamp(batch, append_time_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
-        // Cannot fail, because `check_producer` already parsed the batch.
+        // Cannot fail, because `check_producer` or the link already parsed the batch.
         let _ = self.producers.apply(&header, &stamped, status.now.wall_ms);
         self.next_offset = header.next_offset();
         if header.is_transactional() || header.is_control() {
@@ -241,11 +243,11 @@ impl Leader {
         &mut self,
         header: &BatchHeader,
         batch: &Bytes,
-        checks: ProducerChecks,
+        options: &AppendOptions,
         status: &LeaderStatus,
     ) -> Result<ProducerCheck, PartitionError> {
-        let (id, epoch) = (header.producer_id, header.producer_epoch);
-        if id < 0 {
+        let (id, epoch, checks) = (header.producer_id, header.producer_epoch, options.producer);
+        if id < 0 || options.is_mirrored {
             return Ok(ProducerCheck::New);
         }
         let verdict = match header.is_control() {
@@ -367,10 +369,10 @@ impl Leader {
         Ok(header)
     }
 
-    fn stamp(&self, batch: Bytes, config: &PartitionConfig, now_ms: i64) -> Bytes {
+    fn stamp(&self, batch: Bytes, append_time_ms: Option<i64>) -> Bytes {
         let mut batch = batch.try_into_mut().unwrap_or_else(|b| BytesMut::from(&b[..]));
         batch::stamp(&mut batch, self.next_offset, self.epoch);
-        if config.log_append_time {
+        if let Some(now_ms) = append_time_ms {
             batch::stamp_append_time(&mut batch, now_ms);
         }
         batch.freeze()
@@ -512,6 +514,7 @@ fn meets_min_isr(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ProducerChecks;
     use headrace_wire::records::BatchBuilder;
     use tokio::sync::oneshot::error::TryRecvError;
 

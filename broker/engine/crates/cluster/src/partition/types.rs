@@ -25,6 +25,9 @@ pub struct AppendOptions {
     /// Rejects the append if the log end offset differs, which allows compare-and-append.
     pub expected_end: Option<i64>,
     pub producer: ProducerChecks,
+    /// Another cluster has accepted the batch, so its producer and timestamps are not checked or
+    /// changed.
+    pub is_mirrored: bool,
 }
 
 /// Additional inputs for validating a batch that has a producer ID.
@@ -43,7 +46,13 @@ impl AppendOptions {
     /// Creates options for an unconditional append.
     pub const fn new(acks: Acks) -> Self {
         let producer = ProducerChecks { transaction_v2: false, verified: None, began_before: None };
-        AppendOptions { acks, expected_epoch: None, expected_end: None, producer }
+        AppendOptions {
+            acks,
+            expected_epoch: None,
+            expected_end: None,
+            producer,
+            is_mirrored: false,
+        }
     }
 
     /// Requires this leader epoch.
@@ -56,6 +65,11 @@ impl AppendOptions {
     #[must_use]
     pub const fn at_end(self, end: Option<i64>) -> Self {
         AppendOptions { expected_end: end, ..self }
+    }
+
+    #[must_use]
+    pub const fn mirrored(self) -> Self {
+        AppendOptions { is_mirrored: true, ..self }
     }
 
     #[must_use]

@@ -6,6 +6,7 @@ mod cases;
 mod document;
 mod health;
 mod levels;
+mod links;
 mod lists;
 mod permit;
 mod placement;

@@ -2,11 +2,13 @@
 //! new transactions with their coordinator.
 
 use std::future::poll_fn;
+use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::{AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
+use headrace_links::LinkedPartition;
 use headrace_txn::Producer;
 use headrace_wire::{ErrorCode, Str};
 use tokio::task::unconstrained;
@@ -27,6 +29,8 @@ const ABORTABLE_SINCE: i16 = 11;
 pub(super) struct Append<'i> {
     target: AppendTarget<'i>,
     handle: PartitionHandle,
+    /// Receives the batch instead of `handle`.
+    link: Option<Arc<LinkedPartition>>,
     checked: ValidatedBatch,
     options: AppendOptions,
     state: State,
@@ -43,10 +47,11 @@ impl<'i> Append<'i> {
     pub fn new(
         target: AppendTarget<'i>,
         handle: PartitionHandle,
+        link: Option<Arc<LinkedPartition>>,
         checked: ValidatedBatch,
         options: AppendOptions,
     ) -> Self {
-        Append { target, handle, checked, options, state: State::Waiting }
+        Append { target, handle, link, checked, options, state: State::Waiting }
     }
 
     /// Waits until the batch is as durable as requested.
@@ -67,7 +72,10 @@ impl<'i> Append<'i> {
         // The shard stamps the batch in place if nothing shares its buffer. Otherwise copy it here,
         // where the copy delays no other partition.
         let batch = if batch.is_unique() { batch } else { Bytes::copy_from_slice(&batch) };
-        self.state = State::Submitted(Box::pin(self.handle.append(batch, self.options)));
+        self.state = State::Submitted(match &self.link {
+            None => Box::pin(self.handle.append(batch, self.options)),
+            Some(link) => link.append(self.checked.header, batch, self.options),
+        });
     }
 
     fn producer(&self) -> Producer {

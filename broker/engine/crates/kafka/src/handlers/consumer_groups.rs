@@ -15,7 +15,7 @@ use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
 use super::groups::split_authorized;
-use super::lookup;
+use super::{linked_groups, lookup};
 use crate::context::RequestContext;
 
 pub(crate) async fn heartbeat(
@@ -28,6 +28,18 @@ pub(crate) async fn heartbeat(
     if let Err(error) = allowed {
         let error_code = cx.code(error);
         return ConsumerGroupHeartbeatResponse { error_code, ..Default::default() };
+    }
+    if request.member_epoch == 0 {
+        let has_regex = request.subscribed_topic_regex.as_ref().is_some_and(|re| !re.is_empty());
+        let topics = request.subscribed_topic_names.as_deref().filter(|_| !has_regex);
+        if let Err(error) = linked_groups::admit(&cx, &request.group_id, topics).await {
+            let (error_code, error_message) = (cx.code(error.code), error.text());
+            return ConsumerGroupHeartbeatResponse {
+                error_code,
+                error_message,
+                ..Default::default()
+            };
+        }
     }
     let caller = Caller { topic_filter: cx.session.topic_filter(), ..cx.caller() };
     let (group, epoch) = (request.group_id.clone(), request.member_epoch);

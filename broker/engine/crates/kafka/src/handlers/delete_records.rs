@@ -83,7 +83,7 @@ fn submit(
         return Err(ErrorCode::NotLeaderOrFollower);
     }
     let policy = topic.config.cleanup_policy;
-    if policy.compact && !policy.delete {
+    if (policy.compact && !policy.delete) || topic.active_mirror().is_some() {
         return Err(ErrorCode::PolicyViolation);
     }
     let deleted = handle.delete_records(partition.offset);

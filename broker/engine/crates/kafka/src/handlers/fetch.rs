@@ -45,6 +45,8 @@ struct ResolvedPartition {
     state: Result<PartitionHandle, ErrorCode>,
     preferred_replica: Option<NodeId>,
     allow_follower: bool,
+    /// The partition is a mirror, whose source may have offsets that it lacks.
+    is_mirror: bool,
 }
 
 impl ResolvedPartition {
@@ -183,6 +185,7 @@ fn resolve(
             state,
             preferred_replica,
             allow_follower,
+            is_mirror: topic.is_ok_and(|topic| topic.active_mirror().is_some()),
         }
     });
     ResolvedTopic { partitions: partitions.collect(), data }
@@ -249,7 +252,7 @@ fn is_ready(topics: &[ResolvedTopic], isolation: Isolation) -> bool {
         };
         let offsets = handle.offsets();
         partition.preferred_replica.is_some()
-            || check_position(&offsets, &partition.params, partition.follower_can_serve()).is_err()
+            || check_position(&offsets, partition).is_err()
             || partition.params.fetch_offset < readable_end(&offsets, isolation)
     })
 }
@@ -262,18 +265,16 @@ fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
 }
 
 /// Checks the leader epoch, the replica's role and the offset range.
-fn check_position(
-    offsets: &Offsets,
-    params: &FetchPartition,
-    from_follower: bool,
-) -> Result<(), ErrorCode> {
+fn check_position(offsets: &Offsets, partition: &ResolvedPartition) -> Result<(), ErrorCode> {
+    let (params, from_follower) = (&partition.params, partition.follower_can_serve());
     lookup::check_epoch(offsets, params.current_leader_epoch)?;
     // The leader may have offsets that this follower lacks. OFFSET_OUT_OF_RANGE would make the
     // client reset its position.
     if !offsets.is_leader && (!from_follower || params.fetch_offset > offsets.log_end) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    if !(offsets.log_start..=offsets.log_end).contains(&params.fetch_offset) {
+    let is_beyond_end = params.fetch_offset > offsets.log_end && !partition.is_mirror;
+    if params.fetch_offset < offsets.log_start || is_beyond_end {
         return Err(ErrorCode::OffsetOutOfRange);
     }
     Ok(())
@@ -329,7 +330,7 @@ async fn read_partition(
 ) -> Result<(PartitionData, bool), ErrorCode> {
     let handle = partition.state.as_ref().map_err(|&error| error)?;
     let (params, offsets) = (&partition.params, handle.offsets());
-    check_position(&offsets, &partition.params, partition.follower_can_serve())?;
+    check_position(&offsets, partition)?;
     let mut data = PartitionData {
         partition_index: partition.index,
         high_watermark: offsets.high_watermark,

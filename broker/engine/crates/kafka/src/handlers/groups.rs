@@ -19,7 +19,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::share_groups;
+use super::{linked_groups, share_groups};
 use crate::context::RequestContext;
 use crate::error::ApiError;
 
@@ -151,7 +151,13 @@ pub(crate) async fn sync_group(cx: RequestContext, request: SyncGroupRequest) ->
 }
 
 pub(crate) async fn join_group(cx: RequestContext, request: JoinGroupRequest) -> JoinGroupResponse {
-    if let Err(error) = cx.authorize(Operation::Read, Resource::Group(&request.group_id)) {
+    let mut allowed = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
+    if allowed.is_ok() && request.member_id.is_empty() {
+        let topics = linked_groups::subscription(&request);
+        let admitted = linked_groups::admit(&cx, &request.group_id, Some(&topics)).await;
+        allowed = admitted.map_err(|error| error.code);
+    }
+    if let Err(error) = allowed {
         return JoinGroupResponse {
             error_code: cx.code(error),
             generation_id: -1,
@@ -203,7 +209,11 @@ pub(crate) async fn offset_commit(
         return OffsetCommitResponse { topics: rejected, ..Default::default() };
     }
     request.topics = allowed;
+    let shared = linked_groups::applies(&cx, &image).then(|| request.clone());
     let mut response = cx.broker.groups.offset_commit(cx.caller(), request).await;
+    if let Some(request) = shared {
+        Box::pin(linked_groups::commit(&cx, &image, request, &mut response)).await;
+    }
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
     codes.for_each(|partition| cx.count_error(partition.error_code));
     response.topics.append(&mut rejected);
@@ -230,7 +240,11 @@ pub(crate) async fn offset_fetch(
         false => Err(ErrorCode::TopicAuthorizationFailed),
     };
     let authorize = AuthorizeDescribe { group: &group, topic: &topic };
-    let response = cx.broker.groups.offset_fetch(cx.caller(), request, authorize).await;
+    let shared = linked_groups::applies(&cx, &image).then(|| linked_groups::with_topics(&request));
+    let mut response = cx.broker.groups.offset_fetch(cx.caller(), request, authorize).await;
+    if let Some(groups) = shared {
+        Box::pin(linked_groups::overlay(&cx, &groups, &mut response)).await;
+    }
     cx.count_error(response.error_code);
     response.groups.iter().for_each(|group| cx.count_error(group.error_code));
     response

@@ -301,6 +301,6 @@ fn can_create(cx: &RequestContext, topic: &str) -> bool {
         || cx.is_allowed(Operation::Create, Resource::Topic(topic))
 }
 
-pub(super) fn cluster_id(uuid: Uuid) -> Str {
+pub fn cluster_id(uuid: Uuid) -> Str {
     Str::from(BASE64_URL_SAFE_NO_PAD.encode(uuid))
 }

@@ -27,7 +27,7 @@ use super::lookup;
 use crate::batch_check;
 use crate::batch_check::{AppendTarget, BatchRejection};
 use crate::context::RequestContext;
-use crate::error::ApiError;
+use crate::error::{partition_error, ApiError};
 use crate::net::{MemoryLease, Reply};
 
 /// The first version with compact strings and arrays.
@@ -148,7 +148,13 @@ fn check_topic<'i>(
             Ok(group) => PendingPartition {
                 index: partition.index,
                 group: Some(group),
-                state: check_batch(cx, topic, (partition.index, group), partition.records, params),
+                state: check_batch(
+                    cx,
+                    (image, topic),
+                    (partition.index, group),
+                    partition.records,
+                    params,
+                ),
             },
             Err(code) => rejected(code.into()),
         }
@@ -180,7 +186,7 @@ fn find_topic<'i>(
 
 fn check_batch<'i>(
     cx: &RequestContext,
-    topic: &'i Topic,
+    (image, topic): (&Image, &'i Topic),
     (index, group): (i32, ReplicaGroupId),
     records: Option<Records>,
     params: &ProduceParams,
@@ -197,11 +203,20 @@ fn check_batch<'i>(
     if transactional && params.transactional_id.is_none() {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
     }
+    if topic.mirror.is_some()
+        && !transactional
+        && image.low_producer_ids().contains(&header.producer_id)
+    {
+        // The partition could mistake its batches for duplicates of another producer's.
+        let reason = "this producer ID predates the cluster's first link; restart the producer";
+        return Err(ApiError::new(ErrorCode::PolicyViolation, reason).into());
+    }
+    let link = cx.broker.links.partition(image, topic, index, &handle).map_err(partition_error)?;
     let checked = batch_check::check(header, batch, target, now_ms)?;
     let transaction_v2 = transactional && cx.version >= TRANSACTION_V2_SINCE;
     let rules = ProducerChecks { transaction_v2, ..ProducerChecks::default() };
     let options = AppendOptions::new(params.acks).at_end(expected_end).with_producer_checks(rules);
-    Ok(Append::new(target, handle, checked, options))
+    Ok(Append::new(target, handle, link, checked, options))
 }
 
 /// Waits for all appends until the deadline.

@@ -118,6 +118,10 @@ fn append_marker(
                 .await
         }));
     }
+    if metadata.mirror.as_ref().is_some_and(|mirror| mirror.state.is_owned_by_source()) {
+        // The partition rejected the transaction's records, and a marker would shift its offsets.
+        return Ok(Box::pin(async { ErrorCode::None }));
+    }
     let handle = lookup::replica(cx, group)?;
     let options = AppendOptions::new(Acks::All).with_producer_checks(rules);
     let now_ms = cx.broker.env.clock.now_ms();

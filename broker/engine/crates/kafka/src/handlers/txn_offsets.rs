@@ -41,6 +41,12 @@ pub(crate) async fn txn_offset_commit(
         let authorized = cx.authorize(Operation::Read, Resource::Topic(&topic.name));
         let metadata = authorized
             .and_then(|()| image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition));
+        let sources = cx.broker.links.groups(&image, metadata.into_iter());
+        // The source stores these offsets, and cannot take part in the transaction.
+        let metadata = match sources.iter().any(|source| source.is_authoritative) {
+            true if !cx.session.is_node() => Err(ErrorCode::PolicyViolation),
+            _ => metadata,
+        };
         let metadata = match metadata {
             Ok(metadata) => metadata,
             Err(code) => {

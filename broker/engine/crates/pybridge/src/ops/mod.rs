@@ -5,6 +5,7 @@ mod access;
 mod changes;
 mod client;
 mod controller;
+mod links;
 mod lists;
 mod quotas;
 mod reassignments;
@@ -42,6 +43,7 @@ pub struct Context {
     pub client: InternalClient,
     pub schemas: Arc<Schemas>,
     pub transforms: Transforms,
+    pub links: headrace_links::Links,
     pub size_cache: Arc<SizeCache>,
     /// The earliest expiry of a Kafka listener's certificate, in Unix seconds.
     pub certificate_expires: Option<i64>,
@@ -138,6 +140,15 @@ operations! {
     "transform_offsets" => transforms::offsets,
     "forget_transform" => transforms::delete_offsets,
     "transforms" => transforms::status,
+    "links" => links::list,
+    "link_put" => links::put,
+    "link_delete" => links::delete,
+    "link_pause" => links::pause,
+    "link_record" => links::record,
+    "link_add_topics" => links::add_topics,
+    "link_transition" => links::transition,
+    "link_status" => links::status,
+    "link_call" => links::call,
     "kafka" => client::call,
     "produce" => client::produce,
     "fetch" => client::fetch,

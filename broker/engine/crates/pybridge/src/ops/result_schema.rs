@@ -3,13 +3,15 @@
 use headrace_cluster::controller::{health, partition_map};
 use schemars::generate::SchemaSettings;
 
-use super::{access, lists, quotas, reassignments, recovery, users, views};
+use super::{access, links, lists, quotas, reassignments, recovery, users, views};
 
 /// Returns a schema that defines the listed types and all types that they contain.
 pub fn result_schema() -> String {
     let mut generator = SchemaSettings::draft2020_12().for_serialize().into_generator();
     generator.subschema_for::<access::AccessDecision>();
     generator.subschema_for::<access::AccessStatus>();
+    generator.subschema_for::<links::LinkView>();
+    generator.subschema_for::<headrace_links::LinkPartitionStatus>();
     generator.subschema_for::<lists::NodeUsage>();
     generator.subschema_for::<lists::TopicsPage>();
     generator.subschema_for::<reassignments::Assignment>();

@@ -69,7 +69,7 @@ pub async fn run_reassignments(
         let replicas = match single_replica.filter(|_| !topic.is_internal && !one_in(4)) {
             Some(node) => Some(vec![node]),
             // Without replicas, the request cancels the partition's reassignment.
-            None => (!one_in(8)).then(|| sample((0..client.nodes as i32).collect(), 3)),
+            None => (!one_in(8)).then(|| sample(client.nodes.clone().collect(), 3)),
         };
         let partition_index = pick(&topic.partitions).partition_index;
         let name = topic.name.unwrap_or_default();

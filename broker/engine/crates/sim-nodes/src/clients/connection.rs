@@ -1,6 +1,7 @@
 //! A client's connections, and its knowledge of leaders and coordinators.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -30,7 +31,8 @@ pub enum Coordinator {
 pub struct Client {
     pub name: &'static str,
     pub recorder: Recorder,
-    pub nodes: usize,
+    /// The IDs of its cluster's nodes.
+    pub nodes: Range<i32>,
     /// The number of abandoned connections, each of which may still deliver a request.
     pub abandoned: u64,
     pub request_timeout: Duration,
@@ -48,7 +50,7 @@ impl Client {
     pub fn new(
         name: &'static str,
         network: Arc<dyn Network>,
-        nodes: usize,
+        nodes: Range<i32>,
         recorder: Recorder,
     ) -> Client {
         Client {
@@ -65,7 +67,7 @@ impl Client {
     }
 
     pub fn any_node(&self) -> i32 {
-        random().below(self.nodes as u64) as i32
+        self.nodes.start + random().below(self.nodes.len() as u64) as i32
     }
 
     /// Sends requests without waiting, then returns the responses up to the first failure.

@@ -17,16 +17,17 @@ use std::pin::Pin;
 use headrace_wire::Str;
 
 pub use connection::Client;
+use producer::Failures;
 
 use crate::system::{between, sample};
 
 /// Written by all producers and consumed by the groups.
 const EVENTS: &str = "events";
 /// Compacted.
-const TABLE: &str = "table";
+pub const TABLE: &str = "table";
 /// Validates schema IDs, so that some appends wait for the registry.
 const VALIDATED: &str = "validated";
-const TOPICS: [(&str, i32); 3] = [(EVENTS, 3), (TABLE, 1), (VALIDATED, 1)];
+pub const TOPICS: [(&str, i32); 3] = [(EVENTS, 3), (TABLE, 1), (VALIDATED, 1)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct TopicPartition {
@@ -62,7 +63,7 @@ type Run = fn(Client) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 pub fn workload() -> Vec<(&'static str, Run)> {
     use transactional::Protocol::{V1, V2};
     let always: [(_, Run); 12] = [
-        ("plain", |client| Box::pin(producer::run_plain(client))),
+        ("plain", |client| Box::pin(producer::run_plain(client, Failures::KeepOrder))),
         ("idempotent", |client| Box::pin(producer::run_idempotent(client))),
         ("transactional-v1", |client| Box::pin(transactional::run(client, "one", V1))),
         ("transactional-v1-b", |client| Box::pin(transactional::run(client, "three", V1))),
@@ -80,4 +81,27 @@ pub fn workload() -> Vec<(&'static str, Run)> {
         ("rival-v2", |client| Box::pin(transactional::run_rival(client, "two", V2))),
     ];
     always.into_iter().chain(sample(sometimes, between(0, 2))).collect()
+}
+
+/// Returns the clients that have moved to the target of a link.
+pub fn migrated() -> Vec<(&'static str, Run)> {
+    vec![
+        ("plain", |client| Box::pin(producer::run_plain(client, Failures::MayArriveLate))),
+        ("idempotent", |client| Box::pin(producer::run_idempotent(client))),
+        ("idempotent-b", |client| Box::pin(producer::run_idempotent(client))),
+        ("read-committed", |client| Box::pin(consumer::run(client, true))),
+        ("read-uncommitted", |client| Box::pin(consumer::run(client, false))),
+        ("classic-a", |client| Box::pin(classic_group::run(client))),
+        ("consumer-a", |client| Box::pin(consumer_group::run(client))),
+    ]
+}
+
+/// Returns the producers that remain at the source of a link.
+pub fn direct_writers() -> Vec<(&'static str, Run)> {
+    use transactional::Protocol::V2;
+    vec![
+        ("source-plain", |client| Box::pin(producer::run_plain(client, Failures::KeepOrder))),
+        ("source-idempotent", |client| Box::pin(producer::run_idempotent(client))),
+        ("source-transactional", |client| Box::pin(transactional::run(client, "two", V2))),
+    ]
 }

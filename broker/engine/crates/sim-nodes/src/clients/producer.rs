@@ -136,8 +136,16 @@ pub async fn any_leader(client: &mut Client) -> (i32, Vec<TopicPartition>) {
     (leader, partitions)
 }
 
+/// What holds for a batch whose request has failed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Failures {
+    KeepOrder,
+    /// A link may have left it on a connection to its source.
+    MayArriveLate,
+}
+
 /// Never retries, so the records of one connection are written at most once and in order.
-pub async fn run_plain(mut client: Client) {
+pub async fn run_plain(mut client: Client, failures: Failures) {
     let mut remaining = TopicPartition::all();
     while !remaining.is_empty() {
         sleep_between(0, 400).await;
@@ -166,6 +174,10 @@ pub async fn run_plain(mut client: Client) {
                 }
                 Err(_) => has_failed = true,
             }
+        }
+        if failures == Failures::MayArriveLate {
+            let records = sent.iter().flatten().flat_map(|batch| &batch.records);
+            records.for_each(|record| client.recorder.unorder_if_unknown(*record));
         }
         if has_failed {
             client.backoff().await;

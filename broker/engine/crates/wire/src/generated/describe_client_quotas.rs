@@ -5,8 +5,10 @@
 use crate::message::{Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct DescribeClientQuotasRequest {
     pub components: Vec<ComponentData>,
     pub strict: bool,
@@ -39,7 +41,8 @@ impl DescribeClientQuotasRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ComponentData {
     pub entity_type: Str,
     pub match_type: i8,
@@ -78,7 +81,7 @@ impl Message for DescribeClientQuotasRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct DescribeClientQuotasResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -119,7 +122,7 @@ impl DescribeClientQuotasResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct EntryData {
     pub entity: Vec<EntityData>,
     pub values: Vec<ValueData>,
@@ -144,7 +147,7 @@ impl EntryData {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct EntityData {
     pub entity_type: Str,
     pub entity_name: Option<Str>,
@@ -169,7 +172,7 @@ impl EntityData {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ValueData {
     pub key: Str,
     pub value: f64,

@@ -5,8 +5,10 @@
 use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ListOffsetsRequest {
     pub replica_id: i32,
     pub isolation_level: i8,
@@ -51,7 +53,8 @@ impl ListOffsetsRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ListOffsetsTopic {
     pub name: Str,
     pub partitions: Vec<ListOffsetsPartition>,
@@ -77,7 +80,8 @@ impl ListOffsetsTopic {
         Ok(())
     }
 }
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ListOffsetsPartition {
     pub partition_index: i32,
     pub current_leader_epoch: i32,
@@ -124,7 +128,7 @@ impl Message for ListOffsetsRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ListOffsetsResponse {
     pub throttle_time_ms: i32,
     pub topics: Vec<ListOffsetsTopicResponse>,
@@ -160,7 +164,7 @@ impl ListOffsetsResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ListOffsetsTopicResponse {
     pub name: Str,
     pub partitions: Vec<ListOffsetsPartitionResponse>,
@@ -186,7 +190,7 @@ impl ListOffsetsTopicResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct ListOffsetsPartitionResponse {
     pub partition_index: i32,
     pub error_code: i16,

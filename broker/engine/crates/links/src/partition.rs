@@ -1,0 +1,311 @@
+//! A partition of a mirror topic on its leader: routes each write according to the owner.
+
+use std::collections::VecDeque;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
+
+use bytes::Bytes;
+use headrace_cluster::{AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
+use headrace_wire::batch::BatchHeader;
+use headrace_wire::ErrorCode;
+use tokio::sync::{oneshot, watch};
+use tokio::time::{timeout, Instant};
+
+use crate::client::LinkClient;
+use crate::direct_writers::DirectWriters;
+use crate::error::{error_code, incomplete, LinkError};
+use crate::lock;
+use crate::source::Remote;
+use crate::writer::Written;
+
+const MAX_HELD: usize = 1024;
+/// How long a write that the source has acknowledged waits for the mirror.
+const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Longer than a deposed leader of the source keeps responding.
+const STALE_LEADER_LIMIT: Duration = Duration::from_secs(10);
+
+type Outcome = Result<Appended, PartitionError>;
+
+/// What happens to writes.
+#[derive(Clone, Debug)]
+pub(crate) enum Route {
+    Hold,
+    Forward,
+    Local,
+    Reject(PartitionError),
+}
+
+/// How far the two logs are known to be equal.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Agreement {
+    /// `None` until they have been compared, and after any failure.
+    pub end: Option<i64>,
+    /// Counts the responses from the source.
+    pub round: u64,
+    /// Forwarded writes will not reach the local log.
+    pub is_abandoned: bool,
+}
+
+struct Write {
+    header: BatchHeader,
+    batch: Bytes,
+    options: AppendOptions,
+    reply: oneshot::Sender<Outcome>,
+}
+
+pub(crate) struct State {
+    route: Route,
+    held: VecDeque<Write>,
+    held_since: Option<Instant>,
+    /// The offset after the last local append, which may not be committed yet.
+    pub local_end: i64,
+    pub last_pause: Option<Duration>,
+    /// The source's high watermark, as last seen.
+    pub source_end: Option<i64>,
+    /// When there was last nothing to copy.
+    pub caught_up: Instant,
+    pub error: Option<String>,
+    /// Since when the source's log has appeared too short.
+    suspected_since: Option<Instant>,
+    /// Offsets that the source deleted before they were mirrored.
+    pub skipped: i64,
+    pub direct_writers: DirectWriters,
+    /// Since when, and from which offset, direct writers have been observed.
+    pub observed: Option<(Instant, i64)>,
+}
+
+/// Exists for one leader epoch.
+pub struct LinkedPartition {
+    pub(crate) client: Arc<LinkClient>,
+    pub(crate) remote: Remote,
+    pub(crate) handle: PartitionHandle,
+    pub(crate) epoch: i32,
+    pub(crate) agreement: watch::Sender<Agreement>,
+    /// The number of writes that were routed and have not completed.
+    pub(crate) in_flight: watch::Sender<usize>,
+    state: Mutex<State>,
+}
+
+pub(crate) fn rejection(code: ErrorCode, reason: String) -> PartitionError {
+    PartitionError::Rejected { code, reason }
+}
+
+impl LinkedPartition {
+    pub(crate) fn new(client: Arc<LinkClient>, remote: Remote, handle: PartitionHandle) -> Self {
+        let state = State {
+            route: Route::Hold,
+            held: VecDeque::new(),
+            held_since: None,
+            local_end: 0,
+            last_pause: None,
+            source_end: None,
+            caught_up: Instant::now(),
+            error: None,
+            suspected_since: None,
+            skipped: 0,
+            direct_writers: DirectWriters::default(),
+            observed: None,
+        };
+        let (agreement, in_flight) = Default::default();
+        let epoch = handle.offsets().epoch;
+        LinkedPartition { client, remote, handle, epoch, agreement, in_flight, state: state.into() }
+    }
+
+    pub(crate) fn state(&self) -> MutexGuard<'_, State> {
+        lock(&self.state)
+    }
+
+    /// Returns whether this node still leads the partition in the same epoch.
+    pub(crate) fn is_current(&self, handle: &PartitionHandle) -> bool {
+        let offsets = handle.offsets();
+        handle.is_same_replica(&self.handle) && offsets.is_leader && offsets.epoch == self.epoch
+    }
+
+    /// Like [`PartitionHandle::append`], for a validated batch.
+    pub fn append(
+        self: &Arc<Self>,
+        header: BatchHeader,
+        batch: Bytes,
+        options: AppendOptions,
+    ) -> BoxFuture<Outcome> {
+        let (reply, response) = oneshot::channel();
+        self.route(&mut self.state(), Write { header, batch, options, reply });
+        Box::pin(async {
+            response.await.unwrap_or(Err(PartitionError::NotLeader { leader: None }))
+        })
+    }
+
+    /// Changes the route, and applies it to the held writes before any new ones.
+    pub(crate) fn set_route(self: &Arc<Self>, route: Route) {
+        let mut state = self.state();
+        match (&state.route, &route) {
+            (Route::Hold, Route::Hold) => return,
+            (_, Route::Hold) => state.held_since = Some(Instant::now()),
+            _ => {
+                let pause = state.held_since.take().map(|since| since.elapsed());
+                state.last_pause = pause.or(state.last_pause);
+            }
+        }
+        state.route = route;
+        for write in std::mem::take(&mut state.held) {
+            if !write.reply.is_closed() {
+                self.route(&mut state, write);
+            }
+        }
+    }
+
+    fn route(self: &Arc<Self>, state: &mut State, write: Write) {
+        let error = match &state.route {
+            Route::Hold if state.held.len() < MAX_HELD => return state.held.push_back(write),
+            Route::Hold => PartitionError::Overloaded,
+            Route::Reject(error) => error.clone(),
+            Route::Local => return self.append_locally(write),
+            Route::Forward if write.header.is_transactional() => self.not_switched("transactions"),
+            Route::Forward if write.options.expected_end.is_some() => {
+                self.not_switched("changes through the schema registry")
+            }
+            // The source would store a write that cannot be acknowledged in time.
+            Route::Forward if state.caught_up.elapsed() > MIRROR_TIMEOUT => {
+                let cause = state.error.as_deref().unwrap_or("the mirror has not caught up yet");
+                rejection(
+                    ErrorCode::NotEnoughReplicas,
+                    format!("link {:?}: {cause}", self.client.name),
+                )
+            }
+            Route::Forward => {
+                state.direct_writers.record_forwarded(&write.header);
+                return self.forward(write);
+            }
+        };
+        let _ = write.reply.send(Err(error));
+    }
+
+    fn not_switched(&self, feature: &str) -> PartitionError {
+        let (topic, link) = (&self.remote.topic, &self.client.name);
+        let reason = format!(
+            "{feature} are not available while topic {topic:?} is mirrored; keep this client on \
+             the source cluster until: headrace link switch {link} --topic {topic}"
+        );
+        rejection(ErrorCode::PolicyViolation, reason)
+    }
+
+    /// Completes a write in a task of its own, so that it counts even if its client disconnects.
+    fn track(self: &Arc<Self>, outcome: BoxFuture<Outcome>, reply: oneshot::Sender<Outcome>) {
+        self.in_flight.send_modify(|count| *count += 1);
+        let partition = Arc::clone(self);
+        tokio::spawn(async move {
+            let _ = reply.send(outcome.await);
+            partition.in_flight.send_modify(|count| *count -= 1);
+        });
+    }
+
+    fn append_locally(self: &Arc<Self>, Write { header, batch, options, reply }: Write) {
+        let appended = self.handle.append(batch, options.in_epoch(self.epoch));
+        let partition = Arc::clone(self);
+        let outcome = async move {
+            let appended = appended.await.map_err(|error| match error {
+                PartitionError::FencedEpoch => PartitionError::NotLeader { leader: None },
+                error => error,
+            })?;
+            let end = appended.base_offset + i64::from(header.last_offset_delta) + 1;
+            let mut state = partition.state();
+            state.local_end = state.local_end.max(end);
+            Ok(appended)
+        };
+        self.track(Box::pin(outcome), reply);
+    }
+
+    fn forward(self: &Arc<Self>, Write { header, batch, reply, .. }: Write) {
+        self.client.forwarded_bytes.fetch_add(batch.len() as u64, Ordering::Relaxed);
+        let known_end = self.handle.offsets().high_watermark;
+        let written = self.client.writer.write(&self.remote, batch, header.producer_id >= 0);
+        let (partition, mut agreement) = (Arc::clone(self), self.agreement.subscribe());
+        let outcome = async move {
+            let mirrored = async {
+                let written = written.await.unwrap_or_else(|_| Err(incomplete()));
+                partition.await_mirror(&header, written, known_end).await
+            };
+            let abandoned = async { drop(agreement.wait_for(|a| a.is_abandoned).await) };
+            tokio::select! {
+                biased;
+                () = abandoned => Err(PartitionError::NotLeader { leader: None }),
+                outcome = mirrored => outcome,
+            }
+        };
+        self.track(Box::pin(outcome), reply);
+    }
+
+    /// Waits until the local log has a forwarded batch.
+    async fn await_mirror(
+        &self,
+        header: &BatchHeader,
+        written: Written,
+        known_end: i64,
+    ) -> Outcome {
+        let link = &self.client.name;
+        let timed_out = |cause: &dyn std::fmt::Display| {
+            rejection(ErrorCode::RequestTimedOut, format!("link {link:?}: {cause}"))
+        };
+        let response = written.map_err(|error| timed_out(&error))?;
+        let code = error_code(response.error_code);
+        if code != ErrorCode::None {
+            let detail = response.error_message.map_or(String::new(), |text| format!(" ({text})"));
+            let error = LinkError::Rejected(code);
+            return Err(rejection(code, format!("link {link:?}: {error}{detail}")));
+        }
+        let end = response.base_offset.saturating_add(i64::from(header.last_offset_delta) + 1);
+        // An offset that was already mirrored means a duplicate, or that the source truncated its
+        // log. A fetch that starts after this point distinguishes them.
+        let is_suspect = response.base_offset < known_end;
+        let round = self.agreement.borrow().round + if is_suspect { 2 } else { 0 };
+        let mut agreement = self.agreement.subscribe();
+        let mirrored = agreement.wait_for(|a| a.end >= Some(end) && a.round >= round);
+        let is_mirrored = timeout(MIRROR_TIMEOUT, mirrored).await.is_ok();
+        match is_mirrored {
+            true if !self.is_current(&self.handle) => {
+                Err(PartitionError::NotLeader { leader: None })
+            }
+            true => Ok(Appended {
+                base_offset: response.base_offset,
+                log_append_time_ms: response.log_append_time_ms,
+                log_start_offset: self.handle.offsets().log_start,
+                epoch: self.epoch,
+            }),
+            false => Err(timed_out(&"the source has the batch, but the mirror has not caught up")),
+        }
+    }
+
+    /// Records a response from the source.
+    pub(crate) fn record_progress(&self, agreed_end: i64, source_end: i64, is_caught_up: bool) {
+        self.agreement.send_modify(|a| (a.end, a.round) = (Some(agreed_end), a.round + 1));
+        let mut state = self.state();
+        (state.source_end, state.suspected_since) = (Some(source_end), None);
+        if is_caught_up {
+            state.caught_up = Instant::now();
+        }
+        if state.error.take().is_some() {
+            tracing::info!(link = self.client.name, partition = %self.remote, "link recovered");
+        }
+    }
+
+    /// Makes a fatal error transient until it has persisted, because a deposed leader of the source
+    /// also reports a log that is too short.
+    pub(crate) fn suspect(&self, error: LinkError) -> LinkError {
+        let since = *self.state().suspected_since.get_or_insert_with(Instant::now);
+        match since.elapsed() < STALE_LEADER_LIMIT {
+            true => LinkError::NotSent(error.to_string()),
+            false => error,
+        }
+    }
+
+    pub(crate) fn record_error(&self, error: &LinkError) {
+        self.agreement.send_modify(|agreement| agreement.end = None);
+        self.client.source.forget_leader(&self.remote);
+        if self.state().error.replace(error.to_string()).is_none() {
+            let (link, partition) = (&self.client.name, &self.remote);
+            tracing::warn!(link, %partition, %error, "link cannot copy a partition");
+        }
+    }
+}

@@ -1,0 +1,151 @@
+//! The clients and partition sessions of this node, kept in line with the metadata.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use headrace_cluster::controller::links::Link;
+use headrace_cluster::image::Topic;
+use headrace_cluster::{Image, PartitionHandle, ReplicaGroupId};
+use headrace_coordinators::ServiceDeps;
+use tokio::sync::{broadcast::error::RecvError, watch};
+use tokio::task::JoinHandle;
+
+use crate::client::LinkClient;
+use crate::lock;
+use crate::partition::LinkedPartition;
+use crate::reporter::Reporter;
+use crate::session::Session;
+use crate::source::{Remote, TokenSource};
+
+/// Periodic reconciliation covers missed events.
+const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
+
+struct Running {
+    partition: Arc<LinkedPartition>,
+    task: JoinHandle<()>,
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        self.task.abort();
+    }
+}
+
+pub(crate) struct Registry {
+    pub deps: ServiceDeps,
+    pub tokens: TokenSource,
+    pub stop: watch::Sender<bool>,
+    reporter: Reporter,
+    clients: Mutex<BTreeMap<String, Arc<LinkClient>>>,
+    sessions: Mutex<BTreeMap<ReplicaGroupId, Running>>,
+}
+
+impl Registry {
+    pub fn start(deps: &ServiceDeps, tokens: TokenSource) -> Arc<Registry> {
+        let registry = Arc::new(Registry {
+            deps: deps.clone(),
+            tokens,
+            stop: watch::channel(false).0,
+            reporter: Reporter::start(deps.node.clone(), &deps.runtime),
+            clients: Mutex::default(),
+            sessions: Mutex::default(),
+        });
+        deps.runtime.spawn(Arc::clone(&registry).watch());
+        registry
+    }
+
+    pub fn client(&self, name: &str, link: &Link) -> Arc<LinkClient> {
+        let mut clients = lock(&self.clients);
+        if let Some(client) = clients.get(name).filter(|c| c.producer_id == link.producer_id) {
+            return Arc::clone(client);
+        }
+        let _context = self.deps.runtime.enter();
+        let (env, tokens) = (self.deps.env.clone(), Arc::clone(&self.tokens));
+        let client = Arc::new(LinkClient::start(name, link, env, tokens));
+        clients.insert(name.to_owned(), Arc::clone(&client));
+        client
+    }
+
+    pub fn clients(&self) -> Vec<Arc<LinkClient>> {
+        lock(&self.clients).values().cloned().collect()
+    }
+
+    pub fn partitions(&self) -> Vec<Arc<LinkedPartition>> {
+        lock(&self.sessions).values().map(|running| Arc::clone(&running.partition)).collect()
+    }
+
+    /// Returns the partition's session, starting one if this node has just become its leader.
+    pub fn partition(
+        &self,
+        image: &Image,
+        topic: &Topic,
+        index: i32,
+        handle: &PartitionHandle,
+    ) -> Option<Arc<LinkedPartition>> {
+        let mut sessions = lock(&self.sessions);
+        let running = sessions.get(&handle.group()).filter(|running| !running.task.is_finished());
+        if let Some(running) = running.filter(|running| running.partition.is_current(handle)) {
+            return Some(Arc::clone(&running.partition));
+        }
+        sessions.remove(&handle.group());
+        let mirror = topic.mirror.as_ref().filter(|mirror| !mirror.state.is_final())?;
+        let link = image.links().get(&mirror.link)?;
+        if !handle.offsets().is_leader || *self.stop.borrow() {
+            return None;
+        }
+        let remote = Remote { topic: Arc::clone(&topic.name), index, topic_id: mirror.source_id };
+        let client = self.client(&mirror.link, link);
+        let partition = Arc::new(LinkedPartition::new(client, remote, handle.clone()));
+        let session = Session {
+            partition: Arc::clone(&partition),
+            topic_id: topic.id,
+            deps: self.deps.clone(),
+            reporter: self.reporter.clone(),
+        };
+        let task = self.deps.runtime.spawn(session.run());
+        sessions.insert(handle.group(), Running { partition: Arc::clone(&partition), task });
+        Some(partition)
+    }
+
+    fn reconcile(&self) {
+        let (node, image) = (&self.deps.node, self.deps.node.image());
+        lock(&self.sessions).retain(|group, Running { partition, task }| {
+            !task.is_finished() && node.partition(*group).is_some_and(|h| partition.is_current(&h))
+        });
+        lock(&self.clients).retain(|name, client| {
+            let link = image.links().get(name);
+            link.inspect(|link| client.source.configure(&link.settings)).is_some()
+        });
+        for topic in image.links().keys().flat_map(|link| image.mirrors(link)).map(|(t, _)| t) {
+            for (index, partition) in (0..).zip(&topic.partitions) {
+                if let Some(handle) = node.partition(partition.group) {
+                    self.partition(&image, topic, index, &handle);
+                }
+            }
+        }
+    }
+
+    async fn watch(self: Arc<Self>) {
+        let node = &self.deps.node;
+        let (mut changes, mut stop) = (node.image_changes(), self.stop.subscribe());
+        let mut leaders = node.leadership_events();
+        while !*stop.borrow() {
+            self.reconcile();
+            let is_active = !node.image().links().is_empty() || !lock(&self.sessions).is_empty();
+            let is_open = tokio::select! {
+                changed = changes.changed() => changed.is_ok(),
+                event = leaders.recv(), if is_active => !matches!(event, Err(RecvError::Closed)),
+                () = tokio::time::sleep(RECONCILE_INTERVAL), if is_active => true,
+                _ = stop.changed() => false,
+            };
+            if !is_open {
+                break;
+            }
+            // One pass covers all events so far.
+            leaders = leaders.resubscribe();
+        }
+        lock(&self.sessions).clear();
+        lock(&self.clients).clear();
+    }
+}

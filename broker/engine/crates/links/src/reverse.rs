@@ -1,0 +1,178 @@
+//! Copies a switched partition back to the source, so that the topic can return to it.
+//!
+//! The source assigns offsets itself, so they match only if every batch is written exactly once.
+//! Batches without a producer ID therefore get the link's, with consecutive sequence numbers.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use headrace_cluster::PartitionError;
+use headrace_coordinators::DiskReads;
+use headrace_wire::batch::{self, advance_sequence, BatchHeader};
+use headrace_wire::messages::describe_producers::TopicRequest;
+use headrace_wire::messages::DescribeProducersRequest;
+use tokio::time::{sleep, timeout};
+
+use crate::error::{check, incomplete, single, LinkError, Result};
+use crate::local;
+use crate::partition::LinkedPartition;
+use crate::source::Bound;
+
+const READ_BYTES: usize = 1 << 20;
+/// How often an idle partition checks that no other client has written to the source.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
+const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
+const SETTLE_ATTEMPTS: usize = 100;
+
+/// Runs until the first failure. `switched_at` is the partition's end offset at the switch.
+pub(crate) async fn run(
+    partition: &LinkedPartition,
+    disk: &DiskReads,
+    switched_at: i64,
+) -> Result<Infallible> {
+    let handle = &partition.handle;
+    loop {
+        let (mut next, mut sequence) = position(partition).await?;
+        verify(partition, disk, switched_at, next).await?;
+        loop {
+            let is_caught_up = next >= handle.offsets().high_watermark;
+            partition.record_progress(next, next, is_caught_up);
+            let has_records = local::wait(handle, |offsets| offsets.high_watermark > next);
+            if timeout(IDLE_CHECK_INTERVAL, has_records).await.is_err() {
+                break;
+            }
+            // The lag begins now, and not at the start of the wait.
+            partition.record_progress(next, next, is_caught_up);
+            for (header, batch) in read(partition, disk, next, READ_BYTES).await? {
+                copy(partition, &header, batch, next, &mut sequence).await?;
+                next = header.next_offset();
+                partition.record_progress(next, next, false);
+            }
+        }
+    }
+}
+
+fn stopped(partition: &LinkedPartition, cause: &str) -> LinkError {
+    LinkError::Fatal(format!(
+        "the source can no longer follow {}: {cause}; this cluster keeps the topic, and it cannot \
+         be switched back",
+        partition.remote
+    ))
+}
+
+/// Returns the source's end offset and the link's next sequence number, once both are committed.
+async fn position(partition: &LinkedPartition) -> Result<(i64, i32)> {
+    let LinkedPartition { client, remote, .. } = partition;
+    let leader = client.source.leader(remote).await?;
+    let topic = TopicRequest { name: remote.name(), partition_indexes: vec![remote.index] };
+    let request = DescribeProducersRequest { topics: vec![topic] };
+    for _ in 0..SETTLE_ATTEMPTS {
+        let end = client.source.offset(remote, leader, Bound::HighWatermark).await?;
+        let response = client.source.send(leader.broker, &request).await?;
+        let described = single(single(response.topics)?.partitions)?;
+        check(described.error_code)?;
+        if client.source.offset(remote, leader, Bound::LogEnd).await? == end {
+            let mut producers = described.active_producers.iter();
+            let own = producers.find(|producer| producer.producer_id == client.producer_id);
+            return Ok((end, own.map_or(0, |own| advance_sequence(own.last_sequence, 1))));
+        }
+        sleep(SETTLE_INTERVAL).await;
+    }
+    Err(LinkError::NotSent("the source partition keeps changing or is under-replicated".to_owned()))
+}
+
+/// Checks that the source's log ends with one of this partition's batches.
+async fn verify(
+    partition: &LinkedPartition,
+    disk: &DiskReads,
+    switched_at: i64,
+    end: i64,
+) -> Result<()> {
+    let LinkedPartition { client, remote, handle, .. } = partition;
+    let foreign = || stopped(partition, &format!("another client wrote to it before offset {end}"));
+    if end < switched_at {
+        let error = stopped(partition, &format!("it truncated its log to offset {end}"));
+        return Err(partition.suspect(error));
+    }
+    if end > handle.offsets().high_watermark {
+        // A deposed leader lacks the records that its successor has copied.
+        handle.confirm_leadership(partition.epoch).await?;
+        return Err(foreign());
+    }
+    let is_known = partition.agreement.borrow().end == Some(end);
+    if is_known || end == switched_at || end <= handle.offsets().log_start {
+        return Ok(());
+    }
+    let local = single(read(partition, disk, end - 1, 1).await?)?.0;
+    let leader = client.source.leader(remote).await?;
+    let (data, _) =
+        client.fetchers.fetch(remote, leader, end - 1).await.map_err(|_| incomplete())??;
+    if data.error_code == headrace_wire::ErrorCode::OffsetOutOfRange.code() {
+        // The source's retention has removed it.
+        return Ok(());
+    }
+    check(data.error_code)?;
+    let records = data.records.unwrap_or_default().into_bytes();
+    let copy = BatchHeader::parse(&records).map_err(|_| incomplete())?;
+    let producer_id = if local.producer_id < 0 { client.producer_id } else { local.producer_id };
+    let is_same = (copy.base_offset, copy.producer_id) == (local.base_offset, producer_id);
+    match is_same || local.is_emptied() {
+        true => Ok(()),
+        false => Err(foreign()),
+    }
+}
+
+async fn read(
+    partition: &LinkedPartition,
+    disk: &DiskReads,
+    offset: i64,
+    max_bytes: usize,
+) -> Result<Vec<(BatchHeader, Bytes)>> {
+    local::read(&partition.handle, disk, offset, max_bytes).await.map_err(|error| match error {
+        PartitionError::OutOfRange { .. } => {
+            stopped(partition, &format!("offset {offset} was deleted before it was copied"))
+        }
+        other => other.into(),
+    })
+}
+
+async fn copy(
+    partition: &LinkedPartition,
+    header: &BatchHeader,
+    batch: Bytes,
+    offset: i64,
+    sequence: &mut i32,
+) -> Result<()> {
+    let LinkedPartition { client, remote, .. } = partition;
+    if header.is_transactional() || header.is_control() {
+        return Err(stopped(partition, &format!("offset {offset} belongs to a transaction")));
+    }
+    if header.base_offset != offset || header.record_count - 1 != header.last_offset_delta {
+        return Err(stopped(
+            partition,
+            &format!("compaction has left a gap after offset {offset}"),
+        ));
+    }
+    let mut batch = BytesMut::from(&batch[..]);
+    batch::stamp(&mut batch, 0, -1);
+    if header.is_log_append_time() {
+        batch::set_create_time(&mut batch, header.max_timestamp_ms);
+    }
+    if header.producer_id < 0 {
+        batch::set_producer(&mut batch, client.producer_id, 0, *sequence);
+        *sequence = advance_sequence(*sequence, header.record_count);
+    }
+    let written = client.writer.write(remote, batch.freeze(), true).await;
+    let response = written.map_err(|_| incomplete())??;
+    check(response.error_code)?;
+    match response.base_offset {
+        written if written == offset => Ok(()),
+        // A duplicate of another leader's copy, for which the source no longer has the offset.
+        -1 => Err(incomplete()),
+        written => Err(stopped(
+            partition,
+            &format!("offset {offset} became {written} there, so another client wrote to it"),
+        )),
+    }
+}

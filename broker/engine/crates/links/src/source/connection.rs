@@ -1,0 +1,142 @@
+//! One connection to a broker of the source: framing and version negotiation.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::RangeInclusive;
+
+use bytes::{Bytes, BytesMut};
+use headrace_tls::Stream;
+use headrace_wire::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
+use headrace_wire::{api, ApiKey, EncodeError, Message, Reader, Request, Str, Writer};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use crate::error::{check, LinkError, Result};
+
+const CLIENT_ID: &str = "headrace-link";
+const MAX_RESPONSE_BYTES: usize = 256 << 20;
+/// The first two bytes of a TLS alert.
+const TLS_ALERT: usize = 0x1503;
+
+/// The versions that a link can use. Later ones identify topics by ID or batch groups.
+fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
+    match key {
+        ApiKey::Produce => 7..=9,
+        ApiKey::Fetch => 10..=13,
+        ApiKey::ListOffsets => 4..=6,
+        ApiKey::Metadata => 7..=12,
+        ApiKey::OffsetCommit => 2..=8,
+        ApiKey::OffsetFetch => 2..=7,
+        ApiKey::FindCoordinator => 0..=3,
+        ApiKey::DescribeGroups => 0..=5,
+        ApiKey::ListGroups => 0..=4,
+        ApiKey::DescribeConfigs => 1..=4,
+        ApiKey::DescribeAcls => 1..=3,
+        ApiKey::SaslHandshake => 1..=1,
+        ApiKey::SaslAuthenticate | ApiKey::DescribeClientQuotas => 0..=1,
+        _ => 0..=0,
+    }
+}
+
+/// Sends one request at a time. Must be dropped after an error or a canceled request.
+pub(super) struct Connection {
+    stream: Stream,
+    /// The broker's address, for messages.
+    label: String,
+    versions: BTreeMap<i16, RangeInclusive<i16>>,
+    correlation_id: i32,
+}
+
+impl Connection {
+    pub async fn open(stream: Stream, label: String) -> Result<Connection> {
+        let versions = BTreeMap::from([(ApiKey::ApiVersions as i16, 0..=0)]);
+        let mut connection = Connection { stream, label, versions, correlation_id: 0 };
+        let response = connection.send(&ApiVersionsRequest::default()).await?;
+        check(response.error_code)?;
+        let apis = response.api_keys.iter();
+        connection.versions = apis.map(|a| (a.api_key, a.min_version..=a.max_version)).collect();
+        Ok(connection)
+    }
+
+    /// Returns whether the broker has not closed the connection.
+    pub fn is_open(&self) -> bool {
+        self.stream.is_idle()
+    }
+
+    fn version(&self, key: ApiKey) -> Option<i16> {
+        let offered = self.versions.get(&(key as i16))?;
+        usable_versions(key).rfind(|version| offered.contains(version))
+    }
+
+    /// Fails with UNSUPPORTED_VERSION if the broker has no usable version of the API.
+    pub async fn send<Q: Request>(&mut self, request: &Q) -> Result<Q::Response> {
+        let unsupported = LinkError::Rejected(headrace_wire::ErrorCode::UnsupportedVersion);
+        let version = self.version(Q::KEY).ok_or(unsupported)?;
+        let mut out = Writer::new();
+        let frame = self.write_header(&mut out, Q::KEY, version).and_then(|()| {
+            request.encode(&mut out, version)?;
+            out.into_frame()
+        });
+        let frame = frame.map_err(|error| LinkError::NotSent(format!("{}: {error}", Q::NAME)))?;
+        let mut body = self.exchange(frame, Q::KEY, version).await?;
+        Q::Response::decode(&mut body, version).map_err(|error| self.failure(&error))
+    }
+
+    fn write_header(
+        &mut self,
+        out: &mut Writer,
+        key: ApiKey,
+        version: i16,
+    ) -> std::result::Result<(), EncodeError> {
+        self.correlation_id = self.correlation_id.wrapping_add(1);
+        let header = RequestHeader {
+            request_api_key: key as i16,
+            request_api_version: version,
+            correlation_id: self.correlation_id,
+            client_id: Some(Str::from_static(CLIENT_ID)),
+        };
+        header.encode(out, api::request_header_version(key, version))
+    }
+
+    /// Returns the response, positioned after its header.
+    async fn exchange(&mut self, frame: Vec<Bytes>, key: ApiKey, version: i16) -> Result<Reader> {
+        let response = self.round_trip(frame).await.map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => self.failure(&"the broker closed the connection"),
+            _ => self.failure(&error),
+        })?;
+        let mut body = Reader::with_budget(response, MAX_RESPONSE_BYTES);
+        match ResponseHeader::decode(&mut body, api::response_header_version(key, version)) {
+            Ok(header) if header.correlation_id == self.correlation_id => Ok(body),
+            _ => Err(self.failure(&not_kafka())),
+        }
+    }
+
+    async fn round_trip(&mut self, frame: Vec<Bytes>) -> io::Result<Bytes> {
+        for chunk in frame {
+            self.stream.write_all(&chunk).await?;
+        }
+        self.stream.flush().await?;
+        let size = self.stream.read_u32().await? as usize;
+        if size >> 16 == TLS_ALERT {
+            return Err(io::Error::other("the listener requires TLS; check security.protocol"));
+        }
+        if size > MAX_RESPONSE_BYTES {
+            return Err(not_kafka());
+        }
+        let mut response = BytesMut::with_capacity(size);
+        let mut body = (&mut self.stream).take(size as u64);
+        while response.len() < size {
+            if body.read_buf(&mut response).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+        }
+        Ok(response.freeze())
+    }
+
+    fn failure(&self, cause: &dyn std::fmt::Display) -> LinkError {
+        LinkError::Unknown(format!("a request to {} failed: {cause}", self.label))
+    }
+}
+
+fn not_kafka() -> io::Error {
+    io::Error::other("the response is not from a Kafka listener; check the port")
+}

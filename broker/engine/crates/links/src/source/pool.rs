@@ -1,0 +1,139 @@
+//! Authenticated connections to the brokers of a source.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use headrace_cluster::controller::links::LinkSettings;
+use headrace_cluster::HostPort;
+use headrace_env::{Env, OnClose};
+use headrace_tls::{Connector, Stream};
+use headrace_wire::Request;
+use tokio::sync::Semaphore;
+use tokio::time::{timeout, Instant};
+
+use super::connection::Connection;
+use super::sasl::{log_in, TokenSource};
+use crate::error::{LinkError, Result};
+use crate::lock;
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Below the idle timeouts of common load balancers.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
+/// How long a failed connection attempt also stands for later ones.
+const RECONNECT_BACKOFF: Duration = Duration::from_millis(250);
+const MAX_CONNECTIONS_PER_BROKER: usize = 16;
+
+struct Pooled {
+    connection: Connection,
+    /// When the SASL session is about to expire.
+    expires: Option<Instant>,
+    last_used: Instant,
+}
+
+impl Pooled {
+    fn is_usable(&self) -> bool {
+        self.last_used.elapsed() < IDLE_TIMEOUT
+            && self.expires.is_none_or(|expires| Instant::now() < expires)
+            && self.connection.is_open()
+    }
+}
+
+struct Broker {
+    slots: Semaphore,
+    idle: Mutex<Vec<Pooled>>,
+    last_failure: Mutex<Option<(Instant, LinkError)>>,
+}
+
+/// The connections for one version of a link's settings.
+pub(super) struct Pool {
+    pub settings: Arc<LinkSettings>,
+    tls: Option<std::result::Result<Connector, String>>,
+    env: Env,
+    tokens: TokenSource,
+    brokers: Mutex<BTreeMap<HostPort, Arc<Broker>>>,
+}
+
+impl Pool {
+    pub fn new(settings: Arc<LinkSettings>, env: Env, tokens: TokenSource) -> Pool {
+        let tls = settings.security.tls.as_ref();
+        let tls = tls.map(|t| Connector::new(&t.ca_pem, &t.identity_pem.0, t.verify_hostname));
+        Pool { settings, tls, env, tokens, brokers: Mutex::default() }
+    }
+
+    /// Returns a pool without connections for other settings.
+    pub fn with_settings(&self, settings: Arc<LinkSettings>) -> Pool {
+        Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens))
+    }
+
+    pub async fn send<Q: Request>(
+        &self,
+        address: &HostPort,
+        request: &Q,
+        limit: Duration,
+    ) -> Result<Q::Response> {
+        let broker = self.broker(address);
+        let _slot = broker.slots.acquire().await;
+        let mut pooled = self.check_out(address, &broker).await?;
+        let response = timeout(limit, pooled.connection.send(request)).await.map_err(|_| {
+            // The other connections are probably dead too.
+            lock(&broker.idle).clear();
+            LinkError::Unknown(format!("{address} did not respond within {} s", limit.as_secs()))
+        })?;
+        if !matches!(response, Err(LinkError::Unknown(_))) {
+            lock(&broker.idle).push(Pooled { last_used: Instant::now(), ..pooled });
+        }
+        response
+    }
+
+    fn broker(&self, address: &HostPort) -> Arc<Broker> {
+        let mut brokers = lock(&self.brokers);
+        Arc::clone(brokers.entry(address.clone()).or_insert_with(|| {
+            let slots = Semaphore::new(MAX_CONNECTIONS_PER_BROKER);
+            Arc::new(Broker { slots, idle: Mutex::default(), last_failure: Mutex::default() })
+        }))
+    }
+
+    async fn check_out(&self, address: &HostPort, broker: &Broker) -> Result<Pooled> {
+        let idle = std::iter::from_fn(|| lock(&broker.idle).pop()).find(Pooled::is_usable);
+        if let Some(pooled) = idle {
+            return Ok(pooled);
+        }
+        let last_failure = lock(&broker.last_failure).clone();
+        if let Some((_, error)) = last_failure.filter(|(at, _)| at.elapsed() < RECONNECT_BACKOFF) {
+            return Err(error);
+        }
+        let connected = timeout(CONNECT_TIMEOUT, Box::pin(self.connect(address))).await;
+        let timed_out = || format!("cannot connect to {address}: timed out; check the firewall");
+        connected.unwrap_or_else(|_| Err(timed_out())).map_err(|reason| {
+            let error = LinkError::NotSent(reason);
+            *lock(&broker.last_failure) = Some((Instant::now(), error.clone()));
+            error
+        })
+    }
+
+    async fn connect(&self, address: &HostPort) -> std::result::Result<Pooled, String> {
+        // A request that arrives after its timeout could land behind a switch.
+        let socket = self.env.network.connect(&address.host, address.port, OnClose::Discard).await;
+        let socket = socket.map_err(|error| format!("cannot connect to {address}: {error}"))?;
+        let stream = match &self.tls {
+            None => Stream::from(socket),
+            Some(connector) => connector
+                .clone()?
+                .connect(&address.host, socket)
+                .await
+                .map_err(|error| format!("the TLS handshake with {address} failed: {error}"))?,
+        };
+        let connection = Connection::open(stream, address.to_string()).await;
+        let mut connection = connection.map_err(|error| error.to_string())?;
+        let (started, mut expires) = (Instant::now(), None);
+        if let Some(sasl) = &self.settings.security.sasl {
+            let lifetime = log_in(&mut connection, sasl, &self.tokens, &self.env.threads).await;
+            let lifetime = lifetime.map_err(|reason| {
+                format!("{} authentication failed at {address}: {reason}", sasl.mechanism)
+            })?;
+            expires = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(0.8)));
+        }
+        Ok(Pooled { connection, expires, last_used: started })
+    }
+}
