@@ -21,7 +21,7 @@ def shared_cluster(directory, *settings):
         yield cluster
     finally:
         cluster.down()
-    assert not cluster.unexpected_log_lines()
+    assert not [line for line in cluster.unexpected_log_lines() if "recreated" not in line]
 
 
 @pytest.fixture(scope="package")

@@ -125,9 +125,12 @@ class AccessSync:
         if not follows_source(link):
             return
         source = _parse_quotas(response)
-        response = await self._kafka.call("DescribeClientQuotas", request)
-        raise_for_error(response)
-        local = _parse_quotas(response)
+        local = {
+            (tuple(sorted(quota["entity"].items())), key): value
+            for quota in await self._access.quotas()
+            for key, value in quota["values"].items()
+            if value is not None
+        }
         copied = {(tuple(map(tuple, entity)), key) for entity, key in _recorded(link, "quota")}
         changes = self._quota_changes(source, local, copied, problems)
         await self._record("quota", copied | changes.keys())

@@ -126,5 +126,6 @@ class OffsetSync:
 def _limit(topic: MirrorTopicView, partition: int, high_watermark: int) -> int:
     """Return the offset up to which both clusters have the same records."""
     if topic["state"] == "switched" or topic["error"]:
-        return min(high_watermark, topic["ends"].get(str(partition), 0))
+        # After reverse copying has ended, that offset is unknown.
+        return min(high_watermark, topic["ends"].get(str(partition), high_watermark))
     return high_watermark

@@ -129,6 +129,8 @@ class LinkSync:
             topic["name"]: topic["ends"]
             for topic in link["topics"]
             if topic["state"] in {"switched", "failed_over"} and topic["name"] in intact
+            # Empty if records were copied back after the switch.
+            if topic["ends"]
         }
         for tp, end in sorted((await self._remote.end_offsets(source, ends)).items()):
             if (excess := end - ends[tp.topic].get(str(tp.partition), 0)) > 0:
