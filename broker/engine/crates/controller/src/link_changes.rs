@@ -216,6 +216,10 @@ impl State {
             self.change_mirror(&topic, |mirror| {
                 (mirror.state, mirror.reverse) = (state, action == Transition::Switch);
                 (mirror.error, mirror.notice) = (None, None);
+                if action == Transition::EndReverse {
+                    // The source has moved past them.
+                    mirror.ends.clear();
+                }
             });
         }
         Ok(())

@@ -62,6 +62,8 @@ impl Session {
         self.reporter.send(None).await;
         let mut changes = self.deps.node.image_changes();
         while let Some(plan) = self.plan() {
+            let (link, partition) = (&self.partition.client.name, &self.partition.remote);
+            tracing::info!(link, %partition, state = ?plan.state, "linked partition entered a state");
             let changed = async {
                 while changes.changed().await.is_ok() && self.plan().as_ref() == Some(&plan) {}
             };

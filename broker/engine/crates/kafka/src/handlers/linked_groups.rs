@@ -91,7 +91,7 @@ pub(super) async fn commit(
 /// Returns whether the source's offset replaces the local one. The source may have missed commits
 /// while this cluster owned the topic, so the larger offset applies from the first switch on.
 fn prevails(topic: &Topic, remote: &OffsetFetchResponsePartition, local: i64) -> bool {
-    let was_switched = topic.mirror.as_ref().is_some_and(|mirror| !mirror.ends.is_empty());
+    let was_switched = topic.active_mirror().is_none_or(|mirror| !mirror.ends.is_empty());
     remote.committed_offset > if was_switched { local } else { -1 }
 }
 
