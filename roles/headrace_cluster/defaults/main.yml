@@ -1,3 +1,4 @@
 ---
 headrace_cluster_wanted: "{{ headrace_cluster_properties | default({}) }}"
 headrace_cluster_topics: "{{ headrace_topics | default({}) }}"
+headrace_cluster_links: "{{ headrace_links | default({}) }}"

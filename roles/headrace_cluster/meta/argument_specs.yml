@@ -1,9 +1,10 @@
 ---
 argument_specs:
   main:
-    short_description: Applies the cluster configuration and topics defined in the inventory
+    short_description: Applies the cluster configuration, links and topics defined in the inventory
     description:
       - Never restarts brokers or deletes topics. Settings that are not listed keep their values.
+      - Never switches, pauses or deletes a link.
     options:
       headrace_cluster_wanted:
         type: dict
@@ -17,3 +18,11 @@ argument_specs:
         description: >-
           Topics by name, each with `partitions`, `replicas` and `config`. Missing topics and
           partitions are created.
+      headrace_cluster_links:
+        type: dict
+        no_log: true
+        default: "{{ headrace_links | default({}) }}"
+        description: >-
+          Cluster links by name, each with `from` (the source's bootstrap servers), `topics` and
+          `exclude` (lists of patterns), `standby`, `acls`, `quotas` and `client_config` (the
+          content of a client properties file for the source).

@@ -13,6 +13,11 @@
   check_mode: false
   when: headrace_cluster_wanted | length > 0
 
+- name: Apply links
+  # Comes before topics, because a link cannot mirror a topic that already exists.
+  ansible.builtin.import_tasks: links.yml
+  when: headrace_cluster_links | length > 0
+
 - name: Create and update topics
   headrace_topic:
     topics: "{{ headrace_cluster_topics }}"
@@ -25,5 +30,6 @@
   vars:
     __headrace_cluster_changes: >-
       {{ (__headrace_cluster_applied.stdout | default('{}') | from_json).changes | default([])
+         + (__headrace_cluster_links.stdout | default('{}') | from_json).changes | default([])
          + __headrace_cluster_topics.changes | default([]) }}
   when: __headrace_cluster_changes | length > 0
