@@ -29,6 +29,7 @@ ALL = (
     *("--set", "tls.openPort=false,storage.className=fast,image.pullSecrets[0].name=key"),
     *("--set", "security.superuserSecret=root,security.users.ann.passwordSecret.name=ann"),
     *("--set", "topics.orders.partitions=3,external.sourceRanges={10.0.0.0/8}"),
+    *("--set", "links.old.from=kafka:9093,links.old.clientConfigSecret.name=old-kafka"),
 )
 # Supported Kubernetes versions (docs/operate/kubernetes.md).
 OLDEST, NEWEST = "1.32.0", "1.37.3"
@@ -270,6 +271,35 @@ def test_values_become_manifests_without_passwords(helm):
     )
 
 
+def test_links_become_a_manifest_and_mount_their_secrets_only_in_the_job(helm):
+    links = {
+        "Old.kafka": {"from": "a:9093", "clientConfigSecret": {"name": "old"}, "acls": False},
+        "dr": {"from": "b:9093", "clientConfigSecret": {"name": "dr", "key": "java.properties"}},
+        "open": {"from": "c:9092", "topics": ["orders.*"], "standby": True},
+    }
+    objects = render(helm, *values(links=links))
+    manifest = json.loads(of_kind(objects, "ConfigMap")[-1]["data"]["links.json"])
+    old, standby = "/etc/headrace-links/Old.kafka", "/etc/headrace-links/dr"
+    assert manifest["links"] == [
+        {
+            "name": "Old.kafka",
+            "from": "a:9093",
+            "client_config": f"{old}/client.properties",
+            "acls": False,
+        },
+        {"name": "dr", "from": "b:9093", "client_config": f"{standby}/java.properties"},
+        {"name": "open", **links["open"]},
+    ]
+    (job,) = (
+        pod for pod in pod_specs(objects) if pod.get("serviceAccountName") == "headrace-apply"
+    )
+    secrets = {v["name"]: v["secret"]["secretName"] for v in job["volumes"] if "secret" in v}
+    mounts = job["containers"][0]["volumeMounts"]
+    mounted = {m["mountPath"]: secrets[m["name"]] for m in mounts if m["name"] in secrets}
+    assert mounted == {old: "old", standby: "dr"}
+    assert stateful_set(objects) == stateful_set(render(helm))
+
+
 def test_prometheus_finds_and_reaches_the_nodes(helm):
     def scrapers(*settings: str) -> list[dict]:
         rules = of_kind(render(helm, *settings), "NetworkPolicy")[0]["spec"]["ingress"]
@@ -335,6 +365,10 @@ def test_kubernetes_quantities_are_parsed():
         ),
         ("topics.orders.partitons=3", "partitons"),
         ("security.users.ann.password=secret", "password"),
+        ("links.old.standby=true", "from"),
+        ("links.old.from=a,links.old.client_config=password", "client_config"),
+        ("links.a/b.from=a", "a/b"),
+        ("tls.secretName=a,links.old.from=a", "requires security.superuserSecret"),
         ("security.superuserSecret=a", "requires tls"),
         ("tls.secretName=a,topics.orders.partitions=3", "requires security.superuserSecret"),
         ("tls.secretName=a,security.superuserSecret=a,security.absent={User:admin}", "manages"),

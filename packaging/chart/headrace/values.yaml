@@ -32,12 +32,17 @@ image:
 # clusterProperties.
 config: {}
 
-# A job applies clusterProperties, topics and security after each install and upgrade. Removing an
-# entry leaves it unchanged in the cluster. Example: {log.retention.ms: 3d}
+# A job applies clusterProperties, topics, links and security after each install and upgrade.
+# Removing an entry leaves it unchanged in the cluster. Example: {log.retention.ms: 3d}
 clusterProperties: {}
 
 # Example: {orders: {partitions: 12, config: {cleanup.policy: compact}}}
 topics: {}
+
+# Links that mirror other Kafka clusters. Each also accepts topics, exclude, standby, acls and
+# quotas. The Secret is mounted at /etc/headrace-links/LINK; `key` defaults to client.properties.
+# Example: {old: {from: "kafka-1:9093", clientConfigSecret: {name: old-kafka}}}
+links: {}
 
 # Also accepts roles, quotas, absent, superusers, authorization and audit, as in
 # `headrace security apply` (docs/operate/security.md).

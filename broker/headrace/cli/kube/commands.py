@@ -35,6 +35,8 @@ NEXT_CONFIG = "HEADRACE_NEXT_CONFIG"
 # Exceeds both a pod's grace period and the time that a changed Secret takes to reach the pods.
 STALL_TIMEOUT_S = 900.0
 POLL_INTERVAL_S = 2.0
+# Creating a link includes its first sync with the source.
+LINK_TIMEOUT_S = 90.0
 
 NameOption = Annotated[str, typer.Option(help="StatefulSet name.")]
 NamespaceOption = Annotated[str, typer.Option(help="Namespace of the StatefulSet.")]
@@ -92,7 +94,7 @@ def prepare(
 def apply(
     directory: Annotated[
         Path,
-        typer.Argument(metavar="DIR", help="Holds cluster.json, security.json and the passwords."),
+        typer.Argument(metavar="DIR", help="Holds the chart's JSON manifests and the passwords."),
     ],
     name: NameOption,
     namespace: NamespaceOption,
@@ -100,8 +102,9 @@ def apply(
     password_file: PasswordOption = None,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Wait for the rollout, then apply the chart's topics, users and ACLs."""
+    """Wait for the rollout, then apply the chart's links, topics, users and ACLs."""
     from headrace.cli.cluster import apply as cluster
+    from headrace.cli.link import apply as links
     from headrace.cli.security import apply as security
     from headrace.yamlfile import read_yaml
 
@@ -115,6 +118,8 @@ def apply(
         file = directory / f"password-{hashlib.sha256(user_name.encode()).hexdigest()}"
         if user and file.exists():
             user.password = read_or_generate_password(file)
+    links_file = directory / "links.json"
+    link_specs = links.read(links_file) if links_file.exists() else {}
     kubernetes = Kubernetes(namespace)
     _wait_for(lambda: _check_rollout(kubernetes, name))
     _wait_for(lambda: _connect(name, admin, password_file).get(CLUSTER_CONFIG))
@@ -122,10 +127,15 @@ def apply(
     # Security comes first, so that a rejected topic cannot delay the removal of a permission.
     access_reconciler = security.Reconciler(api, dry_run=False)
     access_reconciler.apply(access)
+    changes = access_reconciler.changes
+    # Links precede topics, because a link cannot mirror a topic that already exists.
+    if link_specs:
+        link_api = AdminApi(Target([admin]), LINK_TIMEOUT_S)
+        changes = changes + links.reconcile(link_api, link_specs, dry_run=False)
     brokers = None if password_file else f"{name}:9092"
     topic_reconciler = cluster.Reconciler(api, brokers, TIMEOUT_S, dry_run=False)
     topic_reconciler.apply(topics)
-    emit_changes(fmt, access_reconciler.changes + topic_reconciler.changes)
+    emit_changes(fmt, changes + topic_reconciler.changes)
 
 
 @app.command("start")
