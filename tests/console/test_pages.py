@@ -50,6 +50,7 @@ def paths(bootstrap, admin) -> list[str]:
         "/transactions",
         "/quotas",
         "/transforms",
+        "/links",
         "/create-topic",
         "/access/user",
         "/access/rule?form=custom",

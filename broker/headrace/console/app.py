@@ -17,6 +17,7 @@ from headrace.console.pages import (
     access,
     audit_log,
     groups,
+    links,
     nodes,
     overview,
     partitions,
@@ -73,6 +74,7 @@ PAGES = (
     nodes,
     schemas,
     transforms,
+    links,
     access,
     sign_in,
 )

@@ -47,7 +47,12 @@ MENU = {
         "/transforms": "Transforms",
         "/transactions": "Transactions",
     },
-    "Cluster": {"/nodes": "Nodes", "/partitions": "Partitions", "/properties": "Cluster config"},
+    "Cluster": {
+        "/nodes": "Nodes",
+        "/partitions": "Partitions",
+        "/links": "Links",
+        "/properties": "Cluster config",
+    },
     "Access": {"/access": "Security", "/quotas": "Quotas", "/activity": "Audit log"},
 }
 # Statuses of errors that the user can correct in the form.

@@ -9,6 +9,7 @@ import time
 from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
+from headrace.cluster.links import Links
 from headrace.errors import EngineError
 from headrace.transforms.status import statuses
 from headrace.words import plural
@@ -18,6 +19,7 @@ if TYPE_CHECKING:
 
     from headrace.bridge.models import Broker, HealthOverview, NodeUsage
     from headrace.console.history import History
+    from headrace.links.service import LinkService
     from headrace.services import NodeServices
     from headrace.transforms.status import TransformStatus
 
@@ -27,6 +29,7 @@ POLL_INTERVAL_S = 2
 # Sleep at least this many times as long as a check took.
 IDLE_FACTOR = 50
 TRANSFORM_POLL_INTERVAL_S = 20.0
+LINK_POLL_INTERVAL_S = 10.0
 # How long a resolved problem stays on the overview.
 RESOLVED_VISIBLE_S = 600
 LIST_LIMIT = 5
@@ -146,6 +149,22 @@ def transform_problems(
             )
 
 
+def link_service(state: NodeServices) -> LinkService:
+    from headrace.links.service import LinkService  # noqa: PLC0415 - most clusters have no link
+
+    return LinkService(state.engine, state.peers)
+
+
+def link_problem(name: str) -> Problem:
+    return Problem(
+        f"link-{name}",
+        f"Link {name} is degraded",
+        "Some records, topics or committed offsets are not being copied.",
+        "Open the link for the error and the affected topics.",
+        f"/links/{name}",
+    )
+
+
 class HealthMonitor:
     """Polls in the background, so that pages can show how long a problem has lasted."""
 
@@ -165,6 +184,9 @@ class HealthMonitor:
         self._transform_problems: list[Problem] = []
         self._failed_partitions: set[tuple[str, int]] = set()
         self._transforms_checked_at = -TRANSFORM_POLL_INTERVAL_S
+        self._link_problems: list[Problem] = []
+        self._degraded_links: set[str] = set()
+        self._links_checked_at = -LINK_POLL_INTERVAL_S
 
     async def run(self) -> None:
         """Poll until canceled."""
@@ -172,6 +194,7 @@ class HealthMonitor:
             started_at = time.monotonic()
             try:
                 await self._check_transforms()
+                await self._check_links()
                 await self.refresh()
             except EngineError as error:
                 log.debug("console health check failed: error=%s", error)
@@ -198,6 +221,20 @@ class HealthMonitor:
                 )
                 self._failed_partitions = failed
 
+    async def _check_links(self) -> None:
+        if time.monotonic() - self._links_checked_at < LINK_POLL_INTERVAL_S:
+            return
+        self._links_checked_at = time.monotonic()
+        with contextlib.suppress(EngineError):
+            degraded = set()
+            for link in await Links(self._state.engine).all():
+                status = await link_service(self._state).status(link["name"])
+                if status.health == "degraded":
+                    degraded.add(status.name)
+            # As with transforms, report only what is seen twice in a row.
+            self._link_problems = list(map(link_problem, sorted(degraded & self._degraded_links)))
+            self._degraded_links = degraded
+
     async def nodes(self) -> tuple[list[Broker], list[NodeUsage]]:
         """Return the nodes and their cached loads, which are expensive to compute."""
         brokers = await self._state.cluster.nodes.brokers()
@@ -208,7 +245,8 @@ class HealthMonitor:
 
     async def refresh(self) -> None:
         self.health = await self._state.cluster.nodes.health(LIST_LIMIT)
-        now, current = time.time(), [*problems(self.health), *self._transform_problems]
+        now = time.time()
+        current = [*problems(self.health), *self._transform_problems, *self._link_problems]
         keys = {problem.key for problem in current}
         for problem in self.problems:
             if problem.key not in keys:

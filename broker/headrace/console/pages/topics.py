@@ -9,6 +9,7 @@ from starlette.exceptions import HTTPException
 
 from headrace.cluster.configs import ConfigChange, ConfigSource, ResourceType
 from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.links import Links
 from headrace.cluster.topic_spec import TopicSpec
 from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate, parse_int
 from headrace.console.group_lists import consumers, measured
@@ -99,7 +100,17 @@ async def topic_header(context: RequestContext) -> dict[str, Any]:
         "rate": context.console.sampler.topic_rates.get(name, 0),
         "retention": (await _retention(context, [name])).get(name),
         "base": topic_url(name),
+        "mirror": None if context.hides_health else await _mirror(context, name),
     }
+
+
+async def _mirror(context: RequestContext, name: str) -> dict[str, Any] | None:
+    """Return the link that copies a topic in either direction, and the topic's state in it."""
+    for link in await Links(context.console.engine).all():
+        for topic in link["topics"]:
+            if topic["name"] == name and topic["state"] not in {"switched", "failed_over"}:
+                return {"link": link, "topic": topic}
+    return None
 
 
 @ROUTES.get("/topics/{topic:quoted}/partitions")
