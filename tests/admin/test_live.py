@@ -41,6 +41,9 @@ def test_node_conforms_to_its_openapi_schema(single_node):
     operations = [parsed.ok() for parsed in schema.get_all_operations()]
     assert len(operations) > 10
     for operation in operations:
+        if operation.label == "POST /v1/links":
+            # The node would connect to the generated addresses.
+            continue
 
         @given(operation.as_strategy())
         @settings(max_examples=EXAMPLES)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import tarfile
+from functools import partial
 from pathlib import Path
 
 import httpx
@@ -73,15 +74,20 @@ def allow(api, user, resource, resource_type="topic", **fields):
 
 
 def revoke(api, user):
-    api.delete(ACLS, params={"principal": f"User:{user}"}).raise_for_status()
+    for acl in acls_of(api, user):
+        api.delete(ACLS, params=acl).raise_for_status()
+
+
+def acls_of(api, user):
+    return api.get(ACLS, params={"principal": f"User:{user}"}).raise_for_status().json()
 
 
 def resources(api, user):
-    acls = api.get(ACLS, params={"principal": f"User:{user}"}).raise_for_status().json()
-    return sorted(acl["resource"] for acl in acls)
+    return sorted(acl["resource"] for acl in acls_of(api, user))
 
 
 def test_acls_are_copied_for_mirror_topics_only(link, login, here, there):
+    here.put("/v1/cluster_config", json={"upsert": {"audit.log.enable": True}}).raise_for_status()
     user, prefix = link.name, f"{link.name}."
     topic, other = link.topic(), link.topic("other")
     local = link.target.create(f"{prefix}local")
@@ -99,6 +105,7 @@ def test_acls_are_copied_for_mirror_topics_only(link, login, here, there):
     revoke(there, user)
     link.sync()
     assert resources(here, user) == [other], "only what the link copied is deleted"
+    eventually(lambda: "DELETE acls" in str(link.target.records("__audit_log")), "it is audited")
 
     link.run("switch", "--force", "--topic", topic)
     revoke(there, "prefixed")
@@ -157,7 +164,7 @@ def test_changed_password_is_reported_until_the_link_is_updated(link, login, sec
     topic = link.topic()
     create_user(secured, link.name, *GRANTS)
     link.create(*login(sasl_username=link.name), "--no-acls")
-    body = {"username": link.name, "password": "another password"}
+    body = {"password": "another password"}
     there.put(f"/v1/security/users/{link.name}", json=body).raise_for_status()
     secured.kill(0)
     secured.restart_stopped()
@@ -167,8 +174,11 @@ def test_changed_password_is_reported_until_the_link_is_updated(link, login, sec
     link.wait_for_end(topic, 2)
 
 
-def test_credentials_appear_in_no_output(link, login, here, target_cluster, tmp_path):
-    wrong = "not-the-s3cret"
+def test_credentials_appear_in_no_output(link, login, here, secured, tmp_path):
+    # Other tests copy the ACLs of USER, whose name is then no secret.
+    user, wrong = "mirror-maker-8", "not-the-s3cret"
+    create_user(secured, user, *GRANTS)
+    login = partial(login, sasl_username=user)
     here.put("/v1/cluster_config", json={"upsert": {"audit.log.enable": True}}).raise_for_status()
     link.topic()
     outputs = [link.run("create", *login(sasl_password=wrong), status=3)]
@@ -179,14 +189,14 @@ def test_credentials_appear_in_no_output(link, login, here, target_cluster, tmp_
     assert "not sent to new servers" in link.refusal("update", "--from", link.target.bootstrap)
     outputs += [link.run("status"), here.get("/v1/links").text, here.get("/metrics").text]
 
-    sasl = {"mechanism": "PLAIN", "username": USER, "password": PASSWORD}
+    sasl = {"mechanism": "PLAIN", "username": user, "password": PASSWORD}
     for fields in (
         {"security": {"sasl": sasl | {"mechanism": PASSWORD}}},
         {"security": {"sasl": sasl | {"password": [PASSWORD]}}},
         {"security": {"sasl": sasl | {"secret": PASSWORD}}},
         {"security": {"sasl": sasl, "tls": {"identity_pem": PASSWORD, "ca_pem": PASSWORD}}},
         {"security": PASSWORD},
-        {"servers": [f"{USER}:{PASSWORD}@127.0.0.1:1"]},
+        {"servers": [f"{user}:{PASSWORD}@127.0.0.1:1"]},
     ):
         body = {"name": "invalid", "servers": [link.source.bootstrap], **fields}
         response = here.post("/v1/links", json=body)
@@ -202,7 +212,8 @@ def test_credentials_appear_in_no_output(link, login, here, target_cluster, tmp_
     eventually(lambda: "__audit_log" in link.target.partitions(), "the audit log exists")
     outputs.append(eventually(audit_log, "the audit log has the link's events"))
     assert link.source.bootstrap in outputs[-1]
-    node = target_cluster.node(0)
+    assert f"Link:{link.name}" in outputs[-1]
+    node = link.cluster.node(0)
     addresses = ("--admin", link.admin, "--brokers", link.target.bootstrap)
     outputs.append(headrace("cluster", "backup", "-", *addresses, "--registry", node["registry"]))
     headrace("debug", "bundle", "--admin", link.admin, "--output", str(tmp_path / "bundle.tgz"))
@@ -212,4 +223,4 @@ def test_credentials_appear_in_no_output(link, login, here, target_cluster, tmp_
     assert link.name in outputs[-1]
     outputs.append((Path(node["dir"]) / "log").read_text())
     for output in outputs:
-        assert not [secret for secret in (PASSWORD, wrong, USER) if secret in output], output
+        assert not [secret for secret in (PASSWORD, wrong, user) if secret in output], output

@@ -204,6 +204,7 @@ def token_url():
         server.shutdown()
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("method", ["plain", "oauth", "mtls"])
 def test_login(method, current, connect, token_url, tmp_path):
     link = connect(current)

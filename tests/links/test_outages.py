@@ -42,6 +42,7 @@ def test_source_outage_and_failover(start_cluster, target_cluster, link_name):
         assert link.json("delete", "--yes")["warnings"] == []
 
 
+@pytest.mark.long
 def test_link_survives_a_restart(start_cluster, source_cluster, link_name):
     link = Link(link_name, Side(source_cluster.bootstrap), start_cluster(1))
     topic = link.topic()

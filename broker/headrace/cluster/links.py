@@ -13,6 +13,9 @@ if TYPE_CHECKING:
     from headrace.bridge import models
     from headrace.bridge.client import EngineApi
 
+    # The name and the details of each changed resource.
+    Changes = Iterable[tuple[str, Mapping[str, Any]]]
+
 Action = Literal["switch", "switch_without_reverse", "failover", "switch_back", "end_reverse"]
 # The states in which this cluster owns a topic and no transition is under way.
 OWNED = frozenset({"reversed", "switched", "failed_over"})
@@ -66,6 +69,12 @@ class Links:
     async def record_copied(self, name: str, keys: Iterable[str]) -> None:
         """Replace the keys of the ACLs and quotas that the link has copied."""
         await self._engine.call("link_record", {"name": name, "copied": sorted(keys)})
+
+    async def audit(self, name: str, request: str, kind: str, changes: Changes) -> None:
+        """Attribute changes to a link. `request` starts with an HTTP method, as in other events."""
+        if resources := [{"type": kind, "name": key, "data": data} for key, data in changes]:
+            event = {"principal": f"Link:{name}", "host": "127.0.0.1", "request": request}
+            await self._engine.call("audit", {**event, "refusal": None, "resources": resources})
 
     async def led_partitions(self) -> list[models.LinkPartitionStatus]:
         """Return the status of the linked partitions that this node leads."""

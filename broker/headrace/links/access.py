@@ -107,12 +107,18 @@ class AccessSync:
                     if error.is_retriable:
                         raise
                     self._rejected_acls[acl] = str(error)
+            await self._audit_acls("POST", (acl for acl in batch if acl not in self._rejected_acls))
 
     async def _delete_acls(self, acls: list[Acl]) -> None:
         for batch in batches(acls):
             response = await self._kafka.call("DeleteAcls", {"filters": list(map(_filter, batch))})
             for result in response["filter_results"]:
                 raise_for_error(result)
+            await self._audit_acls("DELETE", batch)
+
+    async def _audit_acls(self, method: str, acls: Iterable[Acl]) -> None:
+        changes = ((acl.principal, acl._asdict()) for acl in acls)
+        await self._links.audit(self._name, f"{method} acls", "acl", changes)
 
     async def copy_quotas(self, problems: Problems) -> None:
         request = {"components": [], "strict": False}
@@ -142,6 +148,9 @@ class AccessSync:
                 problems.warning("quota_not_copied", f"cannot copy a quota: {error}")
             else:
                 copied.add(key)
+                entity = ",".join(f"{kind}={name or '<default>'}" for kind, name in key[0])
+                audited = [(entity, {key[1]: change})]
+                await self._links.audit(self._name, "PUT quotas", "quota", audited)
         await self._record("quota", copied & source.keys())
         if changes:
             log.info("copied quotas: link=%s changes=%d", self._name, len(changes))

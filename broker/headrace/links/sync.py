@@ -53,7 +53,7 @@ class LinkSync:
         self._topics = TopicSync(self._kafka, self._remote)
         self._access = AccessSync(self._kafka, self._remote, name)
         self._lock = asyncio.Lock()
-        self._task: asyncio.Task[None] | None = None
+        self._task: asyncio.Task[SyncReport] | None = None
         self._report = SyncReport()
         self._synced_at: float | None = None
         self._idle_until = 0.0
@@ -69,15 +69,14 @@ class LinkSync:
 
     async def run_now(self, *, offsets_only: bool) -> dict[str, Any]:
         self._access.retry_rejected()
-        await self._run(offsets_only=offsets_only)
-        return self.report()
+        return (await self._run(offsets_only=offsets_only)).model_dump()
 
     def report(self) -> dict[str, Any]:
         if self._synced_at is not None:
             self._report.synced_ms_ago = int((time.monotonic() - self._synced_at) * 1000)
         return self._report.model_dump()
 
-    async def _run(self, *, offsets_only: bool = False) -> None:
+    async def _run(self, *, offsets_only: bool = False) -> SyncReport:
         async with self._lock:
             cpu_before_s = time.thread_time()
             report, problems = SyncReport(), Problems()
@@ -86,10 +85,12 @@ class LinkSync:
                 if offsets_only or not link["paused"]:
                     await self._sync(link, report, problems, offsets_only=offsets_only)
             report.problems = problems.to_list()
-            self._log_changes(report.problems)
-            self._report = report
+            if not offsets_only:
+                self._log_changes(report.problems)
+                self._report = report
             idle_s = IDLE_FACTOR * (time.thread_time() - cpu_before_s)
             self._idle_until = time.monotonic() + min(idle_s, IDLE_MAX_S)
+            return report
 
     async def _sync(
         self, link: LinkView, report: SyncReport, problems: Problems, *, offsets_only: bool

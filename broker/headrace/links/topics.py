@@ -157,7 +157,9 @@ class TopicSync:
     async def _alter(self, link: LinkView, name: str, changes: list[ConfigChange]) -> None:
         if changes:
             await Configs(self._kafka).alter(ResourceType.TOPIC, name, changes)
-            keys = ",".join(change.name for change in changes)
+            values = {change.name: change.value for change in changes}
+            await self._links.audit(link["name"], "PUT settings", "topic", [(name, values)])
+            keys = ",".join(values)
             log.info("copied topic settings: link=%s topic=%s keys=%s", link["name"], name, keys)
 
     async def _add(self, link: LinkView, topics: list[NewMirror], problems: Problems) -> None:
@@ -165,6 +167,8 @@ class TopicSync:
         if not topics or (await self._links.get(link["name"]))["paused"]:
             return
         errors = await self._links.add_topics(link["name"], topics)
+        added = ((topic["name"], topic) for topic in topics if topic["name"] not in errors)
+        await self._links.audit(link["name"], "POST topics", "topic", added)
         for topic in topics:
             if error := errors.get(topic["name"]):
                 problems.error("topic_not_synced", f"cannot mirror it: {error}", topic["name"])

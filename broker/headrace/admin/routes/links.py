@@ -1,6 +1,6 @@
 """Links, which mirror topics from another cluster."""
 
-from typing import Annotated
+from typing import Annotated, TypeVar
 
 from fastapi import APIRouter, Body, Path
 
@@ -23,6 +23,7 @@ from headrace.links.selection import LINK_NAME
 
 router = APIRouter(prefix="/v1/links", tags=["links"])
 
+Result = TypeVar("Result", LinkTransition, LinkFailover)
 Name = Annotated[str, Path(description="The link's name.", pattern=LINK_NAME)]
 Topics = Annotated[LinkTopics, Body(default_factory=LinkTopics)]
 Switch = Annotated[LinkSwitch, Body(default_factory=LinkSwitch)]
@@ -32,7 +33,15 @@ def _audit(name: str, request: LinkSpec | LinkTopics | None = None) -> None:
     if isinstance(request, LinkTopics) and request.dry_run:
         audit.discard()
     fields = request.model_dump(exclude={"security", "name", "dry_run"}) if request else None
+    if fields and isinstance(request, LinkSpec):
+        fields["has_security"] = request.security is not None
     audit.add_resource("link", name, fields)
+
+
+def _audit_topics(result: Result) -> Result:
+    for topic in result.topics:
+        audit.add_resource("topic", topic)
+    return result
 
 
 @router.get("")
@@ -99,21 +108,21 @@ async def switch_link(name: Name, body: Switch, state: State) -> LinkTransition:
     Refused if a topic has errors, high lag, missing partitions or recent writers at the source.
     """
     _audit(name, body)
-    return await state.links.service.switch(name, body)
+    return _audit_topics(await state.links.service.switch(name, body))
 
 
 @router.post("/{name}/switch_back", responses=NOT_FOUND | CONFLICT)
 async def switch_link_back(name: Name, body: Topics, state: State) -> LinkTransition:
     """Make the source the owner of reversed topics again, and wait for the outcome."""
     _audit(name, body)
-    return await state.links.service.switch_back(name, body)
+    return _audit_topics(await state.links.service.switch_back(name, body))
 
 
 @router.post("/{name}/end_reverse", responses=NOT_FOUND | CONFLICT)
 async def end_reverse(name: Name, body: Topics, state: State) -> LinkTransition:
     """Stop copying switched topics back to the source. This cannot be undone."""
     _audit(name, body)
-    return await state.links.service.end_reverse(name, body)
+    return _audit_topics(await state.links.service.end_reverse(name, body))
 
 
 @router.post("/{name}/failover", responses=NOT_FOUND | CONFLICT)
@@ -123,4 +132,4 @@ async def fail_over(name: Name, body: Topics, state: State) -> LinkFailover:
     Open transactions are aborted. The response lists the records that had not been mirrored.
     """
     _audit(name, body)
-    return await state.links.service.failover(name, body)
+    return _audit_topics(await state.links.service.failover(name, body))
