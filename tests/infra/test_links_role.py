@@ -102,6 +102,12 @@ def test_links_converge(play, source, target, tmp_path):
     assert set((tmp_path / "modes").read_text().splitlines()) == {"d 700", "f 600"}
 
 
+def test_a_link_needs_no_client_config(play, start_cluster, target):
+    link = {"from": [start_cluster(1).bootstrap], "standby": True}
+    assert play({"dr": link}, "unused secret").must_pass().changed == {"localhost": 1}
+    assert links(target)["dr"]["mode"] == "standby"
+
+
 def test_mistakes_are_reported_without_the_password(play, source, target):
     secret = "wrong-s3cret"
     login = settings(source, sasl_password=secret)
