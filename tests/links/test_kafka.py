@@ -118,7 +118,8 @@ def oldest(tmp_path_factory):
         f"clientPort={zookeeper}\nadmin.enableServer=false\n",
         "server": to_text(broker_properties({"CLIENTS": address}, directory))
         + f"zookeeper.connect=127.0.0.1:{zookeeper}\nzookeeper.connection.timeout.ms=60000\n"
-        f"log.dirs={directory}/data\nauthorizer.class.name=kafka.security.authorizer.AclAuthorizer\n",
+        f"log.dirs={directory}/data\n"
+        "authorizer.class.name=kafka.security.authorizer.AclAuthorizer\n",
     }
     for name, text in files.items():
         (directory / f"{name}.properties").write_text(text)
