@@ -90,6 +90,9 @@ class KafkaPeer:
     base_port: int = 29092
     heap: str = "1g"
     processes: list[subprocess.Popen[bytes]] = field(default_factory=list)
+    start_timeout_seconds: int = START_TIMEOUT_SECONDS
+    # With scheduler autogrouping, a node in its own session is not starved by the others.
+    own_sessions: bool = False
 
     @property
     def bootstrap(self) -> str:
@@ -191,10 +194,11 @@ class KafkaPeer:
                 stdout=output,
                 stderr=subprocess.STDOUT,
                 cwd=node_dir,
+                start_new_session=self.own_sessions,
             )
 
     def _wait(self) -> None:
-        deadline = time.monotonic() + START_TIMEOUT_SECONDS
+        deadline = time.monotonic() + self.start_timeout_seconds
         for i, process in enumerate(self.processes):
             log = self.directory / f"node{i}" / "server.log"
             while True:

@@ -8,10 +8,11 @@ import random
 import statistics
 import sys
 import time
+from contextlib import closing, suppress
 from pathlib import Path
 
 import pytest
-from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition
+from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 from devcluster import DevCluster, headrace
 from nodeprocess import admin_get
@@ -28,11 +29,11 @@ from drillbrokers import SmallKafka, random_kills, running_kafka, wait_until_in_
 from drillchecks import check_group, check_mirror, check_producers, checksums
 from drillclients import CLIENTS, TOPICS, Client, Fleet
 
-pytestmark = [pytest.mark.long, pytest.mark.timeout(900)]
+pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 
 SCALE = float(os.environ.get("HEADRACE_DRILL_SCALE", "1"))
 KILLED = os.environ.get("HEADRACE_DRILL_KILL", "kafka,headrace").split(",")
-PARTITIONS = 3
+PARTITIONS, SWITCH_SECONDS = 3, 180
 GROUPS = {client.group: client for client in CLIENTS if client.group}
 # Covers every library and every kind of client.
 MOVED_BACK = (
@@ -76,15 +77,12 @@ class Drill:
         wait_until_in_sync(self.kafka.bootstrap)
 
         def committed(group: str) -> bool:
-            # Retries with the same client can keep failing while the coordinator starts.
-            admin = AdminClient({"bootstrap.servers": self.kafka.bootstrap, "log_level": 0})
             offsets = [TopicPartition(GROUPS[group].topic, n, 0) for n in range(PARTITIONS)]
-            request = ConsumerGroupTopicPartitions(group, offsets)
-            try:
-                response = admin.alter_consumer_group_offsets([request])[group].result()
-            except KafkaException:
-                return False
-            return not any(partition.error for partition in response.topic_partitions)
+            config = {"bootstrap.servers": self.kafka.bootstrap, "group.id": group}
+            with closing(Consumer(config)) as consumer, suppress(KafkaException):
+                results = consumer.commit(offsets=offsets, asynchronous=False)
+                return not any(partition.error for partition in results)
+            return False
 
         for group in GROUPS:
             eventually(lambda group=group: committed(group), f"{group} has offsets")
@@ -126,12 +124,10 @@ class Drill:
         )
 
     def switch(self, state: str, *options: str) -> None:
-        # The checks refuse the switch until no client has written to Kafka for a while.
-        admin = self.cluster.node(0)["admin"]
-        checks = ["link", "switch", "old", *options, "--dry-run", "--admin", admin]
-        eventually(lambda: run(checks) == 0, "the checks of the switch pass", interval=2)
+        """Switch as soon as there is no lag and no recent writer at the source."""
+        command = ["link", "switch", "old", *options, "--admin", self.cluster.node(0)["admin"]]
         start = time.monotonic()
-        link(self.cluster, "switch", "old", *options)
+        eventually(lambda: run(command) == 0, "the switch is accepted", SWITCH_SECONDS, 1)
         end = time.monotonic()
         self.fleet.wait_for_progress()
         pause_ms = max(partition["pause_ms"] or 0 for partition in self.assert_state(state))
@@ -141,8 +137,11 @@ class Drill:
         )
 
     def migrate(self) -> None:
-        self.fleet.open(CLIENTS, "kafka")
-        self.fleet.wait_for_progress()
+        # The JVM starts slowly once the other clients keep the cores busy.
+        for library in ("java", "go", "rdkafka"):
+            self.fleet.open([client for client in CLIENTS if client.library == library], "kafka")
+            self.fleet.wait_for_progress()
+        self.log("all clients are running on kafka")
         self.check_protocols("kafka")
         link(self.cluster, "create", "old", "--from", self.kafka.bootstrap)
         eventually(lambda: link_topics(self.cluster).keys() == set(TOPICS), "topics are mirrored")

@@ -21,7 +21,7 @@ import org.apache.kafka.common.serialization.StringSerializer;
 
 /** Runs the drill's Java clients; README.md describes the protocol. */
 public class JavaHost {
-    static final int INTERVAL_MS = 100, COMMIT_MS = 500, KEYS = 8;
+    static final int INTERVAL_MS = 200, COMMIT_MS = 800, KEYS = 8;
 
     public static void main(String[] args) throws Exception {
         var stops = new HashMap<String, CountDownLatch>();
@@ -49,6 +49,7 @@ public class JavaHost {
         @Override
         public void run() {
             var config = new HashMap<String, Object>(Map.of("bootstrap.servers", bootstrap, "client.id", client()));
+            config.putAll(Map.of("enable.metrics.push", false, "metric.reporters", ""));
             int sent = 0;
             try {
                 if (kind.equals("plain") || kind.equals("idempotent")) {

@@ -20,10 +20,12 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 BASE_PORT = 24500
-RECOVERY_SECONDS = 120
-JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData")
+RECOVERY_SECONDS = 300
+JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 PROPERTIES = """auto.create.topics.enable=false
 offsets.topic.num.partitions=4
+num.network.threads=1
+num.io.threads=2
 log.cleaner.dedupe.buffer.size=8388608
 broker.heartbeat.interval.ms=1000
 broker.session.timeout.ms=6000
@@ -36,6 +38,9 @@ group.consumer.session.timeout.ms=20000
 
 @dataclass
 class SmallKafka(peer.KafkaPeer):
+    start_timeout_seconds: int = RECOVERY_SECONDS
+    own_sessions: bool = True
+
     def properties(self, position: int) -> str:
         return super().properties(position) + PROPERTIES
 

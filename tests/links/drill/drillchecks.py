@@ -45,7 +45,8 @@ def check_producers(topic: Topic, sessions: list[Session]) -> int:
         assert acknowledged == list(range(session.sent)), f"{session.id}: missing acknowledgments"
         for ack in session.acks:
             value = f"{session.id}:{ack.sequence}"
-            actual = stored.get((ack.partition, ack.offset))
+            assert copies[value], f"{value} on {session.cluster} is lost"
+            actual = value if ack.offset < 0 else stored.get((ack.partition, ack.offset))
             assert actual == value, f"{value} on {session.cluster}: {ack}, but that is {actual}"
             assert session.client.kind == "plain" or copies[value] == 1, f"{value} is duplicated"
     by_key = defaultdict(list)

@@ -24,6 +24,8 @@ LIBRARIES = ("rdkafka", "java", "go")
 TOPICS = ("orders", "payments", "clicks")
 PROTOCOLS = ("classic", "consumer")
 WAIT_SECONDS = 120
+# Compiling against all of the broker's JARs is slow.
+JAVA_LIBRARIES = ("kafka-clients", "slf4j", "log4j", "lz4", "snappy")
 JAVA_LOGGING = """rootLogger.level=INFO
 rootLogger.appenderRef.e.ref=E
 appender.e.type=Console
@@ -91,17 +93,20 @@ CLIENTS = plan_clients()
 
 
 def host_commands(directory: Path, libs: Path) -> dict[str, list]:
-    """Build the Go host and return the command of each library's host."""
+    """Compile the hosts and return the command of each."""
     find_go = [ROOT / "tools/find-go", HERE / "go/go.mod"]
     go = subprocess.check_output(find_go, text=True).strip()
     build = [go, "build", "-C", HERE / "go", "-buildvcs=false", "-o", directory / "go-host"]
     subprocess.run(build, check=True)
     (directory / "log4j2.properties").write_text(JAVA_LOGGING)
     logging = f"-Dlog4j2.configurationFile={directory}/log4j2.properties"
-    jars = [jar for name in ("kafka-clients", "slf4j", "log4j") for jar in libs.glob(f"{name}-*")]
+    jars = [jar for name in JAVA_LIBRARIES for jar in libs.glob(f"{name}-*")]
+    classpath = ["-cp", ":".join(map(str, [directory, *jars]))]
+    javac = ["javac", *(f"-J{flag}" for flag in JVM), "-proc:none", "-d", directory, *classpath]
+    subprocess.run([*javac, HERE / "JavaHost.java"], check=True)
     return {
         "rdkafka": [sys.executable, HERE / "rdkafka_host.py"],
-        "java": ["java", *JVM, logging, "-cp", ":".join(map(str, jars)), HERE / "JavaHost.java"],
+        "java": ["java", *JVM, logging, *classpath, "JavaHost"],
         "go": [directory / "go-host"],
     }
 

@@ -9,7 +9,7 @@ from functools import partial
 
 from confluent_kafka import Consumer, KafkaException, Message, Producer
 
-INTERVAL_SECONDS, COMMIT_SECONDS, KEYS = 0.1, 0.5, 8
+INTERVAL_SECONDS, COMMIT_SECONDS, KEYS = 0.2, 1, 8
 # A commit fails with these during a rebalance or a change of coordinator.
 TRANSIENT = {
     *("REBALANCE_IN_PROGRESS", "UNKNOWN_MEMBER_ID", "ILLEGAL_GENERATION", "STALE_MEMBER_EPOCH"),
@@ -39,7 +39,9 @@ def produce(session: str, kind: str, topic: str, config: dict, stop: threading.E
             emit("error", session, error)
         else:
             latency_ms = round(message.latency() * 1000)
-            emit("acked", session, sequence, message.partition(), message.offset(), latency_ms)
+            # A lost response can leave the offset of an idempotent write unknown.
+            offset = -1 if message.offset() is None else message.offset()
+            emit("acked", session, sequence, message.partition(), offset, latency_ms)
 
     sent = 0
     for tick in itertools.count():

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	interval       = 100 * time.Millisecond
+	interval       = 200 * time.Millisecond
 	keys           = 8
-	commitInterval = 500 * time.Millisecond
+	commitInterval = time.Second
 )
 
 type session struct {
