@@ -202,9 +202,8 @@ class _Planner:
         accepted = await features.check_access(
             replace(inventory, acls=acls), self._reference, findings
         )
-        for finding in findings.blockers + findings.warnings:
-            if finding.code != "authorization":
-                self.not_copied.warning(finding.code, finding.message, *finding.resources)
+        for finding in findings.blockers:
+            self.not_copied.warning(finding.code, finding.message, *finding.resources)
         return accepted
 
     def check_features(self) -> None:
@@ -222,7 +221,8 @@ class _Planner:
         if "__transaction_state" in inventory.internal_topics:
             message = "Transactional IDs; move transactional producers right after the switch"
             self.not_copied.warning("transactional_ids", message)
-        message = "Passwords and delegation tokens; create each client's user before you move it"
+        users = f" ({count(inventory.scram_users, 'SCRAM user')})" if inventory.scram_users else ""
+        message = f"Passwords{users} and delegation tokens; create each client's user here first"
         self.not_copied.warning("credentials", message)
 
 
