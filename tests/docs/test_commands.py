@@ -132,7 +132,12 @@ TESTED_ELSEWHERE = {
         HOSTS,
         "faults/test_node_leave.py::test_one_node_at_a_time_may_stop",
     ),
-    "migrate.md: headrace migrate check": (
+    "migrate.md: ": ("needs Apache Kafka", "links/test_kafka.py::test_migration_and_way_back"),
+    "disaster-recovery.md: ": (
+        "needs two clusters",
+        "links/test_switch.py::test_standby_is_read_only_and_fails_over",
+    ),
+    "migrate-check.md: headrace migrate check": (
         "needs Apache Kafka",
         "source/test_kafka.py::test_report_matches_the_cluster_and_leaves_it_unchanged",
     ),
