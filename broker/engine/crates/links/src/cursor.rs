@@ -146,7 +146,9 @@ mod tests {
 
     fn batch(offset: i64, values: &[&str]) -> Bytes {
         let mut builder = BatchBuilder::new();
-        values.iter().for_each(|value| drop(builder.push(5, None, Some(value.as_bytes()), &[])));
+        for value in values {
+            builder.push(5, None, Some(value.as_bytes()), &[]);
+        }
         let mut batch = builder.build().unwrap().to_vec();
         batch::stamp(&mut batch, offset, 3);
         batch.into()

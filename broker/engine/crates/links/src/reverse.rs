@@ -18,8 +18,10 @@ use crate::error::{check, incomplete, single, LinkError, Result};
 use crate::local;
 use crate::partition::LinkedPartition;
 use crate::source::Bound;
+use crate::writer::write_pipelined;
 
-const READ_BYTES: usize = 1 << 20;
+const READ_BYTES: usize = 4 << 20;
+const BATCHES_IN_FLIGHT: usize = 256;
 /// How often an idle partition checks that no other client has written to the source.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
@@ -44,9 +46,8 @@ pub(crate) async fn run(
             }
             // The lag begins now, and not at the start of the wait.
             partition.record_progress(next, next, is_caught_up);
-            for (header, batch) in read(partition, disk, next, READ_BYTES).await? {
-                copy(partition, &header, batch, next, &mut sequence).await?;
-                next = header.next_offset();
+            for window in read(partition, disk, next, READ_BYTES).await?.chunks(BATCHES_IN_FLIGHT) {
+                next = copy(partition, window, next, &mut sequence).await?;
                 partition.record_progress(next, next, false);
             }
         }
@@ -137,14 +138,52 @@ async fn read(
     })
 }
 
+/// Copies the batches from offset `next`, and returns the offset after them.
 async fn copy(
     partition: &LinkedPartition,
+    batches: &[(BatchHeader, Bytes)],
+    mut next: i64,
+    sequence: &mut i32,
+) -> Result<i64> {
+    let LinkedPartition { client, remote, .. } = partition;
+    let mut prepared = Vec::with_capacity(batches.len());
+    for (header, batch) in batches {
+        prepared.push(prepare(partition, header, batch, next, sequence)?);
+        next = header.next_offset();
+    }
+    let responses = match &prepared[..] {
+        // Shares a request with other partitions.
+        [batch] => {
+            let written = client.writer.write(remote, batch.clone(), true).await;
+            vec![written.map_err(|_| incomplete())??]
+        }
+        _ => write_pipelined(&client.source, remote, prepared).await?,
+    };
+    for ((header, _), response) in batches.iter().zip(responses) {
+        check(response.error_code)?;
+        let (offset, written) = (header.base_offset, response.base_offset);
+        if written < offset {
+            // The source lost batches that were not replicated yet. The next run compares the logs.
+            return Err(LinkError::Unknown(format!(
+                "offset {offset} became {written} at the source"
+            )));
+        }
+        if written > offset {
+            let cause = format!("offset {offset} became {written}, so another client wrote to it");
+            return Err(stopped(partition, &cause));
+        }
+    }
+    Ok(next)
+}
+
+/// Returns a batch as a producer would send it.
+fn prepare(
+    partition: &LinkedPartition,
     header: &BatchHeader,
-    batch: Bytes,
+    batch: &[u8],
     offset: i64,
     sequence: &mut i32,
-) -> Result<()> {
-    let LinkedPartition { client, remote, .. } = partition;
+) -> Result<Bytes> {
     if header.is_transactional() || header.is_control() {
         return Err(stopped(partition, &format!("offset {offset} belongs to a transaction")));
     }
@@ -154,25 +193,14 @@ async fn copy(
             &format!("compaction has left a gap after offset {offset}"),
         ));
     }
-    let mut batch = BytesMut::from(&batch[..]);
+    let mut batch = BytesMut::from(batch);
     batch::stamp(&mut batch, 0, -1);
     if header.is_log_append_time() {
         batch::set_create_time(&mut batch, header.max_timestamp_ms);
     }
     if header.producer_id < 0 {
-        batch::set_producer(&mut batch, client.producer_id, 0, *sequence);
+        batch::set_producer(&mut batch, partition.client.producer_id, 0, *sequence);
         *sequence = advance_sequence(*sequence, header.record_count);
     }
-    let written = client.writer.write(remote, batch.freeze(), true).await;
-    let response = written.map_err(|_| incomplete())??;
-    check(response.error_code)?;
-    match response.base_offset {
-        written if written == offset => Ok(()),
-        // A duplicate of another leader's copy, for which the source no longer has the offset.
-        -1 => Err(incomplete()),
-        written => Err(stopped(
-            partition,
-            &format!("offset {offset} became {written} there, so another client wrote to it"),
-        )),
-    }
+    Ok(batch.freeze())
 }

@@ -63,7 +63,7 @@ impl Session {
         let mut changes = self.deps.node.image_changes();
         while let Some(plan) = self.plan() {
             let (link, partition) = (&self.partition.client.name, &self.partition.remote);
-            tracing::info!(link, %partition, state = ?plan.state, "linked partition entered a state");
+            tracing::info!(link, %partition, state = ?plan.state, "link state applied");
             let changed = async {
                 while changes.changed().await.is_ok() && self.plan().as_ref() == Some(&plan) {}
             };

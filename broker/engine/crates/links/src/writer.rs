@@ -16,7 +16,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::{sleep, Instant};
 
-use crate::error::{error_code, incomplete, LinkError, Result};
+use crate::error::{error_code, incomplete, single, LinkError, Result};
 use crate::source::{Remote, Source};
 
 /// How long a batch is retried. Below the clients' default request timeout.
@@ -209,6 +209,27 @@ impl Queue {
         }
         !self.jobs.is_empty()
     }
+}
+
+/// Writes consecutive batches of one partition in a single round trip, without retries.
+///
+/// A broker handles a connection's next request only after it has responded, so only the last
+/// request waits for replication. Its acknowledgment covers all earlier batches.
+pub(crate) async fn write_pipelined(
+    source: &Source,
+    remote: &Remote,
+    batches: Vec<Bytes>,
+) -> Result<Vec<PartitionProduceResponse>> {
+    let count = batches.len();
+    let requests = batches.into_iter().enumerate().map(|(index, batch)| {
+        let acks = if index + 1 == count { -1 } else { 1 };
+        let mut request = ProduceRequest { acks, ..produce_request() };
+        add_batch(&mut request, remote, batch);
+        request
+    });
+    let (requests, leader): (Vec<_>, _) = (requests.collect(), source.leader(remote).await?);
+    let responses = source.pipeline(leader.broker, &requests).await?;
+    responses.into_iter().map(|r| single(single(r.responses)?.partition_responses)).collect()
 }
 
 fn produce_request() -> ProduceRequest {

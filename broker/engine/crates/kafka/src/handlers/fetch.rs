@@ -54,6 +54,15 @@ impl ResolvedPartition {
     fn follower_can_serve(&self) -> bool {
         self.allow_follower && self.state.as_ref().is_ok_and(|replica| replica.leader().is_some())
     }
+
+    /// A fetch beyond the end of a mirror waits for it to catch up.
+    fn check_position(&self, offsets: &Offsets) -> Result<(), ErrorCode> {
+        let may_wait = self.is_mirror && self.params.fetch_offset > offsets.log_end;
+        match check_position(offsets, &self.params, self.follower_can_serve()) {
+            Err(ErrorCode::OffsetOutOfRange) if may_wait => Ok(()),
+            checked => checked,
+        }
+    }
 }
 
 struct ResolvedTopic {
@@ -252,7 +261,7 @@ fn is_ready(topics: &[ResolvedTopic], isolation: Isolation) -> bool {
         };
         let offsets = handle.offsets();
         partition.preferred_replica.is_some()
-            || check_position(&offsets, partition).is_err()
+            || partition.check_position(&offsets).is_err()
             || partition.params.fetch_offset < readable_end(&offsets, isolation)
     })
 }
@@ -265,16 +274,18 @@ fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
 }
 
 /// Checks the leader epoch, the replica's role and the offset range.
-fn check_position(offsets: &Offsets, partition: &ResolvedPartition) -> Result<(), ErrorCode> {
-    let (params, from_follower) = (&partition.params, partition.follower_can_serve());
+fn check_position(
+    offsets: &Offsets,
+    params: &FetchPartition,
+    from_follower: bool,
+) -> Result<(), ErrorCode> {
     lookup::check_epoch(offsets, params.current_leader_epoch)?;
     // The leader may have offsets that this follower lacks. OFFSET_OUT_OF_RANGE would make the
     // client reset its position.
     if !offsets.is_leader && (!from_follower || params.fetch_offset > offsets.log_end) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    let is_beyond_end = params.fetch_offset > offsets.log_end && !partition.is_mirror;
-    if params.fetch_offset < offsets.log_start || is_beyond_end {
+    if !(offsets.log_start..=offsets.log_end).contains(&params.fetch_offset) {
         return Err(ErrorCode::OffsetOutOfRange);
     }
     Ok(())
@@ -330,7 +341,7 @@ async fn read_partition(
 ) -> Result<(PartitionData, bool), ErrorCode> {
     let handle = partition.state.as_ref().map_err(|&error| error)?;
     let (params, offsets) = (&partition.params, handle.offsets());
-    check_position(&offsets, partition)?;
+    partition.check_position(&offsets)?;
     let mut data = PartitionData {
         partition_index: partition.index,
         high_watermark: offsets.high_watermark,

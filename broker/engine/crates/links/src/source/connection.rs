@@ -8,9 +8,9 @@ use bytes::{Bytes, BytesMut};
 use headrace_tls::Stream;
 use headrace_wire::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
 use headrace_wire::{api, ApiKey, EncodeError, Message, Reader, Request, Str, Writer};
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 
-use crate::error::{check, LinkError, Result};
+use crate::error::{check, single, LinkError, Result};
 
 const CLIENT_ID: &str = "headrace-link";
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
@@ -37,7 +37,7 @@ fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
     }
 }
 
-/// Sends one request at a time. Must be dropped after an error or a canceled request.
+/// Must be dropped after an error or a canceled request.
 pub(super) struct Connection {
     stream: Stream,
     /// The broker's address, for messages.
@@ -67,18 +67,35 @@ impl Connection {
         usable_versions(key).rfind(|version| offered.contains(version))
     }
 
-    /// Fails with UNSUPPORTED_VERSION if the broker has no usable version of the API.
     pub async fn send<Q: Request>(&mut self, request: &Q) -> Result<Q::Response> {
+        single(self.pipeline(std::slice::from_ref(request)).await?)
+    }
+
+    /// Sends all requests before reading a response, so the responses must be small.
+    ///
+    /// Fails with UNSUPPORTED_VERSION if the broker has no usable version of the API.
+    pub async fn pipeline<Q: Request>(&mut self, requests: &[Q]) -> Result<Vec<Q::Response>> {
         let unsupported = LinkError::Rejected(headrace_wire::ErrorCode::UnsupportedVersion);
         let version = self.version(Q::KEY).ok_or(unsupported)?;
-        let mut out = Writer::new();
-        let frame = self.write_header(&mut out, Q::KEY, version).and_then(|()| {
-            request.encode(&mut out, version)?;
-            out.into_frame()
-        });
-        let frame = frame.map_err(|error| LinkError::NotSent(format!("{}: {error}", Q::NAME)))?;
-        let mut body = self.exchange(frame, Q::KEY, version).await?;
-        Q::Response::decode(&mut body, version).map_err(|error| self.failure(&error))
+        let (mut chunks, mut correlation_ids) = (Vec::new(), Vec::new());
+        for request in requests {
+            let mut out = Writer::new();
+            let frame = self.write_header(&mut out, Q::KEY, version).and_then(|()| {
+                request.encode(&mut out, version)?;
+                out.into_frame()
+            });
+            let invalid = |error| LinkError::NotSent(format!("{}: {error}", Q::NAME));
+            chunks.extend(frame.map_err(invalid)?);
+            correlation_ids.push(self.correlation_id);
+        }
+        self.write(chunks).await.map_err(|error| self.failure(&error))?;
+        let mut responses = Vec::new();
+        for id in correlation_ids {
+            let mut body = self.receive(id, api::response_header_version(Q::KEY, version)).await?;
+            let response = Q::Response::decode(&mut body, version);
+            responses.push(response.map_err(|error| self.failure(&error))?);
+        }
+        Ok(responses)
     }
 
     fn write_header(
@@ -97,24 +114,28 @@ impl Connection {
         header.encode(out, api::request_header_version(key, version))
     }
 
-    /// Returns the response, positioned after its header.
-    async fn exchange(&mut self, frame: Vec<Bytes>, key: ApiKey, version: i16) -> Result<Reader> {
-        let response = self.round_trip(frame).await.map_err(|error| match error.kind() {
+    async fn write(&mut self, chunks: Vec<Bytes>) -> io::Result<()> {
+        let mut stream = BufWriter::new(&mut self.stream);
+        for chunk in chunks {
+            stream.write_all(&chunk).await?;
+        }
+        stream.flush().await
+    }
+
+    /// Returns the next response, positioned after its header.
+    async fn receive(&mut self, correlation_id: i32, header_version: i16) -> Result<Reader> {
+        let response = self.read_frame().await.map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => self.failure(&"the broker closed the connection"),
             _ => self.failure(&error),
         })?;
         let mut body = Reader::with_budget(response, MAX_RESPONSE_BYTES);
-        match ResponseHeader::decode(&mut body, api::response_header_version(key, version)) {
-            Ok(header) if header.correlation_id == self.correlation_id => Ok(body),
+        match ResponseHeader::decode(&mut body, header_version) {
+            Ok(header) if header.correlation_id == correlation_id => Ok(body),
             _ => Err(self.failure(&not_kafka())),
         }
     }
 
-    async fn round_trip(&mut self, frame: Vec<Bytes>) -> io::Result<Bytes> {
-        for chunk in frame {
-            self.stream.write_all(&chunk).await?;
-        }
-        self.stream.flush().await?;
+    async fn read_frame(&mut self) -> io::Result<Bytes> {
         let size = self.stream.read_u32().await? as usize;
         if size >> 16 == TLS_ALERT {
             return Err(io::Error::other("the listener requires TLS; check security.protocol"));

@@ -26,7 +26,6 @@ use crate::lock;
 use pool::Pool;
 pub use sasl::TokenSource;
 
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_CACHED_COORDINATORS: usize = 10_000;
 
@@ -127,7 +126,7 @@ impl Source {
         for attempt in first..first + servers.len() {
             // Stored beforehand, so that a caller who times out does not try the same server again.
             self.preferred_server.store(attempt + 1, Ordering::Relaxed);
-            match pool.send(&servers[attempt % servers.len()], request, REQUEST_TIMEOUT).await {
+            match pool.send(&servers[attempt % servers.len()], request).await {
                 Err(LinkError::NotSent(reason) | LinkError::Unknown(reason)) => {
                     failure.get_or_insert(reason);
                 }
@@ -141,12 +140,21 @@ impl Source {
     }
 
     pub async fn send<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response> {
+        single(self.pipeline(broker, std::slice::from_ref(request)).await?)
+    }
+
+    /// Sends requests that the broker must handle in order.
+    pub async fn pipeline<Q: Request>(
+        &self,
+        broker: i32,
+        requests: &[Q],
+    ) -> Result<Vec<Q::Response>> {
         let known = || lock(&self.cache).brokers.get(&broker).cloned();
         if known().is_none() {
             self.refresh().await?;
         }
         let address = known().ok_or(LinkError::Rejected(ErrorCode::BrokerNotAvailable))?;
-        let response = self.pool().send(&address, request, REQUEST_TIMEOUT).await;
+        let response = self.pool().pipeline(&address, requests).await;
         if matches!(response, Err(LinkError::NotSent(_))) {
             // Its address may have changed.
             lock(&self.cache).brokers.remove(&broker);
@@ -167,7 +175,7 @@ impl Source {
             Some(address) => address,
             None => self.find_coordinator(group).await?,
         };
-        let response = self.pool().send(&address, request, REQUEST_TIMEOUT).await?;
+        let response = self.pool().send(&address, request).await?;
         let mut cache = lock(&self.cache);
         if code_of(&response) == 0 && cache.coordinators.len() < MAX_CACHED_COORDINATORS {
             cache.coordinators.insert(group.to_owned(), address);

@@ -14,9 +14,10 @@ use tokio::time::{timeout, Instant};
 
 use super::connection::Connection;
 use super::sasl::{log_in, TokenSource};
-use crate::error::{LinkError, Result};
+use crate::error::{single, LinkError, Result};
 use crate::lock;
 
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// Below the idle timeouts of common load balancers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
@@ -66,20 +67,28 @@ impl Pool {
         Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens))
     }
 
-    pub async fn send<Q: Request>(
+    pub async fn send<Q: Request>(&self, address: &HostPort, request: &Q) -> Result<Q::Response> {
+        single(self.pipeline(address, std::slice::from_ref(request)).await?)
+    }
+
+    /// Sends requests on one connection, so that the broker handles them in order.
+    pub async fn pipeline<Q: Request>(
         &self,
         address: &HostPort,
-        request: &Q,
-        limit: Duration,
-    ) -> Result<Q::Response> {
+        requests: &[Q],
+    ) -> Result<Vec<Q::Response>> {
         let broker = self.broker(address);
         let _slot = broker.slots.acquire().await;
         let mut pooled = self.check_out(address, &broker).await?;
-        let response = timeout(limit, pooled.connection.send(request)).await.map_err(|_| {
-            // The other connections are probably dead too.
-            lock(&broker.idle).clear();
-            LinkError::Unknown(format!("{address} did not respond within {} s", limit.as_secs()))
-        })?;
+        let response =
+            timeout(REQUEST_TIMEOUT, pooled.connection.pipeline(requests)).await.map_err(|_| {
+                // The other connections are probably dead too.
+                lock(&broker.idle).clear();
+                LinkError::Unknown(format!(
+                    "{address} did not respond within {} s",
+                    REQUEST_TIMEOUT.as_secs()
+                ))
+            })?;
         if !matches!(response, Err(LinkError::Unknown(_))) {
             lock(&broker.idle).push(Pooled { last_used: Instant::now(), ..pooled });
         }
