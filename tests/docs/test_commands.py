@@ -230,7 +230,7 @@ def test_yaml_examples_are_valid(tmp_path):
         if "cluster_properties" in access:
             access["properties"] = access.pop("cluster_properties")
             clusterapply.read(json.dumps(access), "the example")
-        elif "package_repository" not in access:
+        elif not access.keys() & {"package_repository", "links"}:
             read(json.dumps(access), "the example")
 
 
