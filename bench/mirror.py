@@ -66,8 +66,9 @@ def link(source: Cluster, directory: Path) -> Iterator[Mirror]:
         command = [sys.executable, "-m", "headrace", "link", "create", "bench", "--admin", admin]
         command += ["--from", source.bootstrap, "--topic", TOPIC]
         env = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
-        subprocess.run(command, check=True, env=env, stdout=subprocess.DEVNULL)
-        yield [target]
+        # Much of the backlog can be mirrored before the command returns.
+        with subprocess.Popen(command, env=env, stdout=subprocess.DEVNULL):
+            yield [target]
 
 
 @contextlib.contextmanager
@@ -135,7 +136,7 @@ def cpu_per_gb(phase: str, mirror: Mirror, before: list[float], records: int) ->
     }
 
 
-def backlog(source: Cluster, mirror: Mirror) -> dict[str, float]:
+def backlog(source: Cluster, mirror: Mirror, warm_up_fraction: float) -> dict[str, float]:
     """Measure from the end of the warm-up until the target has caught up."""
     deadline = time.monotonic() + WAIT_SECONDS
     with consumer_of(source) as consumer:
@@ -149,7 +150,7 @@ def backlog(source: Cluster, mirror: Mirror) -> dict[str, float]:
                 time.sleep(0.1)
             return mirrored
 
-        warm = wait_for(total * WARM_UP_FRACTION)
+        warm = wait_for(total * warm_up_fraction)
         start, before = time.monotonic(), cpu_seconds(mirror)
         records = wait_for(total) - warm
         if not records:
@@ -189,7 +190,7 @@ def steady_lag(source: Cluster, target: Cluster, rate: int, seconds: int) -> dic
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
-    parser.add_argument("--megabytes", type=int, default=2000, help="size of the backlog")
+    parser.add_argument("--megabytes", type=int, default=1000, help="size of the backlog")
     parser.add_argument("--rate", type=int, default=5000, help="steady load in records per second")
     parser.add_argument("--seconds", type=int, default=10, help="duration of each steady load")
     options = parser.parse_args()
@@ -204,10 +205,10 @@ def main() -> None:
     ):
         source.create(TOPIC, PARTITIONS, {})
         produce(source, options.megabytes * 1_000_000 // RECORD_BYTES)
-        for start in (link, mirror_maker):
+        for start, warm_up_fraction in ((link, 0), (mirror_maker, WARM_UP_FRACTION)):
             with start(source, Path(name)) as mirror:
                 results.append(
-                    backlog(source, mirror)
+                    backlog(source, mirror, warm_up_fraction)
                     | steady_cpu(source, mirror, options.rate, options.seconds)
                     | steady_lag(source, mirror[0], options.rate, options.seconds)
                 )
