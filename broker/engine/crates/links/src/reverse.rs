@@ -37,6 +37,7 @@ pub(crate) async fn run(
     loop {
         let (mut next, mut sequence) = position(partition).await?;
         verify(partition, disk, switched_at, next).await?;
+        let mut is_confirmed = false;
         loop {
             let is_caught_up = next >= handle.offsets().high_watermark;
             partition.record_progress(next, next, is_caught_up);
@@ -46,12 +47,29 @@ pub(crate) async fn run(
             }
             // The lag begins now, and not at the start of the wait.
             partition.record_progress(next, next, is_caught_up);
-            for window in read(partition, disk, next, READ_BYTES).await?.chunks(BATCHES_IN_FLIGHT) {
+            let batches = read(partition, disk, next, READ_BYTES).await?;
+            let mut remaining = &batches[..];
+            while !remaining.is_empty() {
+                let window;
+                (window, remaining) = remaining.split_at(window_len(remaining, &mut is_confirmed));
                 next = copy(partition, window, next, &mut sequence).await?;
                 partition.record_progress(next, next, false);
             }
         }
     }
+}
+
+/// Returns how many batches to send at once.
+///
+/// The source can report an outdated sequence number. It would then reject one batch and might
+/// accept the next in its place, so nothing follows the first batch that uses the number.
+fn window_len(batches: &[(BatchHeader, Bytes)], is_confirmed: &mut bool) -> usize {
+    let window = &batches[..batches.len().min(BATCHES_IN_FLIGHT)];
+    let first_use = window.iter().position(|(header, _)| header.producer_id < 0);
+    let Some(index) = first_use.filter(|_| !*is_confirmed) else { return window.len() };
+    // If the source rejects it, the run ends.
+    *is_confirmed = true;
+    index + 1
 }
 
 fn stopped(partition: &LinkedPartition, cause: &str) -> LinkError {
@@ -203,4 +221,20 @@ fn prepare(
         *sequence = advance_sequence(*sequence, header.record_count);
     }
     Ok(batch.freeze())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn nothing_is_pipelined_behind_an_unconfirmed_sequence_number() {
+        let header = BatchHeader::parse(&batch::emptied(0, 0, 1)).unwrap();
+        let batches =
+            [7, -1, -1, 7].map(|id| (BatchHeader { producer_id: id, ..header }, Bytes::new()));
+        let mut is_confirmed = false;
+        assert_eq!(window_len(&batches[..1], &mut is_confirmed), 1);
+        assert_eq!(window_len(&batches, &mut is_confirmed), 2);
+        assert_eq!(window_len(&batches[2..], &mut is_confirmed), 2);
+    }
 }

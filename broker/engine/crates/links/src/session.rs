@@ -273,15 +273,20 @@ impl Session {
         // Orders this after the mirror's last appends.
         handle.confirm_leadership(*epoch).await?;
         let end = local::committed_end(handle, 0).await;
-        for producer in handle.producers().await?.iter().filter(|p| p.txn_start_offset.is_some()) {
-            let marker = Marker {
-                producer_id: producer.producer_id,
-                producer_epoch: producer.epoch,
-                commit: false,
-                coordinator_epoch: producer.coordinator_epoch.max(0),
-            };
-            let options = AppendOptions::new(Acks::All).in_epoch(*epoch).mirrored();
-            handle.append(marker.batch(self.deps.env.clock.now_ms()), options).await?;
+        // The list of producers can lag behind the log, so only the last stable offset is proof.
+        let stable = || local::wait(handle, |offsets| offsets.last_stable == offsets.log_end);
+        while tokio::time::timeout(MIN_BACKOFF, stable()).await.is_err() {
+            let producers = handle.producers().await?;
+            for producer in producers.iter().filter(|p| p.txn_start_offset.is_some()) {
+                let marker = Marker {
+                    producer_id: producer.producer_id,
+                    producer_epoch: producer.epoch,
+                    commit: false,
+                    coordinator_epoch: producer.coordinator_epoch.max(0),
+                };
+                let options = AppendOptions::new(Acks::All).in_epoch(*epoch).mirrored();
+                handle.append(marker.batch(self.deps.env.clock.now_ms()), options).await?;
+            }
         }
         Ok(end)
     }
