@@ -21,7 +21,8 @@ def shared_cluster(directory, *settings):
         yield cluster
     finally:
         cluster.down()
-    assert not [line for line in cluster.unexpected_log_lines() if "recreated" not in line]
+    # Tests provoke this error, and check it in the link's status.
+    assert not [line for line in cluster.unexpected_log_lines() if "link stopped" not in line]
 
 
 @pytest.fixture(scope="package")

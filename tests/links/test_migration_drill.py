@@ -240,3 +240,33 @@ def test_truncation_at_the_source_stops_the_link_and_keeps_the_mirror(tmp_path, 
         eventually(lambda: len(errors()) == len(names), "both topics report an error")
         assert all("truncated" in error for error in errors()), errors()
         assert mirrors() == expected
+
+
+def test_offsets_beyond_32_bits_are_kept(tmp_path, start_cluster):
+    start, count = 5 * 2**32 + 7, 10
+    with running_kafka(tmp_path / "kafka", 1) as kafka:
+        make_topic(kafka.bootstrap, "old", 1, replicas=1)
+        produce(kafka.bootstrap, "old", [b"discarded"])
+        kafka.kill(0)
+        # A segment's name is its base offset.
+        (directory,) = kafka.directory.glob("node0/data/old-0")
+        for file in directory.glob("0*"):
+            file.unlink()
+        (directory / f"{start:020}.log").touch()
+        kafka.restart_stopped()
+        produce(kafka.bootstrap, "old", [b"mirrored"] * count)
+        cluster = start_cluster(3)
+        link(cluster, "create", "old", "--from", kafka.bootstrap)
+        (forwarded,) = produce(cluster.bootstrap, "old", [b"forwarded"])
+        assert forwarded.offset() == start + count
+        link(cluster, "switch", "old", "--force")
+        for node in range(3):
+            cluster.kill(node)
+        cluster.restart_stopped()
+        produce(cluster.bootstrap, "old", [b"switched"])
+        records = read_back(cluster.bootstrap, "old")
+        assert list(records[0]) == list(range(start, start + count + 2))
+        eventually(
+            lambda: checksums(read_back(kafka.bootstrap, "old")) == checksums(records),
+            "Kafka has the same records",
+        )
