@@ -52,6 +52,9 @@ class Case(NamedTuple):
     file: str = "f"
 
 
+KERBEROS = Case(
+    "--client-config f", "# zoë\nsecurity.protocol=SASL_SSL\n", "f: sasl.mechanism: Kerberos", 2
+)
 # By command and parameter. Commands that would start something get content that stops them.
 CASES = {
     "mode:config": Case("development -c f", CONFIG, "development mode"),
@@ -78,8 +81,12 @@ CASES = {
     "security csr:key": Case("localhost --key f", KEY, "BEGIN CERTIFICATE REQUEST"),
     "cluster apply:file": Case("f --dry-run", "properties:\n  log.roll.ms: 1h\n", "=3600000"),
     "cluster restore:file": Case("f", "format: 1\ngroups:\n  zoë: {lines: {0: 1}}\n", "1 group"),
-    "migrate check:client_config": Case(
-        "--client-config f", "# zoë\nsecurity.protocol=SASL_SSL\n", "f: sasl.mechanism: Kerberos", 2
+    "migrate check:client_config": KERBEROS,
+    "link plan:client_config": KERBEROS,
+    "link create:client_config": KERBEROS._replace(arguments="a --client-config f"),
+    "link update:client_config": KERBEROS._replace(arguments="a --client-config f"),
+    "link apply:file": Case(
+        "f --dry-run", "# zoë\nlinks:\n- {name: a, from: b}\n", "create link a"
     ),
     "kube apply:directory": Case(
         ". --name a --namespace a --admin 127.0.0.1:1",

@@ -9,7 +9,14 @@ import typer
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import INCOMPLETE, REJECTED, USAGE, CliError
 from headrace.cli.link import text
-from headrace.cli.link.spec import LINKS, find_link, link_path, read_source, to_spec
+from headrace.cli.link.spec import (
+    LINKS,
+    find_link,
+    link_path,
+    read_client_file,
+    read_source,
+    to_spec,
+)
 from headrace.cli.migrate.commands import ClientConfigOption, FromOption
 from headrace.cli.options import (
     AdminOption,
@@ -135,9 +142,10 @@ def update(
     Topics that no longer match stay mirrored until you delete or switch them.
     """
     changes = to_spec(include=include, exclude=exclude, sync_acls=acls, sync_quotas=quotas)
+    _, security = read_client_file(client_config)
     api = admin_client(admin, timeout)
     current = find_link(api, name)
-    source = read_source(servers or ",".join(current["servers"]), client_config)
+    source = read_source(servers or ",".join(current["servers"]), None) | {"security": security}
     changed = api.put(link_path(name), current | changes | source)["changed"]
     emit_changes(fmt, [f"update link {name}"] if changed else [])
 

@@ -48,11 +48,16 @@ def to_spec(**options: list[str] | bool | None) -> dict[str, Any]:
     return spec
 
 
-def read_source(servers: str | None, client_config: Path | None) -> dict[str, Any]:
-    """Return `servers`, and `security` if there is a client file."""
+def read_client_file(client_config: Path | None) -> tuple[str, dict[str, Any] | None]:
+    """Return the bootstrap servers and `security` of an optional client file."""
     from headrace.source.client_config import export_client_config
 
-    bootstrap, security = export_client_config(client_config) if client_config else ("", None)
+    return export_client_config(client_config) if client_config else ("", None)
+
+
+def read_source(servers: str | None, client_config: Path | None) -> dict[str, Any]:
+    """Return `servers`, and `security` if there is a client file."""
+    bootstrap, security = read_client_file(client_config)
     addresses = source_addresses(servers, client_config, bootstrap)
     return {"servers": list(map(str, addresses)), "security": security}
 
