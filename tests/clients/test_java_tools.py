@@ -84,6 +84,13 @@ def test_config_command(tools, run_tool, make_topic):
     assert re.search(r"min\.insync\.replicas=\d", everything)
 
 
+@pytest.mark.parametrize("tools", ["4.4.0"], indirect=True)
+def test_config_command_sets_a_dead_letter_topic(tools, run_tool, unique):
+    setting, entity = "errors.deadletterqueue.topic.name=dlq.billing", ("--group", unique("group"))
+    run_tool(CONFIGS[tools.version], *entity, "--alter", "--add-config", setting)
+    assert setting in run_tool(CONFIGS[tools.version], *entity, "--describe")
+
+
 def test_console_producer_and_consumer(tools, run_tool, make_topic, unique):
     topic, group = make_topic(), unique("group")
     keyed = ("--property", "parse.key=true", "--property", "key.separator==")

@@ -52,6 +52,10 @@ TESTED_ELSEWHERE = {
         "needs Apache Kafka",
         "clients/test_java_tools.py::test_config_command",
     ),
+    "topics-and-groups.md: kafka-configs.sh": (
+        "needs Apache Kafka",
+        "clients/test_java_tools.py::test_config_command_sets_a_dead_letter_topic",
+    ),
     "topics-and-groups.md: kafka-consumer-groups.sh": (
         "needs Apache Kafka",
         "clients/test_java_tools.py::test_consumer_groups_command",
