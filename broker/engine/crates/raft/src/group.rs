@@ -296,12 +296,6 @@ impl RaftGroup {
         (self.raw.has_ready() && !self.paused) || !self.extension_messages.is_empty()
     }
 
-    /// Whether the next [`GroupReady`] removes entries, because of a conflict or a snapshot.
-    pub fn will_truncate(&self) -> bool {
-        let unstable = &self.raw.raft.raft_log.unstable;
-        unstable.snapshot.is_some() || unstable.offset <= self.raw.store().source.last_index()
-    }
-
     /// Whether every entry is durable, committed, applied and, on a leader, fully replicated.
     pub fn is_idle(&self) -> bool {
         let raft = &self.raw.raft;

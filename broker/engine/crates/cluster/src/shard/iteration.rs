@@ -38,17 +38,9 @@ impl Shard {
     /// Processes all input received since the last iteration.
     pub fn run_iteration(&mut self) -> IterationOutput {
         let mut unfinished = std::collections::BTreeSet::new();
-        let mut has_truncated = false;
         for group in std::mem::take(&mut self.dirty) {
             if self.poisoned.is_some() {
                 break;
-            }
-            // A truncation waits for several syncs, and a returning node can have thousands. With
-            // one per iteration, the other groups keep their heartbeats and appends in between.
-            let truncates = self.replicas.get(&group).is_some_and(|r| r.raft.will_truncate());
-            if truncates && std::mem::replace(&mut has_truncated, true) {
-                unfinished.insert(group);
-                continue;
             }
             let store = self.store.clone();
             let node = self.config.node;

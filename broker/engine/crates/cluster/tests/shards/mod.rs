@@ -105,8 +105,8 @@ impl Shards {
         shard.handle(input, sim.env.clock.moment());
     }
 
-    fn deliver(&mut self, from: usize, to: usize, group: ReplicaGroupId, message: RaftMessage) {
-        let messages = vec![(group, message)];
+    fn deliver(&mut self, from: usize, to: usize, message: RaftMessage) {
+        let messages = vec![(GROUP, message)];
         self.handle(to, Input::Peer { from: from as NodeId, messages, bytes: 0 });
     }
 
@@ -157,10 +157,10 @@ impl Shards {
         for (to, parts) in output.frames {
             let mut frame = FrameDecoder::new(parts.concat().into());
             while frame.remaining() > 0 {
-                let (group, message) = decode_message(&mut frame).expect("valid");
+                let (_, message) = decode_message(&mut frame).expect("valid");
                 match self.holding == Some(to as usize) {
                     true => self.held.push((node, message)),
-                    false => self.deliver(node, to as usize, group, message),
+                    false => self.deliver(node, to as usize, message),
                 }
             }
         }
@@ -184,7 +184,7 @@ fn responses_queued_during_a_pause_do_not_confirm_a_deposed_leader() {
     shards.settle();
     second.try_recv().expect("completed").expect("appended");
 
-    responses.into_iter().for_each(|(from, message)| shards.deliver(from, 0, GROUP, message));
+    responses.into_iter().for_each(|(from, message)| shards.deliver(from, 0, message));
     let mut third = shards.append(0, idempotent_batch(7, 0, 2));
     shards.holding = None;
     shards.tick(&[0, 1, 2], 5);
@@ -256,44 +256,6 @@ fn shard_thread_reads_no_segments_to_apply_or_replicate() {
     let mut retry = shards.append(leader, idempotent_batch(7, 0, 99));
     shards.settle();
     assert_eq!(retry.try_recv().expect("completed").expect("a duplicate").base_offset, 99);
-}
-
-#[test]
-fn one_iteration_truncates_at_most_one_log() {
-    let (mut shards, groups) = (Shards::new(), GROUP..GROUP + 4);
-    for (node, group) in (0..3).flat_map(|node| groups.clone().map(move |group| (node, group))) {
-        let replica = Box::new(NewReplica { group, ..replica(node) });
-        shards.handle(node, Input::Open { replica, on_open: Box::new(drop) });
-    }
-    shards.tick(&[0, 1, 2], 5);
-    // Node 0 writes batches that reach no follower, and the others elect new leaders.
-    for group in groups.clone() {
-        let (reply, options) = (oneshot::channel().0, AppendOptions::new(Acks::None));
-        shards.handle(0, Input::Append { group, batch: batch("lost"), options, reply });
-    }
-    let round = shards.nodes[0].1.run_iteration().round.expect("the batches are staged");
-    round.write_and_sync().expect("the disk works");
-    shards.handle(0, Input::RoundDone { seq: round.seq(), result: Ok(()) });
-    shards.holding = Some(0);
-    shards.tick(&[1, 2], 100);
-
-    let diverged = |shards: &Shards| {
-        let end_offset = |group| shards.nodes[0].1.with_log(group, |log| log.end_offset());
-        groups.clone().filter(|&group| end_offset(group) == Some(1)).count()
-    };
-    shards.holding = None;
-    let mut remaining = vec![diverged(&shards)];
-    for _ in 0..20 {
-        for node in 1..3 {
-            let (sim, shard) = &mut shards.nodes[node];
-            shard.tick(sim.env.clock.moment());
-            shards.iterate(node);
-        }
-        shards.iterate(0);
-        remaining.push(diverged(&shards));
-    }
-    remaining.dedup();
-    assert_eq!(remaining, [4, 3, 2, 1, 0]);
 }
 
 #[test]
