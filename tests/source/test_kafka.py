@@ -193,7 +193,7 @@ def test_missing_permissions_are_reported_by_section(kafka, tmp_path):
     result = report("--from", kafka.LOGIN, *ann)
     assert result["result"] == "incomplete"
     assert all("Describe" in gap["reason"] for gap in result["not_checked"])
-    assert gaps(result).keys() == {*reader.Section} - {"offsets", "group_configs"}
+    assert gaps(result).keys() == {*reader.Section} - {"offsets", "group_configs", "producers"}
     assert (result["data"]["bytes"], result["data"]["records"]) == (None, RECORDS)
     assert (result["compatible"]["topics"], result["compatible"]["acls"]) == (None, None)
 
