@@ -88,6 +88,11 @@ impl Replicas {
                     job.run();
                     shard.handle(Input::CheckpointDone(job), moment(self.now_ms));
                 }
+                if let Some(mut job) = output.catch_up {
+                    idle = false;
+                    job.run();
+                    shard.handle(Input::CatchUpDone(job), moment(self.now_ms));
+                }
                 if let Some(round) = output.round {
                     idle = false;
                     let result = round.write_and_sync().map_err(|e| e.to_string());
