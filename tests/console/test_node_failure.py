@@ -10,11 +10,13 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from devcluster import DevCluster
+from linking import Link, Side
 from playwright.sync_api import expect
 from records import eventually
 from transforms import Commands
 
 from headrace.console.app import PAGES
+from headrace.console.pages.links import ACTIONS
 
 # The replicas of each partition. Node 2 fails. Each topic has a group of the same name.
 TOPICS = {"replicated": [[2, 0, 1]], "partial": [[0], [2]], "offline": [[2]]}
@@ -43,10 +45,20 @@ def populate(cluster: DevCluster) -> None:
 
 
 @pytest.fixture(scope="module")
-def cluster(tmp_path_factory, browser):
+def source(tmp_path_factory):
+    source = DevCluster.up(tmp_path_factory.mktemp("source"), 1)
+    yield Side(source.bootstrap)
+    source.down()
+
+
+@pytest.fixture(scope="module")
+def cluster(tmp_path_factory, browser, source):
     cluster = DevCluster.up(tmp_path_factory.mktemp("failure"), 3)
     try:
         populate(cluster)
+        link = Link("example", source, cluster)
+        link.topic(partitions=3)
+        link.create("--standby")
         commands = Commands(cluster, tmp_path_factory.mktemp("transform"))
         code = "def transform(record):\n    return None\n"
         commands.deploy("example", code, "-i", "partial", "-o", "replicated")
@@ -59,8 +71,8 @@ def cluster(tmp_path_factory, browser):
             cluster.kill(2)
             # The page refreshes automatically. Other partitions elect new leaders.
             for problem in ("Node 2 is down", "2 offline partitions"):
-                link = page.locator(".problems").get_by_role("link", name=problem, exact=True)
-                expect(link).to_be_visible(timeout=WAIT_MS)
+                item = page.locator(".problems").get_by_role("link", name=problem, exact=True)
+                expect(item).to_be_visible(timeout=WAIT_MS)
         yield cluster
     finally:
         cluster.down()
@@ -75,8 +87,15 @@ def page(browser, cluster):
 def test_every_page_renders(cluster):
     common = {"partition": 0, "offset": 0, "subject": "example", "name": "example"}
     paths = {
-        route.path_format.format(topic=name, group=name, node=node, **common)
+        route.path_format.format(
+            topic="example.orders" if route.path.startswith("/links") else name,
+            group=name,
+            node=node,
+            action=action,
+            **common,
+        )
         for node, name in enumerate(TOPICS)
+        for action in ACTIONS
         for module in PAGES
         for route in module.ROUTES
         if "GET" in route.methods and not re.search("^/sign-in|/follow$|/plan$", route.path)
