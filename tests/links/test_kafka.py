@@ -46,10 +46,10 @@ def broker_properties(addresses: dict[str, str], directory) -> dict[str, str]:
         "inter.broker.listener.name": "CLIENTS",
         f"{login}.sasl.enabled.mechanisms": "PLAIN,OAUTHBEARER",
         f"{login}.plain.sasl.jaas.config": f"{MODULES}.plain.PlainLoginModule required "
-        'user_root="s3cret";',
+        'user_mover="s3cret";',
         f"{login}.oauthbearer.sasl.jaas.config": f"{MODULES}.oauthbearer.OAuthBearerLoginModule "
         'required unsecuredLoginStringClaim_sub="broker";',
-        "super.users": "User:ANONYMOUS;User:root",
+        "super.users": "User:ANONYMOUS;User:mover",
         "auto.create.topics.enable": "false",
         "log.retention.hours": "720",
         "log.cleaner.dedupe.buffer.size": "8388608",
@@ -93,7 +93,7 @@ def current(tmp_path_factory):
         "ssl.keystore.location": str(directory / "identity.pem"),
         "ssl.truststore.type": "PEM",
         "ssl.truststore.location": str(directory / "ca.pem"),
-        "ssl.principal.mapping.rules": "RULE:^.*$/root/",
+        "ssl.principal.mapping.rules": "RULE:^.*$/mover/",
     }
     libs = peer.assemble(peer.cache_dir())
     broker = Broker(directory / "broker", libs, 1, ports["CLIENTS"], "256m", overrides=properties)
@@ -186,7 +186,7 @@ class TokenEndpoint(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["content-length"]))
         is_known = self.headers["authorization"] == f"Basic {base64.b64encode(b'a:b').decode()}"
-        parts = ({"alg": "none"}, {"sub": "root", "exp": int(time.time()) + 3600})
+        parts = ({"alg": "none"}, {"sub": "mover", "exp": int(time.time()) + 3600})
         encoded = (base64.urlsafe_b64encode(json.dumps(part).encode()) for part in parts)
         token = "".join(f"{part.decode().rstrip('=')}." for part in encoded)
         self.send_response(200 if is_known else 401)
@@ -211,7 +211,7 @@ def test_login(method, current, connect, token_url, tmp_path):
     link = connect(current)
     topic = link.topic()
     sasl = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism="
-    plain = f"{sasl}PLAIN\nsasl.username=root\nsasl.password="
+    plain = f"{sasl}PLAIN\nsasl.username=mover\nsasl.password="
     oauth = f"{sasl}OAUTHBEARER\nsasl.oauthbearer.token.endpoint.url={token_url}\n"
     oauth += "sasl.oauthbearer.client.id=a\nsasl.oauthbearer.client.secret="
     tls = f"security.protocol=SSL\nssl.ca.location={current.directory}/ca.pem\n"

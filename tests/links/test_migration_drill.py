@@ -16,6 +16,7 @@ from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
 from devcluster import DevCluster, headrace
 from nodeprocess import admin_get
+from rawkafka import RawConnection, batch
 from readback import read_back
 from records import eventually, produce
 from seed import SEED
@@ -34,6 +35,7 @@ pytestmark = [pytest.mark.long, pytest.mark.timeout(1200)]
 SCALE = float(os.environ.get("HEADRACE_DRILL_SCALE", "1"))
 KILLED = os.environ.get("HEADRACE_DRILL_KILL", "kafka,headrace").split(",")
 PARTITIONS, SWITCH_SECONDS = 3, 180
+OUT_OF_ORDER_SEQUENCE_NUMBER = 45
 GROUPS = {client.group: client for client in CLIENTS if client.group}
 # Covers every library and every kind of client.
 MOVED_BACK = (
@@ -240,6 +242,36 @@ def test_truncation_at_the_source_stops_the_link_and_keeps_the_mirror(tmp_path, 
         eventually(lambda: len(errors()) == len(names), "both topics report an error")
         assert all("truncated" in error for error in errors()), errors()
         assert mirrors() == expected
+
+
+def test_retries_are_recognized_after_the_source_has_forgotten_them(tmp_path, start_cluster):
+    """A restarted Kafka broker remembers only the last batch of each producer."""
+    with running_kafka(tmp_path / "kafka", 1) as kafka:
+        cluster = start_cluster(1)
+        make_topic(kafka.bootstrap, "old", 1, replicas=1)
+        link(cluster, "create", "old", "--from", kafka.bootstrap)
+        produce(cluster.bootstrap, "old", [b"first"])
+        with RawConnection(cluster.bootstrap, timeout=60) as raw:
+            producer_id, _ = raw.init_producer_id()
+
+            def send(connection: RawConnection, sequence: int) -> tuple[int, int]:
+                records = batch(
+                    [b"v"], producer_id=producer_id, producer_epoch=0, sequence=sequence
+                )
+                produced = connection.produce("old", records)
+                return produced.error, produced.base_offset
+
+            acknowledged = [(0, offset) for offset in range(1, 6)]
+            assert [send(raw, sequence) for sequence in range(5)] == acknowledged
+            kafka.kill(0)
+            kafka.restart_stopped()
+            produce(cluster.bootstrap, "old", [b"last"])
+            with RawConnection(kafka.bootstrap) as direct:
+                assert send(direct, 0) == (OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
+            assert [send(raw, sequence) for sequence in range(5)] == acknowledged
+            assert send(raw, 6) == (OUT_OF_ORDER_SEQUENCE_NUMBER, -1)
+            assert send(raw, 5) == (0, 7)
+        assert len(check_mirror(kafka.bootstrap, cluster.bootstrap, "old")[0]) == 8
 
 
 def test_offsets_beyond_32_bits_are_kept(tmp_path, start_cluster):

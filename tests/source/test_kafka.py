@@ -63,9 +63,9 @@ def broker_properties(addresses: dict[str, str], directory: Path) -> dict[str, s
         "ssl.keystore.location": str(directory / "identity.pem"),
         "ssl.truststore.type": "PEM",
         "ssl.truststore.location": str(directory / "ca.pem"),
-        "ssl.principal.mapping.rules": "RULE:^.*$/root/",
+        "ssl.principal.mapping.rules": "RULE:^.*$/mover/",
         "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
-        "super.users": "User:ANONYMOUS;User:root",
+        "super.users": "User:ANONYMOUS;User:mover",
         "auto.create.topics.enable": "true",
         "log.retention.hours": "720",
         "offsets.topic.num.partitions": "1",
@@ -224,7 +224,7 @@ class TokenEndpoint(BaseHTTPRequestHandler):
     def do_POST(self):
         self.rfile.read(int(self.headers["content-length"]))
         is_known = self.headers["authorization"] == f"Basic {base64.b64encode(b'a:b').decode()}"
-        parts = ({"alg": "none"}, {"sub": "root", "exp": int(time.time()) + 3600})
+        parts = ({"alg": "none"}, {"sub": "mover", "exp": int(time.time()) + 3600})
         encoded = (base64.urlsafe_b64encode(json.dumps(part).encode()) for part in parts)
         token = "".join(f"{part.decode().rstrip('=')}." for part in encoded)
         self.send_response(200 if is_known else 401)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::{FetchRequest, FetchResponse};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::timeout;
+use tokio::time::{sleep_until, timeout, Instant};
 
 use crate::error::{check, incomplete, Result};
 use crate::lock;
@@ -19,6 +19,10 @@ const RESPONSE_BYTES: i32 = 16 << 20;
 const PARTITION_BYTES: i32 = 4 << 20;
 /// How long the next request waits for partitions that are still appending.
 const STRAGGLER_WAIT: Duration = Duration::from_millis(250);
+/// The time between small fetches that no producer waits for. Each one costs a disk sync here.
+const MIN_INTERVAL: Duration = Duration::from_millis(20);
+/// A response of this size may have been cut off, so the next request follows at once.
+const BACKLOG_BYTES: usize = 1 << 20;
 
 /// Delays the broker's next request. Drop it after submitting the partition's next fetch.
 pub(crate) struct Turn {
@@ -31,6 +35,7 @@ struct Job {
     remote: Remote,
     leader: Leader,
     offset: i64,
+    is_urgent: bool,
     reply: Reply,
 }
 
@@ -51,6 +56,7 @@ impl Fetchers {
         remote: &Remote,
         leader: Leader,
         offset: i64,
+        is_urgent: bool,
     ) -> oneshot::Receiver<Result<(PartitionData, Turn)>> {
         let (reply, response) = oneshot::channel();
         let mut queues = lock(&self.queues);
@@ -59,7 +65,7 @@ impl Fetchers {
             tokio::spawn(run(Arc::clone(&self.source), leader.broker, jobs));
             queue
         });
-        let _ = queue.send(Job { remote: remote.clone(), leader, offset, reply });
+        let _ = queue.send(Job { remote: remote.clone(), leader, offset, is_urgent, reply });
         response
     }
 }
@@ -72,7 +78,9 @@ async fn run(source: Arc<Source>, broker: i32, mut queue: mpsc::UnboundedReceive
         if jobs.is_empty() {
             continue;
         }
+        let (is_urgent, sent) = (jobs.iter().any(|job| job.is_urgent), Instant::now());
         let response = source.send(broker, &request(&jobs)).await;
+        let is_small = response.as_ref().is_ok_and(|response| size(response) < BACKLOG_BYTES);
         let (sender, mut turns) = mpsc::channel(1);
         match response.and_then(|response| check(response.error_code).map(|()| response)) {
             Ok(response) => deliver(jobs.drain(..), response, &sender),
@@ -80,7 +88,15 @@ async fn run(source: Arc<Source>, broker: i32, mut queue: mpsc::UnboundedReceive
         }
         drop(sender);
         let _ = timeout(STRAGGLER_WAIT, turns.recv()).await;
+        if is_small && !is_urgent {
+            sleep_until(sent + MIN_INTERVAL).await;
+        }
     }
+}
+
+fn size(response: &FetchResponse) -> usize {
+    let partitions = response.responses.iter().flat_map(|topic| &topic.partitions);
+    partitions.filter_map(|data| Some(data.records.as_ref()?.len())).sum()
 }
 
 fn request(jobs: &[Job]) -> FetchRequest {

@@ -37,7 +37,8 @@ pub(crate) async fn run(
     let mut cursor = Cursor::new(end, last_batch, mirrored_from);
     let (mut previous_turn, mut log_start) = (None, handle.offsets().log_start);
     loop {
-        let fetched = client.fetchers.fetch(remote, leader, cursor.fetch_offset());
+        let fetched =
+            client.fetchers.fetch(remote, leader, cursor.fetch_offset(), partition.is_forwarding());
         drop(previous_turn.take());
         let (data, turn) = fetched.await.map_err(|_| incomplete())??;
         if data.error_code == ErrorCode::OffsetOutOfRange.code() {

@@ -6,22 +6,25 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::{AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
+use headrace_cluster::{Acks, AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{timeout, Instant};
+use tokio::time::{sleep, timeout, Instant};
 
 use crate::client::LinkClient;
 use crate::direct_writers::DirectWriters;
 use crate::error::{error_code, incomplete, LinkError};
 use crate::lock;
-use crate::source::Remote;
+use crate::source::{Bound, Remote};
 use crate::writer::Written;
 
 const MAX_HELD: usize = 1024;
 /// How long a write that the source has acknowledged waits for the mirror.
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Duration = Duration::from_millis(100);
+/// How long after a forwarded write the partition expects more.
+const FORWARDING_WINDOW: Duration = Duration::from_secs(60);
 
 /// Longer than a deposed leader of the source keeps responding.
 const STALE_LEADER_LIMIT: Duration = Duration::from_secs(10);
@@ -59,6 +62,7 @@ pub(crate) struct State {
     route: Route,
     held: VecDeque<Write>,
     held_since: Option<Instant>,
+    last_forwarded: Option<Instant>,
     /// The offset after the last local append, which may not be committed yet.
     pub local_end: i64,
     pub last_pause: Option<Duration>,
@@ -92,12 +96,26 @@ pub(crate) fn rejection(code: ErrorCode, reason: String) -> PartitionError {
     PartitionError::Rejected { code, reason }
 }
 
+/// The epoch is the session's, so the client only needs to find the new leader.
+fn fenced_to_not_leader(error: PartitionError) -> PartitionError {
+    match error {
+        PartitionError::FencedEpoch => PartitionError::NotLeader { leader: None },
+        error => error,
+    }
+}
+
+fn is_sequence_error(code: i16) -> bool {
+    use ErrorCode::{DuplicateSequenceNumber, OutOfOrderSequenceNumber};
+    matches!(error_code(code), OutOfOrderSequenceNumber | DuplicateSequenceNumber)
+}
+
 impl LinkedPartition {
     pub(crate) fn new(client: Arc<LinkClient>, remote: Remote, handle: PartitionHandle) -> Self {
         let state = State {
             route: Route::Hold,
             held: VecDeque::new(),
             held_since: None,
+            last_forwarded: None,
             local_end: 0,
             last_pause: None,
             source_end: None,
@@ -121,6 +139,11 @@ impl LinkedPartition {
     pub(crate) fn is_current(&self, handle: &PartitionHandle) -> bool {
         let offsets = handle.offsets();
         handle.is_same_replica(&self.handle) && offsets.is_leader && offsets.epoch == self.epoch
+    }
+
+    /// Returns whether producers are likely to be waiting for the mirror.
+    pub(crate) fn is_forwarding(&self) -> bool {
+        self.state().last_forwarded.is_some_and(|at| at.elapsed() < FORWARDING_WINDOW)
     }
 
     /// Like [`PartitionHandle::append`], for a validated batch.
@@ -176,6 +199,7 @@ impl LinkedPartition {
             }
             Route::Forward => {
                 state.direct_writers.record_forwarded(&write.header);
+                state.last_forwarded = Some(Instant::now());
                 return self.forward(write);
             }
         };
@@ -205,10 +229,7 @@ impl LinkedPartition {
         let appended = self.handle.append(batch, options.in_epoch(self.epoch));
         let partition = Arc::clone(self);
         let outcome = async move {
-            let appended = appended.await.map_err(|error| match error {
-                PartitionError::FencedEpoch => PartitionError::NotLeader { leader: None },
-                error => error,
-            })?;
+            let appended = appended.await.map_err(fenced_to_not_leader)?;
             let end = appended.base_offset + i64::from(header.last_offset_delta) + 1;
             let mut state = partition.state();
             state.local_end = state.local_end.max(end);
@@ -220,12 +241,17 @@ impl LinkedPartition {
     fn forward(self: &Arc<Self>, Write { header, batch, reply, .. }: Write) {
         self.client.forwarded_bytes.fetch_add(batch.len() as u64, Ordering::Relaxed);
         let known_end = self.handle.offsets().high_watermark;
-        let written = self.client.writer.write(&self.remote, batch, header.producer_id >= 0);
+        let written =
+            self.client.writer.write(&self.remote, batch.clone(), header.producer_id >= 0);
         let (partition, mut agreement) = (Arc::clone(self), self.agreement.subscribe());
         let outcome = async move {
             let mirrored = async {
-                let written = written.await.unwrap_or_else(|_| Err(incomplete()));
-                partition.await_mirror(&header, written, known_end).await
+                match written.await.unwrap_or_else(|_| Err(incomplete())) {
+                    Ok(response) if is_sequence_error(response.error_code) => {
+                        partition.find_original(batch).await
+                    }
+                    written => partition.await_mirror(&header, written, known_end).await,
+                }
             };
             let abandoned = async { drop(agreement.wait_for(|a| a.is_abandoned).await) };
             tokio::select! {
@@ -237,6 +263,41 @@ impl LinkedPartition {
         self.track(Box::pin(outcome), reply);
     }
 
+    fn timed_out(&self, cause: &dyn std::fmt::Display) -> PartitionError {
+        rejection(ErrorCode::RequestTimedOut, format!("link {:?}: {cause}", self.client.name))
+    }
+
+    /// Decides from the mirror whether a batch that the source found out of order is a retry.
+    ///
+    /// A restarted Kafka broker remembers only each producer's last batch. Its error must not reach
+    /// the client for a stored batch, which the client would then send again in a new epoch.
+    async fn find_original(&self, batch: Bytes) -> Outcome {
+        let mut agreement = self.agreement.subscribe();
+        let caught_up = async {
+            let end = self.source_log_end().await;
+            drop(agreement.wait_for(|a| a.end >= Some(end)).await);
+        };
+        if timeout(MIRROR_TIMEOUT, caught_up).await.is_err() {
+            return Err(self.timed_out(&"the mirror has not caught up"));
+        }
+        let options = AppendOptions::new(Acks::All).in_epoch(self.epoch).duplicate_only();
+        self.handle.append(batch, options).await.map_err(fenced_to_not_leader)
+    }
+
+    /// Returns the source's log end offset, which includes writes whose outcome is unknown.
+    pub(crate) async fn source_log_end(&self) -> i64 {
+        let (source, remote) = (&self.client.source, &self.remote);
+        loop {
+            if let Ok(leader) = source.leader(remote).await {
+                match source.offset(remote, leader, Bound::LogEnd).await {
+                    Ok(end) => return end,
+                    Err(_) => source.forget_leader(remote),
+                }
+            }
+            sleep(RETRY_BACKOFF).await;
+        }
+    }
+
     /// Waits until the local log has a forwarded batch.
     async fn await_mirror(
         &self,
@@ -245,10 +306,7 @@ impl LinkedPartition {
         known_end: i64,
     ) -> Outcome {
         let link = &self.client.name;
-        let timed_out = |cause: &dyn std::fmt::Display| {
-            rejection(ErrorCode::RequestTimedOut, format!("link {link:?}: {cause}"))
-        };
-        let response = written.map_err(|error| timed_out(&error))?;
+        let response = written.map_err(|error| self.timed_out(&error))?;
         let code = error_code(response.error_code);
         if code != ErrorCode::None {
             let detail = response.error_message.map_or(String::new(), |text| format!(" ({text})"));
@@ -273,7 +331,9 @@ impl LinkedPartition {
                 log_start_offset: self.handle.offsets().log_start,
                 epoch: self.epoch,
             }),
-            false => Err(timed_out(&"the source has the batch, but the mirror has not caught up")),
+            false => {
+                Err(self.timed_out(&"the source has the batch, but the mirror has not caught up"))
+            }
         }
     }
 

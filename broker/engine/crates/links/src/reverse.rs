@@ -126,7 +126,7 @@ async fn verify(
     let local = single(read(partition, disk, end - 1, 1).await?)?.0;
     let leader = client.source.leader(remote).await?;
     let (data, _) =
-        client.fetchers.fetch(remote, leader, end - 1).await.map_err(|_| incomplete())??;
+        client.fetchers.fetch(remote, leader, end - 1, true).await.map_err(|_| incomplete())??;
     if data.error_code == headrace_wire::ErrorCode::OffsetOutOfRange.code() {
         // The source's retention has removed it.
         return Ok(());

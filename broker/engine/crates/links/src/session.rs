@@ -16,7 +16,6 @@ use uuid::Uuid;
 use crate::error::{LinkError, Result};
 use crate::partition::{rejection, Agreement, LinkedPartition, Route};
 use crate::reporter::Reporter;
-use crate::source::Bound;
 use crate::{local, mirror, reverse};
 
 /// How long a change of owner may hold writes before it is canceled.
@@ -237,13 +236,7 @@ impl Session {
         self.await_writes().await;
         loop {
             let mirrored = handle.offsets().high_watermark;
-            // The log end includes forwarded writes whose outcome is unknown.
-            let end = retry(|| async {
-                let leader = client.source.leader(remote).await?;
-                let end = client.source.offset(remote, leader, Bound::LogEnd).await;
-                end.inspect_err(|_| client.source.forget_leader(remote))
-            });
-            let end = end.await;
+            let end = self.partition.source_log_end().await;
             if end < mirrored {
                 // Either this broker is out of date, or the mirror will report a truncation.
                 client.source.forget_leader(remote);

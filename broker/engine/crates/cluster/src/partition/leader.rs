@@ -176,6 +176,9 @@ impl Leader {
             epoch: self.epoch,
         };
         match self.check_producer(&header, &batch, &options, status) {
+            Ok(ProducerCheck::New) if options.must_be_duplicate => {
+                return drop(reply.send(Err(PartitionError::OutOfOrderSequence)));
+            }
             Ok(ProducerCheck::New) => {}
             Ok(ProducerCheck::Duplicate { base_offset, end_offset }) => {
                 let appended = Appended { base_offset, ..appended };
@@ -577,6 +580,18 @@ mod tests {
             assert_eq!(response.try_recv().expect("completed").expect("appended").base_offset, 100);
         }
         assert_eq!(leader.queued.len(), 1, "appended once");
+    }
+
+    #[test]
+    fn duplicate_only_append_never_extends_the_log() {
+        let (mut leader, options) = (leader(), AppendOptions::new(Acks::All).duplicate_only());
+        append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
+        for new in [batch(7, 1), batch(8, 0), batch(-1, -1)] {
+            let (reply, mut response) = oneshot::channel();
+            leader.append(new, options, &CONFIG, &status(), reply);
+            assert_eq!(response.try_recv(), Ok(Err(PartitionError::OutOfOrderSequence)));
+        }
+        assert_eq!(leader.next_offset(), 101);
     }
 
     #[test]

@@ -28,6 +28,8 @@ pub struct AppendOptions {
     /// Another cluster has accepted the batch, so its producer and timestamps are not checked or
     /// changed.
     pub is_mirrored: bool,
+    /// Succeeds only if the log already has the batch. A new batch is out of order.
+    pub must_be_duplicate: bool,
 }
 
 /// Additional inputs for validating a batch that has a producer ID.
@@ -52,6 +54,7 @@ impl AppendOptions {
             expected_end: None,
             producer,
             is_mirrored: false,
+            must_be_duplicate: false,
         }
     }
 
@@ -70,6 +73,11 @@ impl AppendOptions {
     #[must_use]
     pub const fn mirrored(self) -> Self {
         AppendOptions { is_mirrored: true, ..self }
+    }
+
+    #[must_use]
+    pub const fn duplicate_only(self) -> Self {
+        AppendOptions { must_be_duplicate: true, ..self }
     }
 
     #[must_use]
