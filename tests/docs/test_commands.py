@@ -365,7 +365,8 @@ def test_skipped_blocks_are_tested_elsewhere() -> None:
 
 def commands_of(program: str) -> list[list[str]]:
     """Return the arguments of each call to `program` in the skipped blocks."""
-    lines = [line for b in BLOCKS if b.skip_key() is not None for line in b.commands.splitlines()]
+    scripts = [b.commands.replace("\\\n", "") for b in BLOCKS if b.skip_key() is not None]
+    lines = [line for script in scripts for line in script.splitlines()]
     words = [shlex.split(line, comments=True) for line in lines]
     return [argv[1:] for argv in words if argv[:1] == [program]]
 
