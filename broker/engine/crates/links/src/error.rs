@@ -1,5 +1,8 @@
 //! Failures of a link. Their messages never contain credentials.
 
+use std::future::Future;
+use std::time::Duration;
+
 use headrace_cluster::PartitionError;
 use headrace_wire::ErrorCode;
 
@@ -53,4 +56,15 @@ pub(crate) fn single<T>(items: impl IntoIterator<Item = T>) -> Result<T> {
 
 pub(crate) fn incomplete() -> LinkError {
     LinkError::Unknown("the source's response is incomplete".to_owned())
+}
+
+/// Repeats an attempt until it succeeds.
+pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> T {
+    const BACKOFF: Duration = Duration::from_millis(100);
+    loop {
+        match attempt().await {
+            Ok(value) => return value,
+            Err(_) => tokio::time::sleep(BACKOFF).await,
+        }
+    }
 }

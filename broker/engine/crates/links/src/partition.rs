@@ -10,11 +10,11 @@ use headrace_cluster::{Acks, AppendOptions, Appended, BoxFuture, PartitionError,
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
-use tokio::time::{sleep, timeout, Instant};
+use tokio::time::{timeout, Instant};
 
 use crate::client::LinkClient;
 use crate::direct_writers::DirectWriters;
-use crate::error::{error_code, incomplete, LinkError};
+use crate::error::{error_code, incomplete, retry, LinkError};
 use crate::lock;
 use crate::source::{Bound, Remote};
 use crate::writer::Written;
@@ -22,7 +22,6 @@ use crate::writer::Written;
 const MAX_HELD: usize = 1024;
 /// How long a write that the source has acknowledged waits for the mirror.
 const MIRROR_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY_BACKOFF: Duration = Duration::from_millis(100);
 /// How long after a forwarded write the partition expects more.
 const FORWARDING_WINDOW: Duration = Duration::from_secs(60);
 
@@ -287,15 +286,12 @@ impl LinkedPartition {
     /// Returns the source's log end offset, which includes writes whose outcome is unknown.
     pub(crate) async fn source_log_end(&self) -> i64 {
         let (source, remote) = (&self.client.source, &self.remote);
-        loop {
-            if let Ok(leader) = source.leader(remote).await {
-                match source.offset(remote, leader, Bound::LogEnd).await {
-                    Ok(end) => return end,
-                    Err(_) => source.forget_leader(remote),
-                }
-            }
-            sleep(RETRY_BACKOFF).await;
-        }
+        let attempt = || async {
+            let leader = source.leader(remote).await?;
+            let end = source.offset(remote, leader, Bound::LogEnd).await;
+            end.inspect_err(|_| source.forget_leader(remote))
+        };
+        retry(attempt).await
     }
 
     /// Waits until the local log has a forwarded batch.

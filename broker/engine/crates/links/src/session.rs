@@ -13,7 +13,7 @@ use headrace_wire::ErrorCode;
 use tokio::time::{sleep, sleep_until, Instant};
 use uuid::Uuid;
 
-use crate::error::{LinkError, Result};
+use crate::error::{retry, LinkError, Result};
 use crate::partition::{rejection, Agreement, LinkedPartition, Route};
 use crate::reporter::Reporter;
 use crate::{local, mirror, reverse};
@@ -282,14 +282,5 @@ impl Session {
             }
         }
         Ok(end)
-    }
-}
-
-async fn retry<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> T {
-    loop {
-        match attempt().await {
-            Ok(value) => return value,
-            Err(_) => sleep(MIN_BACKOFF * 5).await,
-        }
     }
 }
