@@ -15,6 +15,7 @@ use headrace_cluster::{
 use headrace_env::sim::SimDisk;
 use headrace_env::{Clock, Env};
 use headrace_wire::records::BatchBuilder;
+use tokio::net::TcpListener;
 
 const ALL: AppendOptions = AppendOptions::new(Acks::All);
 
@@ -123,6 +124,23 @@ async fn cluster_recovers_through_seeds_after_all_addresses_change() {
     cluster.ready().await;
     assert_eq!(cluster.append(group, idempotent_batch(1, 0, 1)).await.base_offset, 1);
     cluster.caught_up(group).await;
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn moved_node_rejoins_although_connections_to_its_old_address_fail_later() {
+    let mut cluster = Cluster::started(3).await;
+    cluster.stop(2).await;
+    // The old address accepts both peers' links and never responds.
+    let old = TcpListener::bind(("127.0.0.1", cluster.seeds[2].port)).await.expect("is free");
+    let stalled = [old.accept().await.expect("a link"), old.accept().await.expect("a link")];
+    let seen_alive = |c: &Cluster| [0, 1].map(|index| c.node(index).is_alive(2));
+    cluster.until("the node to be down", |c| (seen_alive(c) == [false; 2]).then_some(())).await;
+    cluster.seeds[2] = local(free_port());
+    cluster.start(2);
+    cluster.until("the node to connect", |c| (seen_alive(c) == [true; 2]).then_some(())).await;
+    drop((old, stalled));
+    cluster.ready().await;
     cluster.stop_all().await;
 }
 

@@ -34,9 +34,8 @@ impl LinkHost for Inner {
         self.node_address(node)
     }
 
-    fn unreachable(&self, node: NodeId, reason: io::ErrorKind) {
-        // The peer may have moved, so fall back to its registered address.
-        self.addresses.forget(node);
+    fn unreachable(&self, node: NodeId, address: Option<&HostPort>, reason: io::ErrorKind) {
+        self.addresses.record_failure(node, address);
         if reason == io::ErrorKind::ConnectionRefused {
             self.liveness.record_refused(node);
         }

@@ -38,8 +38,8 @@ const OVERSIZE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 pub(crate) trait LinkHost: Send + Sync + 'static {
     fn hello(&self) -> Hello;
     fn address(&self, node: NodeId) -> Option<HostPort>;
-    /// Called when the link to `node` breaks or cannot be opened.
-    fn unreachable(&self, node: NodeId, reason: io::ErrorKind);
+    /// Called when the link to `node` at `address` breaks or cannot be opened.
+    fn unreachable(&self, node: NodeId, address: Option<&HostPort>, reason: io::ErrorKind);
 }
 
 #[derive(Debug)]
@@ -183,15 +183,15 @@ impl Link {
             let Some(host) = self.host.upgrade() else { return };
             let (address, hello) = (host.address(self.node), host.hello());
             drop(host);
-            let outcome = match address {
-                Some(address) => self.serve(&address, &hello, &mut backoff, &mut failures).await,
+            let outcome = match &address {
+                Some(address) => self.serve(address, &hello, &mut backoff, &mut failures).await,
                 None => Err(io::Error::new(io::ErrorKind::NotFound, "unknown node address")),
             };
             let Err(error) = outcome else { return };
             failures.record(self.node, &error);
             self.drop_queued();
             if let Some(host) = self.host.upgrade() {
-                host.unreachable(self.node, error.kind());
+                host.unreachable(self.node, address.as_ref(), error.kind());
             }
             tokio::time::sleep(backoff).await;
             backoff = (backoff * 2).min(MAX_BACKOFF);
@@ -301,7 +301,7 @@ mod tests {
             Some(self.0.clone())
         }
 
-        fn unreachable(&self, node: NodeId, _reason: io::ErrorKind) {
+        fn unreachable(&self, node: NodeId, _: Option<&HostPort>, _: io::ErrorKind) {
             panic!("the link to {node} ended");
         }
     }
