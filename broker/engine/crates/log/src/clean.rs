@@ -1,10 +1,12 @@
 //! Log compaction, which keeps the latest record for each key. README.md lists the invariants.
 //!
 //! [`Store::take_clean`] starts a pass over the dirtiest log, [`CleanJob::run`] cleans one segment
-//! on any thread, and [`Store::clean_done`] installs it and returns the next step.
+//! on any thread, and [`Store::clean_done`] installs it and returns the next step. Each step first
+//! syncs the previous step's replacement, so a pass ends with a step that only syncs.
 
 use std::collections::{HashMap, VecDeque};
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +14,7 @@ use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::{retain, Record, RecordIter};
 
+use crate::log::Renamed;
 use crate::segment::{Segment, REWRITE_SUFFIX};
 use crate::types::{Cleanable, Compaction, LogMeta};
 use crate::{LogId, Store, StoreError};
@@ -38,6 +41,9 @@ pub struct CleanJob {
     /// End of the range to clean, exclusive.
     upto_offset: i64,
     latest: Option<HashMap<Bytes, i64>>,
+    /// The previous step's replacement.
+    renamed: Option<Renamed>,
+    poisoned: Arc<AtomicBool>,
     result: Option<Result<Option<Segment>, StoreError>>,
 }
 
@@ -55,16 +61,22 @@ impl CleanJob {
     }
 
     fn step(&mut self) -> Result<Option<Segment>, StoreError> {
+        let poisoned = self.poisoned.clone();
+        let poison = |_: &StoreError| poisoned.store(true, Ordering::Release);
+        if let Some(renamed) = self.renamed.take() {
+            renamed.sync(&*self.disk).inspect_err(poison)?;
+        }
+        let Some((segment, generation)) = self.pending.front().cloned() else { return Ok(None) };
         let latest = match self.latest.take() {
             Some(latest) => latest,
             None => self.build_offset_map()?,
         };
-        let outcome = match self.pending.front() {
-            Some((segment, _)) => self.rewrite(segment, &latest),
-            None => Ok(None),
-        };
+        let cleaned = self.rewrite(&segment, &latest)?;
         self.latest = Some(latest);
-        outcome
+        if cleaned.is_some() {
+            segment.remove_index_early(&*self.disk, generation).inspect_err(poison)?;
+        }
+        Ok(cleaned)
     }
 
     /// Maps each key to its latest offset. Lowers `upto_offset` if the map fills up.
@@ -201,6 +213,8 @@ impl Store {
                     from_offset: self.logs[&id].cleaned_before,
                     upto_offset: upto,
                     latest: None,
+                    renamed: None,
+                    poisoned: self.poisoned.clone(),
                     result: None,
                 };
                 best = Some((dirty_ratio, job));
@@ -255,9 +269,11 @@ impl Store {
     /// `Io` if the files cannot be swapped, which poisons the store.
     pub fn clean_done(&mut self, mut job: CleanJob) -> Result<Option<CleanJob>, StoreError> {
         self.cleaning = false;
-        self.check_usable()?;
-        let disk = self.disk.clone();
         let outcome = job.result.take().unwrap_or(Err(StoreError::Poisoned));
+        if self.is_poisoned() {
+            return Err(outcome.err().unwrap_or(StoreError::Poisoned));
+        }
+        let disk = self.disk.clone();
         let (Some(log), Some((old, generation))) =
             (self.logs.get_mut(&job.log_id), job.pending.pop_front())
         else {
@@ -267,7 +283,8 @@ impl Store {
             Ok(None) => {}
             Ok(Some(new)) => {
                 let replaced = log.replace(&*disk, &old, generation, new);
-                if !self.poison_on_io_error(replaced)? {
+                job.renamed = self.poison_on_io_error(replaced)?;
+                if job.renamed.is_none() {
                     return Ok(None);
                 }
             }
@@ -280,10 +297,9 @@ impl Store {
         if job.pending.is_empty() {
             let log = self.logs.get_mut(&job.log_id).expect("looked up above");
             log.cleaned_before = job.upto_offset;
-            return Ok(None);
         }
-        self.cleaning = true;
-        Ok(Some(job))
+        self.cleaning = !job.pending.is_empty() || job.renamed.is_some();
+        Ok(self.cleaning.then_some(job))
     }
 }
 

@@ -3,6 +3,7 @@
 //! Preconditions are asserted before the state's write lock is taken, so that a panic does not
 //! poison it.
 
+use std::io::ErrorKind;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock, Weak};
@@ -12,7 +13,7 @@ use headrace_env::{Disk, OpenMode};
 use headrace_wire::batch::{self, BatchHeader};
 
 use crate::reader::{LogReader, LogState, TailBatch};
-use crate::segment::{Header, Segment, TermStart};
+use crate::segment::{Header, Segment, SegmentState, TermStart};
 use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{clean, codec, damage};
 use crate::{LogId, StoreError};
@@ -467,7 +468,7 @@ impl Log {
         Ok(())
     }
 
-    /// Durably replaces a closed segment with its rewritten version. Returns false if the segment
+    /// Replaces a closed segment with its rewritten version. Returns `None` if the segment
     /// was truncated or removed in the meantime. Recovery accepts either file, provided the old
     /// index file is durably removed first.
     pub(crate) fn replace(
@@ -476,28 +477,28 @@ impl Log {
         old: &Arc<Segment>,
         generation: u64,
         new: Segment,
-    ) -> Result<bool, StoreError> {
+    ) -> Result<Option<Renamed>, StoreError> {
         let position =
             self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
         let position = position.filter(|_| old.generation() == generation);
         let Some(position) = position else {
             // A reset has already removed the file.
             let _ = disk.remove_file(&Segment::rewrite_path(&new.path));
-            return Ok(false);
+            return Ok(None);
         };
         old.remove_index(disk)?;
         let renamed = disk.rename(&Segment::rewrite_path(&new.path), &new.path);
         renamed.map_err(StoreError::io("rename", &new.path))?;
-        disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
-        new.write_index(disk, &new.body(), new.generation())?;
-        let next_index = new.next_index();
+        let (body, generation, next_index) = (new.body(), new.generation(), new.next_index());
+        let segment = Arc::new(new);
+        self.dirty = true;
         let mut state = self.write();
-        state.segments[position] = Arc::new(new);
+        state.segments[position] = segment.clone();
         // The tail cache must not serve records that were compacted away.
         while state.tail.front().is_some_and(|batch| batch.index < next_index) {
             state.tail.pop_front();
         }
-        Ok(true)
+        Ok(Some(Renamed { segment, body, generation }))
     }
 
     /// Durably records an upcoming truncation, if it removes any entries.
@@ -615,6 +616,27 @@ impl Log {
 
     pub(crate) fn metadata_file(&self, name: &'static str, content: Bytes) -> MetadataFile {
         MetadataFile::new(&self.dir, name, content)
+    }
+}
+
+/// A segment that has replaced another. Until it is synced, a power loss may restore the old file.
+#[must_use]
+pub(crate) struct Renamed {
+    segment: Arc<Segment>,
+    body: SegmentState,
+    generation: u64,
+}
+
+impl Renamed {
+    /// Syncs the directory, and only then writes the index, which does not match the old file.
+    pub(crate) fn sync(self, disk: &dyn Disk) -> Result<(), StoreError> {
+        let dir = self.segment.path.parent().expect("a segment has a parent directory");
+        match disk.sync_dir(dir) {
+            // The log was removed.
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+            Err(error) => Err(StoreError::io("sync", dir)(error)),
+            Ok(()) => self.segment.write_index(disk, &self.body, self.generation),
+        }
     }
 }
 

@@ -319,7 +319,8 @@ impl Store {
             }
             Ok(Outcome::Repaired(new)) => {
                 let replaced = log.replace(&*disk, &job.segment, job.generation, *new);
-                if self.poison_on_io_error(replaced)? {
+                if let Some(renamed) = self.poison_on_io_error(replaced)? {
+                    self.poison_on_io_error(renamed.sync(&*disk))?;
                     tracing::warn!(%topic_id, partition, %path, "corrupt segment repaired");
                 }
             }

@@ -63,7 +63,7 @@ pub struct Store {
     /// Whether a compaction pass is running.
     pub(crate) cleaning: bool,
     pub(crate) scrub: Scrub,
-    poisoned: Arc<AtomicBool>,
+    pub(crate) poisoned: Arc<AtomicBool>,
     /// Log ID, index and size of every cached batch, oldest first.
     tail: VecDeque<(LogId, u64, usize)>,
     tail_bytes: usize,

@@ -7,7 +7,8 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::OpenMode;
 use headrace_log::{
-    Cleanable, Compaction, HardState, LogConfig, LogEntry, LogMeta, Removable, Store, StoreConfig,
+    CleanJob, Cleanable, Compaction, HardState, LogConfig, LogEntry, LogMeta, Removable, Store,
+    StoreConfig,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::compression::Codec;
@@ -79,7 +80,7 @@ impl Log {
         self.round();
     }
 
-    /// Runs a full pass if one is due, and returns the number of steps.
+    /// Runs a full pass if one is due, and returns the number of segments that it covered.
     fn clean(&mut self, now_ms: i64, aborted: &[i64]) -> usize {
         let aborted: Vec<i64> = aborted.to_vec();
         let cleanable = Cleanable {
@@ -88,14 +89,19 @@ impl Log {
             replicated_offset: i64::MAX,
             is_aborted: Arc::new(move |header| aborted.contains(&header.base_offset)),
         };
-        let mut next = self.store.take_clean(now_ms, &|_| Some(cleanable.clone()));
-        let mut steps = 0;
-        while let Some(mut job) = next {
-            job.run();
-            next = self.store.clean_done(job).unwrap();
-            steps += 1;
-        }
-        steps
+        let first = self.store.take_clean(now_ms, &|_| Some(cleanable.clone()));
+        // The last step only syncs.
+        first.map_or(0, |job| self.finish_pass(job) - 1)
+    }
+
+    /// Returns the number of steps. The store's own thread must not sync in any of them.
+    fn finish_pass(&mut self, mut job: CleanJob) -> usize {
+        job.run();
+        let before = self.sim.disk.stats();
+        let next = self.store.clean_done(job).unwrap();
+        let after = self.sim.disk.stats();
+        assert_eq!((before.syncs, before.dir_syncs), (after.syncs, after.dir_syncs));
+        1 + next.map_or(0, |job| self.finish_pass(job))
     }
 
     /// Returns the offset, key and value of every record.
@@ -283,14 +289,75 @@ fn cleaned_segment_is_never_appended_to() {
         replicated_offset: i64::MAX,
         is_aborted: Arc::new(|_| false),
     };
-    let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
-    job.run();
-    assert!(log.store.clean_done(job).unwrap().is_none());
+    let job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
+    log.finish_pass(job);
     (log.next_index, log.next_offset) = (committed, 1);
     log.put_in_term(2, &[("a", None)]);
     log.close_segment();
     log.clean(5_000 + RETENTION_MS, &[]);
     assert_eq!(log.dump(), "1:a=-", "the tombstone gets its full retention time");
+}
+
+/// A header states that all earlier segments are clean, so replacements must be durable in order.
+#[test]
+fn power_loss_at_any_point_of_a_pass_revives_no_key() {
+    for (operation, seed) in (0..40).flat_map(|n| (0..8).map(move |seed| (n, seed))) {
+        let mut log = Log::new();
+        for record in [("a", Some("1")), ("b", Some("1")), ("a", None)] {
+            // Twice, so that every segment changes.
+            log.put(&[record, record]);
+            log.close_segment();
+        }
+        // Reopening writes the index files.
+        drop(std::mem::replace(&mut log.store, open(&SimEnv::new(2))));
+        log.store = open(&log.sim);
+        log.sim.disk.cut_power_after(operation);
+        let cleanable = Cleanable {
+            upto_index: 3,
+            upto_offset: 6,
+            replicated_offset: i64::MAX,
+            is_aborted: Arc::new(|_| false),
+        };
+        let mut next = log.store.take_clean(5_000, &|_| Some(cleanable.clone()));
+        while let Some(mut job) = next {
+            job.run();
+            next = log.store.clean_done(job).unwrap_or_default();
+        }
+        let is_complete = !log.sim.disk.power_is_off();
+        assert!(is_complete || operation < 39, "the pass has more operations");
+        drop(std::mem::replace(&mut log.store, open(&SimEnv::new(2))));
+        log.sim.disk.crash(&*SimEnv::new(seed).random);
+        log.sim.disk.heal();
+        log.store = open(&log.sim);
+        assert!(!is_complete || log.dump() == "3:b=1 5:a=-", "a finished pass is durable");
+        for now_ms in [6_000, 6_000 + RETENTION_MS] {
+            log.put(&[("b", Some("2"))]);
+            log.close_segment();
+            log.clean(now_ms, &[]);
+        }
+        assert_eq!(log.dump(), "7:b=2", "operation {operation}, seed {seed}");
+    }
+}
+
+#[test]
+fn failed_directory_sync_of_a_pass_poisons_the_store() {
+    let mut log = Log::new();
+    log.put(&[("a", Some("1")), ("a", Some("2"))]);
+    log.close_segment();
+    let cleanable = Cleanable {
+        upto_index: 1,
+        upto_offset: 2,
+        replicated_offset: i64::MAX,
+        is_aborted: Arc::new(|_| false),
+    };
+    let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
+    job.run();
+    let mut last = log.store.clean_done(job).unwrap().expect("a step that syncs");
+    let dir = Path::new("/data/shard-0/groups/0000000000000007");
+    log.sim.disk.fail_dir_sync(dir, std::io::ErrorKind::Other);
+    last.run();
+    let error = log.store.clean_done(last).unwrap_err().to_string();
+    assert!(log.store.is_poisoned() && error.contains("0000000000000007"), "{error}");
 }
 
 #[test]

@@ -197,7 +197,8 @@ struct Run {
     reset: Vec<u64>,
     staged: BTreeMap<u64, Staged>,
     job: Option<CheckpointJob>,
-    clean: Option<CleanJob>,
+    /// A compaction step, and whether it has run.
+    clean: Option<(CleanJob, bool)>,
     /// The clock passed to compaction.
     now_ms: i64,
     /// Commit index per log. Committed entries are never truncated and may be compacted.
@@ -375,14 +376,16 @@ impl Run {
     /// Advances the clock and runs one compaction step.
     fn clean(&mut self) -> bool {
         self.now_ms += 50;
-        if let Some(mut job) = self.clean.take() {
-            if below(&self.sim.random, 3) > 0 {
+        if let Some((mut job, has_run)) = self.clean.take() {
+            if !has_run {
                 job.run();
-                let next = self.store().clean_done(job);
-                return next.map(|next| self.clean = next).is_ok();
             }
-            self.clean = Some(job);
-            return true;
+            if below(&self.sim.random, 3) > 0 {
+                let next = self.store().clean_done(job);
+                return next.map(|next| self.clean = next.map(|job| (job, false))).is_ok();
+            }
+            self.clean = Some((job, true));
+            return !self.store().is_poisoned();
         }
         let (now_ms, committed) = (self.now_ms, self.committed.clone());
         let bounds = |id: u64| {
@@ -393,7 +396,7 @@ impl Run {
                 is_aborted: std::sync::Arc::new(|_| false),
             })
         };
-        self.clean = self.store().take_clean(now_ms, &bounds);
+        self.clean = self.store().take_clean(now_ms, &bounds).map(|job| (job, false));
         true
     }
 

@@ -478,6 +478,25 @@ impl Segment {
     /// Durably removes the index file and stops checkpoints in flight from recreating it.
     pub(crate) fn remove_index(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         self.invalidate();
+        self.unlink_index(disk)
+    }
+
+    /// Durably removes the index file unless `generation` is outdated. A later
+    /// [`Segment::remove_index`] then needs no sync, unless a checkpoint has recreated the file.
+    pub(crate) fn remove_index_early(
+        &self,
+        disk: &dyn Disk,
+        generation: u64,
+    ) -> Result<(), StoreError> {
+        // Held during the sync, so that a missing file always means a durable removal.
+        let _guard = self.index_lock.lock().expect("lock poisoned");
+        if generation != self.generation() {
+            return Ok(());
+        }
+        self.unlink_index(disk)
+    }
+
+    fn unlink_index(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let index_file = Self::index_path(&self.path);
         if disk.exists(&index_file) {
             disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
