@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 from headrace.cli.clients.config import CA_HINT, client_settings, requires_tls
 from headrace.cli.errors import FAILED, REJECTED, CliError
 from headrace.cli.options import dev_cluster, local_node_settings
+from headrace.cli.output import note
 from headrace.words import split_list
 
 if TYPE_CHECKING:
@@ -158,6 +159,10 @@ class AdminApi:
             address = USERINFO.sub(r"\1", endpoint)
             try:
                 response = self._send(endpoint, method, path, **options)
+            except KeyboardInterrupt:
+                if method != "GET":
+                    note(f"warning: {address}{path}: the request may still be applied")
+                raise
             except (self._httpx.HTTPError, self._httpx.InvalidURL) as error:
                 if method != "GET" and isinstance(error, self._httpx.ReadTimeout):
                     raise CliError(
