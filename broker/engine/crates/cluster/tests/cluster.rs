@@ -131,15 +131,12 @@ async fn cluster_recovers_through_seeds_after_all_addresses_change() {
 async fn moved_node_rejoins_although_connections_to_its_old_address_fail_later() {
     let mut cluster = Cluster::started(3).await;
     cluster.stop(2).await;
-    // The old address accepts both peers' links and never responds.
+    // Both peers connect to the old address, and time out after the node has announced a new one.
     let old = TcpListener::bind(("127.0.0.1", cluster.seeds[2].port)).await.expect("is free");
-    let stalled = [old.accept().await.expect("a link"), old.accept().await.expect("a link")];
-    let seen_alive = |c: &Cluster| [0, 1].map(|index| c.node(index).is_alive(2));
-    cluster.until("the node to be down", |c| (seen_alive(c) == [false; 2]).then_some(())).await;
+    let _stalled = [old.accept().await.expect("a link"), old.accept().await.expect("a link")];
+    drop(old);
     cluster.seeds[2] = local(free_port());
     cluster.start(2);
-    cluster.until("the node to connect", |c| (seen_alive(c) == [true; 2]).then_some(())).await;
-    drop((old, stalled));
     cluster.ready().await;
     cluster.stop_all().await;
 }
