@@ -24,9 +24,7 @@ PACKAGED := $(shell git ls-files -co --exclude-standard broker packaging require
 	tools/conda-packages docs mkdocs.yml pyproject.toml CHANGELOG.md LICENSE README.md 2>/dev/null)
 # Compile at low priority so that nodes under test are not starved of CPU.
 CARGO := nice cargo
-# Always select the same packages: Cargo resolves dependency features from the selection, and a
-# different selection triggers a full rebuild.
-CARGO_SELECTION := --workspace --bench instructions
+CARGO_TEST := RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests cargo test --release --locked --workspace
 heading = @printf '\n== %s\n' "$(1)"
 
 ##@ Local cluster
@@ -57,9 +55,11 @@ setup: ## install the build dependencies
 
 build: setup ## compile the engine into the Python package
 	$(call heading,engine (the first build takes about 10 minutes on two cores))
-	cd $(ENGINE) && $(CARGO) build --release --locked $(CARGO_SELECTION) --lib
+	cd $(ENGINE) && $(CARGO) build --release --locked --package headrace-pybridge
 	@cmp -s $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so || \
 		install -m 0755 $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so
+	@# Otherwise, every process compiles its imports again where PYTHONDONTWRITEBYTECODE is set.
+	@$(PY) -m compileall -q broker/headrace
 
 dev: build ## start three local broker processes in build/dev (stop with: headrace dev down)
 	$(PY) -m headrace dev up --nodes 3 --dir build/dev
@@ -89,9 +89,9 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 ##@ Tests and benchmarks
 .PHONY: test test-long test-tools tidy test-rust test-python test-hosts test-kube compat sim fuzz flames
 .PHONY: bench bench-proxy bench-console bench-transforms bench-mirror
-# test-python is mostly idle, so the Rust checks run in parallel with it.
+# The first parts of test-python leave a core idle, so the other checks run in parallel with it.
 test: build test-tools docs ## run the checks required before merging (see also test-hosts)
-	@$(MAKE) --no-print-directory -j2 --output-sync=line -o docs test-python tidy test-rust
+	@$(MAKE) --no-print-directory -j2 --output-sync=line -o docs test-python test-rust tidy
 
 test-tools: setup
 	@tools/setup test
@@ -118,7 +118,7 @@ tidy: build test-tools ## check formatting, lints, types and repository conventi
 
 test-rust: build test-tools ## run cargo tests, the default simulation seeds and instruction counts
 	$(call heading,cargo test)
-	cd $(ENGINE) && $(CARGO) test --release --locked --workspace
+	cd $(ENGINE) && $(CARGO_TEST)
 	$(call heading,instructions)
 	$(PY) bench/instructions.py
 
@@ -151,7 +151,7 @@ test-long: build ## run long fault tests, randomized tests with a fresh seed and
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
 	printf '\n== %s\n' "$$rerun"; \
 	{ $(PY) -m pytest tests -m 'long or random' && cd $(ENGINE) && \
-		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 cargo test --release --locked --workspace; } || \
+		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 $(CARGO_TEST); } || \
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
 	@$(MAKE) --no-print-directory fuzz
 
@@ -164,7 +164,7 @@ compat: build ## download third-party client test suites and run them against He
 	$(PY) tests/clients/compat/run.py --oracle
 
 sim: setup ## run the deterministic simulation; HEADRACE_SIM_SEEDS=N for more seeds
-	cd $(ENGINE) && $(CARGO) test --release --locked --workspace --test seeds
+	cd $(ENGINE) && $(CARGO_TEST) --test seeds
 
 bench: build ## compare Headrace with Apache Kafka under the same load
 	@tools/setup test

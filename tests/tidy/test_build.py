@@ -1,0 +1,18 @@
+"""`make build` and `make test` must be able to share their compiled crates."""
+
+import subprocess
+from pathlib import Path
+
+ENGINE = Path(__file__).parents[2] / "broker/engine"
+
+
+def crates_with_features(*selection):
+    command = ["cargo", "tree", "--locked", "--prefix", "none", "--format", "{p} [{f}]"]
+    output = subprocess.check_output([*command, *selection], cwd=ENGINE, text=True)
+    return {line.removesuffix(" (*)") for line in output.splitlines()}
+
+
+def test_test_dependencies_enable_no_further_features():
+    """Otherwise the engine compiles twice. Enable the features in crates/pybridge/Cargo.toml."""
+    built = crates_with_features("--package", "headrace-pybridge", "--edges", "no-dev")
+    assert built - crates_with_features("--workspace") == set()
