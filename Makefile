@@ -24,7 +24,9 @@ PACKAGED := $(shell git ls-files -co --exclude-standard broker packaging require
 	tools/conda-packages docs mkdocs.yml pyproject.toml CHANGELOG.md LICENSE README.md 2>/dev/null)
 # Compile at low priority so that nodes under test are not starved of CPU.
 CARGO := nice cargo
-CARGO_TEST := RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests cargo test --release --locked --workspace
+# Without MAKEFLAGS, rustdoc does not warn about a jobserver that it cannot reach.
+CARGO_TEST := MAKEFLAGS= RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests \
+	cargo test --release --locked --workspace
 heading = @printf '\n== %s\n' "$(1)"
 
 ##@ Local cluster
@@ -54,7 +56,7 @@ setup: ## install the build dependencies
 	@tools/setup build
 
 build: setup ## compile the engine into the Python package
-	$(call heading,engine (the first build takes about 10 minutes on two cores))
+	$(call heading,engine (the first build takes 10 to 16 minutes on two cores))
 	cd $(ENGINE) && $(CARGO) build --release --locked --package headrace-pybridge
 	@cmp -s $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so || \
 		install -m 0755 $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so
