@@ -322,6 +322,6 @@ async fn only_a_permission_error_is_ignored_when_syncing_the_parent_directory() 
     for kind in [PermissionDenied, ReadOnlyFilesystem, InvalidInput, Unsupported] {
         let node = start("/srv/a/data", "/srv/a", kind).expect("starts");
         node.wait_ready(common::WAIT).await.expect("gets ready");
-        node.shutdown().await;
+        common::shut_down(node).await;
     }
 }

@@ -103,7 +103,7 @@ impl Cluster {
 
     pub async fn stop(&mut self, index: usize) {
         if let Some(node) = self.nodes[index].take() {
-            node.shutdown().await;
+            shut_down(node).await;
         }
     }
 
@@ -205,6 +205,17 @@ impl Cluster {
             watermarks.windows(2).all(|pair| pair[0] == pair[1]).then_some(())
         })
         .await;
+    }
+}
+
+/// Stops a node and waits until its port is free. The listener closes on another thread.
+pub async fn shut_down(node: Node) {
+    let (address, deadline) = (node.rpc_address(), Instant::now() + WAIT);
+    node.shutdown().await;
+    drop(node);
+    while std::net::TcpListener::bind(address).is_err() {
+        assert!(Instant::now() < deadline, "{address} is still in use");
+        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

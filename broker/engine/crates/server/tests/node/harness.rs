@@ -143,6 +143,15 @@ impl TestBroker {
     pub async fn restart(self) -> TestBroker {
         self.server.shutdown().await;
         self.node.shutdown().await;
+        // The listeners close on other threads.
+        let closed = async {
+            for address in [self.node.rpc_address(), self.address] {
+                while std::net::TcpListener::bind(address).is_err() {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+            }
+        };
+        tokio::time::timeout(TIMEOUT, closed).await.expect("the ports are free");
         Self::launch(self.configs, self.env, self.dir).await
     }
 
