@@ -4,9 +4,9 @@ use std::net::TcpListener;
 use std::sync::atomic::{AtomicU16, Ordering};
 
 /// Below the ephemeral range, so that an outgoing connection cannot take a stopped node's port.
-/// Also below the ports of `headrace dev`.
-const FIRST: u16 = 10_000;
-const COUNT: u16 = 9_000;
+/// Also below the ports of `headrace dev` and of the Python tests, which run at the same time.
+const FIRST: u16 = 4_000;
+const COUNT: u16 = 4_000;
 
 /// Returns an unused port on 127.0.0.1, a different one on each call.
 pub fn free_port() -> u16 {
