@@ -144,6 +144,11 @@ impl Log {
     }
 }
 
+fn cleanable_upto(upto_index: u64, upto_offset: i64) -> Cleanable {
+    let is_aborted = Arc::new(|_: &BatchHeader| false);
+    Cleanable { upto_index, upto_offset, replicated_offset: i64::MAX, is_aborted }
+}
+
 fn batch(mut builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> Bytes {
     for (timestamp, (key, value)) in (1_000..).zip(records) {
         let key = (!key.is_empty()).then_some(key.as_bytes());
@@ -283,12 +288,7 @@ fn cleaned_segment_is_never_appended_to() {
     log.close_segment();
     log.put(&[("x", Some("1"))]);
     let committed = log.next_index - 1;
-    let cleanable = Cleanable {
-        upto_index: committed - 1,
-        upto_offset: 1,
-        replicated_offset: i64::MAX,
-        is_aborted: Arc::new(|_| false),
-    };
+    let cleanable = cleanable_upto(committed - 1, 1);
     let job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
     log.finish_pass(job);
     (log.next_index, log.next_offset) = (committed, 1);
@@ -312,12 +312,7 @@ fn power_loss_at_any_point_of_a_pass_revives_no_key() {
         drop(std::mem::replace(&mut log.store, open(&SimEnv::new(2))));
         log.store = open(&log.sim);
         log.sim.disk.cut_power_after(operation);
-        let cleanable = Cleanable {
-            upto_index: 3,
-            upto_offset: 6,
-            replicated_offset: i64::MAX,
-            is_aborted: Arc::new(|_| false),
-        };
+        let cleanable = cleanable_upto(3, 6);
         let mut next = log.store.take_clean(5_000, &|_| Some(cleanable.clone()));
         while let Some(mut job) = next {
             job.run();
@@ -344,12 +339,7 @@ fn failed_directory_sync_of_a_pass_poisons_the_store() {
     let mut log = Log::new();
     log.put(&[("a", Some("1")), ("a", Some("2"))]);
     log.close_segment();
-    let cleanable = Cleanable {
-        upto_index: 1,
-        upto_offset: 2,
-        replicated_offset: i64::MAX,
-        is_aborted: Arc::new(|_| false),
-    };
+    let cleanable = cleanable_upto(1, 2);
     let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
     job.run();
     let mut last = log.store.clean_done(job).unwrap().expect("a step that syncs");
@@ -366,12 +356,7 @@ fn pass_is_aborted_after_log_reset() {
     log.put(&[("a", Some("1"))]);
     log.put(&[("a", Some("2"))]);
     log.close_segment();
-    let cleanable = Cleanable {
-        upto_index: 2,
-        upto_offset: 2,
-        replicated_offset: i64::MAX,
-        is_aborted: Arc::new(|_| false),
-    };
+    let cleanable = cleanable_upto(2, 2);
     let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
     job.run();
     let hard = HardState { term: 2, ..HardState::default() };
