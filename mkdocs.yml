@@ -91,3 +91,4 @@ nav:
           - decisions/0014-simulating-whole-nodes.md
           - decisions/0015-one-coordinator-host.md
           - decisions/0016-links-forward-writes.md
+          - decisions/0017-truncation-is-journaled-first.md

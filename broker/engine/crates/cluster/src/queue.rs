@@ -6,6 +6,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Instant;
@@ -22,6 +23,7 @@ pub(crate) enum TrySendError<T> {
 
 struct State<T> {
     waiting: VecDeque<T>,
+    urgent: VecDeque<T>,
     receiver_parked: bool,
     /// Set instead of `receiver_parked` if the receiver is a simulated thread.
     receiver_task: Option<Waker>,
@@ -33,6 +35,8 @@ struct State<T> {
 struct Shared<T> {
     max: usize,
     state: Mutex<State<T>>,
+    /// Whether `urgent` has items, so that the receiver can check without locking.
+    has_urgent: AtomicBool,
     not_empty: Condvar,
     not_full: Condvar,
 }
@@ -47,6 +51,7 @@ impl<T> Shared<T> {
 pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
     let state = State {
         waiting: VecDeque::new(),
+        urgent: VecDeque::new(),
         receiver_parked: false,
         receiver_task: None,
         parked_senders: 0,
@@ -56,6 +61,7 @@ pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
     let shared = Shared {
         max,
         state: Mutex::new(state),
+        has_urgent: AtomicBool::new(false),
         not_empty: Condvar::new(),
         not_full: Condvar::new(),
     };
@@ -123,6 +129,19 @@ impl<T> Sender<T> {
         Ok(())
     }
 
+    /// Queues `item` ahead of ordinary items, even if the queue is full. The caller bounds the
+    /// number of such items. Fails if the receiver was dropped.
+    pub fn send_urgent(&self, item: T) -> Result<(), T> {
+        let mut state = self.0.state();
+        if state.closed {
+            return Err(item);
+        }
+        state.urgent.push_back(item);
+        self.0.has_urgent.store(true, Ordering::Relaxed);
+        self.wake_receiver(state);
+        Ok(())
+    }
+
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
         state.waiting.push_back(item);
         self.wake_receiver(state);
@@ -149,7 +168,7 @@ impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
         let mut state = self.shared.state();
         state.closed = true;
-        let dropped = std::mem::take(&mut state.waiting);
+        let dropped = (std::mem::take(&mut state.waiting), std::mem::take(&mut state.urgent));
         drop(state);
         self.shared.not_full.notify_all();
         drop(dropped);
@@ -159,7 +178,7 @@ impl<T> Drop for Receiver<T> {
 impl<T> Receiver<T> {
     /// Returns the next item without blocking.
     pub fn try_recv(&mut self) -> Option<T> {
-        if self.buffered.is_empty() {
+        if self.buffered.is_empty() || self.shared.has_urgent.load(Ordering::Relaxed) {
             self.take(self.shared.clone().state());
         }
         self.buffered.pop_front()
@@ -187,12 +206,12 @@ impl<T> Receiver<T> {
     }
 
     fn wait(&mut self, deadline: Option<Instant>) -> Option<T> {
-        if let Some(item) = self.buffered.pop_front() {
-            return Some(item);
+        if !self.buffered.is_empty() {
+            return self.try_recv();
         }
         let shared = self.shared.clone();
         let mut state = shared.state();
-        while state.waiting.is_empty() && state.senders > 0 {
+        while state.waiting.is_empty() && state.urgent.is_empty() && state.senders > 0 {
             state.receiver_parked = true;
             let remaining =
                 deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -211,7 +230,13 @@ impl<T> Receiver<T> {
     }
 
     fn take(&mut self, mut state: MutexGuard<'_, State<T>>) {
-        std::mem::swap(&mut state.waiting, &mut self.buffered);
+        if self.buffered.is_empty() {
+            std::mem::swap(&mut state.waiting, &mut self.buffered);
+        }
+        while let Some(item) = state.urgent.pop_back() {
+            self.buffered.push_front(item);
+        }
+        self.shared.has_urgent.store(false, Ordering::Relaxed);
         let wake = state.parked_senders > 0;
         drop(state);
         if wake {
@@ -223,6 +248,18 @@ impl<T> Receiver<T> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn urgent_items_overtake_a_full_queue() {
+        let (sender, mut receiver) = queue(2);
+        [1, 2].into_iter().for_each(|item| sender.try_send(item).unwrap());
+        assert_eq!(receiver.try_recv(), Some(1));
+        [3, 4].into_iter().for_each(|item| sender.try_send(item).unwrap());
+        [8, 9].into_iter().for_each(|item| sender.send_urgent(item).unwrap());
+        drop(sender);
+        let received: Vec<i32> = std::iter::from_fn(|| receiver.wait(None)).collect();
+        assert_eq!(received, [8, 9, 2, 3, 4]);
+    }
     use std::time::Duration;
 
     #[test]

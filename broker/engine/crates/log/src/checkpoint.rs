@@ -60,9 +60,14 @@ impl CheckpointJob {
             }
             job.dirs.push(log.dir.clone());
             let dirty = |segment: &&Arc<Segment>| segment.take_dirty();
+            // An index must not describe a segment whose truncation is in progress.
+            let generation = |segment: &Segment| match log.truncating_to {
+                Some(_) => u64::MAX,
+                None => segment.generation(),
+            };
             log.with(|state| {
                 for segment in state.segments.iter().filter(dirty) {
-                    job.segments.push((segment.clone(), segment.body(), segment.generation()));
+                    job.segments.push((segment.clone(), segment.body(), generation(segment)));
                 }
             });
         }

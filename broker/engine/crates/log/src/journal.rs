@@ -64,6 +64,7 @@ pub(crate) struct JournalFile {
     allocated: u64,
     /// Whether the header is corrupt.
     pub(crate) is_damaged: bool,
+    unwritten_header: Option<Bytes>,
 }
 
 impl JournalFile {
@@ -81,14 +82,14 @@ impl JournalFile {
     fn new(path: PathBuf, file: Arc<dyn DiskFile>, allocated: u64) -> Self {
         let layout = Layout::NEWEST;
         let position = layout.first;
-        JournalFile { path, file, seq: 0, layout, position, allocated, is_damaged: false }
+        let (seq, is_damaged, unwritten_header) = (0, false, None);
+        JournalFile { path, file, seq, layout, position, allocated, is_damaged, unwritten_header }
     }
 
-    /// Creates an empty file and syncs its directory.
+    /// Creates an empty file. Its first round must sync the directory.
     pub(crate) fn create(disk: &dyn Disk, dir: &Path, name: &str) -> Result<Self, StoreError> {
         let path = dir.join(name);
         let file = disk.open(&path, OpenMode::Direct).map_err(StoreError::io("create", &path))?;
-        disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         Ok(JournalFile::new(path, file, 0))
     }
 
@@ -134,13 +135,12 @@ impl JournalFile {
         Some((layout, codec::counter(&mut head).ok()?))
     }
 
-    /// Makes a spare file active. The header becomes durable with the first round.
-    pub(crate) fn activate(&mut self, seq: u64) -> Result<(), StoreError> {
+    /// Makes a spare file active. The first round writes the header.
+    pub(crate) fn activate(&mut self, seq: u64) {
         self.seq = seq;
         self.layout = Layout::NEWEST;
         self.position = self.layout.first;
-        let write = self.file.write_all_at(&Self::header(seq), 0);
-        write.map_err(StoreError::io("write", &self.path))
+        self.unwritten_header = Some(Self::header(seq));
     }
 
     /// Durably clears the header so that the file can be recycled.
@@ -219,7 +219,8 @@ impl JournalFile {
         let padding = usize::try_from(self.position - end).expect("less than a block");
         parts.push(Bytes::from_static(&PADDING[..padding]));
         let (poisoned, first) = (poisoned.clone(), Prerequisites::default());
-        Round { file, path, position, parts, number, poisoned, first, sync_cost: None }
+        let header = self.unwritten_header.take();
+        Round { file, path, header, position, parts, number, poisoned, first, sync_cost: None }
     }
 
     /// Calls `apply` for each valid round, in order. With `skip_corrupt`, scans the rest of the
@@ -372,6 +373,8 @@ pub(crate) struct ReplaySummary {
 pub struct Round {
     file: Arc<dyn DiskFile>,
     path: PathBuf,
+    /// The file's header, if this is its first round.
+    header: Option<Bytes>,
     position: u64,
     parts: Vec<Bytes>,
     number: u64,
@@ -400,6 +403,7 @@ impl Round {
     /// thread. A failure poisons the store.
     pub fn write_and_sync(&self) -> Result<(), StoreError> {
         let write = || {
+            self.header.iter().try_for_each(|header| self.file.write_all_at(header, 0))?;
             self.file.write_vectored_all_at(&self.parts, self.position)?;
             self.file.sync_data()
         };

@@ -43,6 +43,15 @@ impl TruncationMarker {
         })
     }
 
+    /// Writes the marker durably.
+    pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+        let mut out = BytesMut::new();
+        out.put_u64(self.index);
+        out.put_u64(self.round);
+        MetadataFile::new(dir, TRUNCATION_FILE, codec::with_checksum(out)).write(disk)?;
+        disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
+    }
+
     /// Removes the marker if it exists. The caller syncs the directory.
     pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
         let path = dir.join(TRUNCATION_FILE);
@@ -67,6 +76,9 @@ pub struct Log {
     /// Compaction has mapped all keys below this offset. Segment headers may cover more.
     pub(crate) cleaned_before: i64,
     truncation: Option<TruncationMarker>,
+    /// The end that a truncation on another thread will leave. Until it has finished, nothing may
+    /// change the list of segments.
+    pub(crate) truncating_to: Option<LogEnd>,
     /// The round with the latest creation, reset or truncation. Until it is durable, a restart may
     /// discard staged entries.
     pub(crate) barrier_round: u64,
@@ -139,6 +151,7 @@ impl Log {
             start_dirty: false,
             cleaned_before: 0,
             truncation: None,
+            truncating_to: None,
             barrier_round: 0,
             durably_named: Weak::new(),
             damage: None,
@@ -421,18 +434,18 @@ impl Log {
         assert!(index >= self.first_index(), "cannot truncate before the log start");
         let truncating = self.reader.truncating.clone();
         let _guard = truncating.write();
+        truncate_segments(disk, &self.dir, &self.with(|state| state.segments.clone()), index)?;
+        self.forget_from(index);
+        Ok(())
+    }
+
+    /// Drops the entries from `index` onward from memory, after [`truncate_segments`].
+    pub(crate) fn forget_from(&mut self, index: u64) {
         let mut segments = self.with(|state| state.segments.clone());
-        while let Some(last) = segments.last() {
-            if last.header.base_index < index || segments.len() == 1 {
-                break;
-            }
-            last.remove(disk)?;
-            segments.pop();
-            // The file name may be reused before the next checkpoint.
-            disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
-        }
+        segments.truncate(kept_segments(&segments, index));
         let last = segments.last().expect("a log with entries has a segment");
-        last.truncate(disk, index.max(last.header.base_index))?;
+        // A job that began during the truncation may have seen the old contents.
+        last.invalidate();
         if last.is_suspect() {
             self.reader.flag_suspect(last);
         }
@@ -447,14 +460,17 @@ impl Log {
             state.tail.pop_back();
         }
         state.evicted.retain(|(evicted, _)| *evicted < index);
-        Ok(())
     }
 
     /// Replaces the log with an empty one that begins at `start`.
     pub(crate) fn reset(&mut self, disk: &dyn Disk, start: LogStart) -> Result<(), StoreError> {
         self.invalidate_segments();
         let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
-        let is_removable = |name: &&String| *name != START_FILE && !damage::survives_reset(name);
+        // A checkpoint may be about to rename a temporary start file.
+        let is_start = |name: &str| {
+            name == START_FILE || (name.starts_with(START_FILE) && name.ends_with(".tmp"))
+        };
+        let is_removable = |name: &&String| !is_start(name) && !damage::survives_reset(name);
         for name in names.iter().filter(is_removable) {
             let path = self.dir.join(name);
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
@@ -480,7 +496,8 @@ impl Log {
     ) -> Result<Option<Renamed>, StoreError> {
         let position =
             self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
-        let position = position.filter(|_| old.generation() == generation);
+        let is_current = old.generation() == generation && self.truncating_to.is_none();
+        let position = position.filter(|_| is_current);
         let Some(position) = position else {
             // A reset has already removed the file.
             let _ = disk.remove_file(&Segment::rewrite_path(&new.path));
@@ -518,11 +535,7 @@ impl Log {
         }
         self.barrier_round = mark.round;
         if self.truncation != Some(mark) {
-            let mut out = BytesMut::new();
-            out.put_u64(mark.index);
-            out.put_u64(mark.round);
-            self.metadata_file(TRUNCATION_FILE, codec::with_checksum(out)).write(disk)?;
-            disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
+            mark.write(disk, &self.dir)?;
             self.truncation = Some(mark);
         }
         Ok(())
@@ -619,6 +632,28 @@ impl Log {
     }
 }
 
+/// Returns how many segments remain after a truncation at `index`.
+fn kept_segments(segments: &[Arc<Segment>], index: u64) -> usize {
+    segments.partition_point(|segment| segment.header.base_index < index).max(1)
+}
+
+/// Durably removes the entries from `index` onward from a log's files.
+pub(crate) fn truncate_segments(
+    disk: &dyn Disk,
+    dir: &Path,
+    segments: &[Arc<Segment>],
+    index: u64,
+) -> Result<(), StoreError> {
+    let (kept, removed) = segments.split_at(kept_segments(segments, index));
+    for segment in removed.iter().rev() {
+        segment.remove(disk)?;
+        // The file name may be reused before the next checkpoint.
+        disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
+    }
+    let last = kept.last().expect("a log with entries has a segment");
+    last.truncate(disk, index.max(last.header.base_index))
+}
+
 /// A segment that has replaced another. Until it is synced, a power loss may restore the old file.
 #[must_use]
 pub(crate) struct Renamed {
@@ -629,7 +664,7 @@ pub(crate) struct Renamed {
 
 impl Renamed {
     /// Syncs the directory, and only then writes the index, which does not match the old file.
-    pub(crate) fn sync(self, disk: &dyn Disk) -> Result<(), StoreError> {
+    pub(crate) fn sync(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let dir = self.segment.path.parent().expect("a segment has a parent directory");
         match disk.sync_dir(dir) {
             // The log was removed.

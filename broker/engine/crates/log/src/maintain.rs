@@ -25,6 +25,9 @@ impl Store {
         for id in self.log_ids() {
             let removable = bounds(id);
             let log = self.logs.get_mut(&id).expect("the ID came from log_ids");
+            if log.truncating_to.is_some() {
+                continue;
+            }
             if log.should_roll(now_ms, &removable) {
                 let rolled = log.roll(&*disk);
                 self.poison_on_io_error(rolled)?;

@@ -7,6 +7,7 @@
 //! Entry points: [`Store::take_repair`], [`RepairJob::run`] (any thread), [`Store::repair_done`].
 
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -14,6 +15,7 @@ use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
 use crate::damage::LenientReader;
+use crate::files::Task;
 use crate::segment::{Rewrite, Segment};
 use crate::types::{LogEntry, LogMeta};
 use crate::{LogId, Store, StoreError};
@@ -40,6 +42,7 @@ pub struct RepairJob {
     segment: Arc<Segment>,
     generation: u64,
     replacement: Replacement,
+    poisoned: Arc<AtomicBool>,
     result: Option<Result<Outcome, StoreError>>,
 }
 
@@ -131,6 +134,9 @@ impl RepairJob {
         match out {
             Some(out) if gaps.is_empty() => {
                 let new = out.finish()?.with_mtime_of(&self.segment)?;
+                // A failed directory sync must not be retried.
+                let removed = self.segment.remove_index_early(&*self.disk, self.generation);
+                removed.inspect_err(|_| self.poisoned.store(true, Ordering::Release))?;
                 Ok(Outcome::Repaired(Box::new(new)))
             }
             Some(out) => out.abandon(&*self.disk).map(|()| Outcome::Gaps(gaps)),
@@ -258,6 +264,7 @@ impl Store {
             segment,
             generation,
             replacement: Replacement::None,
+            poisoned: self.poisoned.clone(),
             result: None,
         })
     }
@@ -265,7 +272,8 @@ impl Store {
     /// Returns a segment flagged by a reader, rolling it first if it is active.
     fn suspect_segment(&mut self) -> Option<(LogId, Arc<Segment>)> {
         let disk = self.disk.clone();
-        let (&log_id, log) = self.logs.iter_mut().find(|(_, log)| log.take_suspect())?;
+        let mut logs = self.logs.iter_mut().filter(|(_, log)| log.truncating_to.is_none());
+        let (&log_id, log) = logs.find(|(_, log)| log.take_suspect())?;
         let find_suspect = |log: &crate::Log| {
             log.with(|state| state.segments.iter().position(|segment| segment.is_suspect()))
         };
@@ -320,7 +328,7 @@ impl Store {
             Ok(Outcome::Repaired(new)) => {
                 let replaced = log.replace(&*disk, &job.segment, job.generation, *new);
                 if let Some(renamed) = self.poison_on_io_error(replaced)? {
-                    self.poison_on_io_error(renamed.sync(&*disk))?;
+                    self.files.push(job.log_id, self.done_round, Task::SyncReplacement(renamed));
                     tracing::warn!(%topic_id, partition, %path, "corrupt segment repaired");
                 }
             }

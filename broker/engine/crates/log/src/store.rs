@@ -12,6 +12,7 @@ use bytes::Bytes;
 use headrace_env::{Disk, Env};
 
 use crate::checkpoint::CheckpointJob;
+use crate::files::{FileTasks, QueuedTask, Task};
 use crate::frame::{Change, Summary};
 use crate::journal::{JournalFile, Prerequisites, Round};
 use crate::log::{log_dir, Log, TruncationMarker};
@@ -26,13 +27,6 @@ use crate::{recovery, LogId, RecoveryReport, StoreError};
 const RETIRED_MAX: usize = 3;
 /// Evicted batches whose headers stay in memory, so that applying them needs no disk read.
 const EVICTED_HEADERS_MAX: usize = 8192;
-
-/// Files to remove once a round is durable.
-enum Cleanup {
-    Segment(Arc<Segment>),
-    /// The segments stay open, so that removing them does not wait for their blocks to be freed.
-    Directory(PathBuf, Vec<Arc<Segment>>),
-}
 
 /// The durable state of one shard.
 pub struct Store {
@@ -53,12 +47,12 @@ pub struct Store {
     spare: Vec<JournalFile>,
     retired: Vec<JournalFile>,
     next_journal_seq: u64,
-    next_round: u64,
+    pub(crate) next_round: u64,
     /// The newest round that is known to be durable.
-    done_round: u64,
+    pub(crate) done_round: u64,
     /// The first round of the active journal file.
     baseline_round: u64,
-    cleanups: VecDeque<(u64, Cleanup)>,
+    pub(crate) files: FileTasks,
     checkpoint_in_flight: bool,
     /// Whether a compaction pass is running.
     pub(crate) cleaning: bool,
@@ -87,7 +81,8 @@ fn staggered(journal_bytes: u64, random: u64) -> u64 {
 
 fn summary(log: &Log) -> Summary {
     let start = LogStart { app: Bytes::new(), ..log.start() };
-    Summary { meta: log.meta, hard: log.hard, start, end: log.end() }
+    let end = log.truncating_to.unwrap_or_else(|| log.end());
+    Summary { meta: log.meta, hard: log.hard, start, end }
 }
 
 impl Store {
@@ -130,7 +125,7 @@ impl Store {
             next_round: recovered.next_round,
             done_round: recovered.next_round - 1,
             baseline_round: 0,
-            cleanups: VecDeque::new(),
+            files: FileTasks::default(),
             checkpoint_in_flight: false,
             cleaning: false,
             scrub: Scrub::default(),
@@ -233,12 +228,14 @@ impl Store {
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
         let segments = log.with(|state| state.segments.clone());
-        self.cleanups.push_back((self.next_round, Cleanup::Directory(log.dir, segments)));
+        self.files.waiting.retain(|task| task.log_id != id);
+        self.files.push(id, self.next_round, Task::RemoveDirectory(log.dir, segments));
         Ok(())
     }
 
     /// Stages entries and hard state. They are readable immediately and durable with the next
-    /// round. Overlapping entries first truncate the log (Raft's conflict rule).
+    /// round. Overlapping entries first truncate the log (Raft's conflict rule), which blocks on
+    /// several syncs unless [`Store::begin_truncation`] has already done it.
     ///
     /// # Errors
     /// `BadEntry` (nothing is staged), `UnknownLog`, `Poisoned`, or `Io` (poisons the store).
@@ -256,12 +253,16 @@ impl Store {
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         assert!(hard.is_none_or(|hard| hard.term >= log.hard.term), "the term must not decrease");
         let headers = log.check(&entries)?;
-        if let Some(first) = entries.first() {
+        assert!(log.truncating_to.is_none(), "the log is being truncated");
+        // A finished truncation has already stored the first entry.
+        let is_last = |e: &LogEntry| (e.index, e.term) == (log.last_index(), log.last_term());
+        let stored = usize::from(entries.first().is_some_and(is_last));
+        if let Some(first) = entries.get(stored) {
             let mark = TruncationMarker { index: first.index, round: self.next_round };
             let written = log
                 .mark_truncation(disk, mark, self.done_round)
                 .and_then(|()| log.truncate(disk, first.index))
-                .and_then(|()| log.append(disk, &entries, &headers));
+                .and_then(|()| log.append(disk, &entries[stored..], &headers[stored..]));
             if written.is_err() {
                 return self.poison_on_io_error(written);
             }
@@ -270,13 +271,19 @@ impl Store {
             log.hard = hard;
             self.push(id, Change::Hard(hard));
         }
-        for entry in entries {
-            self.tail.push_back((id, entry.index, entry.batch.len()));
-            self.tail_bytes += entry.batch.len();
+        for (position, entry) in entries.into_iter().enumerate() {
+            if position >= stored {
+                self.add_to_tail(id, &entry);
+            }
             self.push(id, Change::Append(entry));
         }
         self.evict();
         Ok(())
+    }
+
+    pub(crate) fn add_to_tail(&mut self, id: LogId, entry: &LogEntry) {
+        self.tail.push_back((id, entry.index, entry.batch.len()));
+        self.tail_bytes += entry.batch.len();
     }
 
     fn evict(&mut self) {
@@ -296,6 +303,9 @@ impl Store {
 
     /// Replaces a log with an empty one at `start`. Used for damaged logs and for followers that
     /// are behind the leader's log start.
+    ///
+    /// # Panics
+    /// If the log is being truncated.
     pub fn reset_log(
         &mut self,
         id: LogId,
@@ -308,15 +318,9 @@ impl Store {
         assert!(hard.term >= log.hard.term, "the term must not decrease");
         log.hard = hard;
         log.barrier_round = self.next_round;
+        assert!(log.truncating_to.is_none(), "the log is being truncated");
         // Cancel pending removals, because new segments may reuse those names.
-        let dir = log.dir.clone();
-        self.cleanups.retain(|(_, cleanup)| match cleanup {
-            Cleanup::Segment(segment) if segment.path.parent() == Some(&dir) => {
-                segment.invalidate();
-                false
-            }
-            Cleanup::Segment(_) | Cleanup::Directory(..) => true,
-        });
+        self.files.cancel_removals(id);
         let result = log.reset(&*disk, start.clone());
         self.poison_on_io_error(result)?;
         self.push(id, Change::Reset(start, hard));
@@ -324,11 +328,12 @@ impl Store {
     }
 
     /// Advances the log start, stores the new application state, and removes earlier segments.
-    /// Ignores an older start. Fails with `BadEntry` if `start` is past the last index.
+    /// Ignores an older start, and any start while the log is being truncated. Fails with
+    /// `BadEntry` if `start` is past the last index.
     pub fn truncate_prefix(&mut self, id: LogId, start: LogStart) -> Result<(), StoreError> {
         self.check_usable()?;
         let log = self.logs.get(&id).ok_or(StoreError::UnknownLog(id))?;
-        if start.index < log.start().index {
+        if start.index < log.start().index || log.truncating_to.is_some() {
             return Ok(());
         }
         if start.index > log.last_index() {
@@ -344,8 +349,10 @@ impl Store {
         let log = self.logs.get_mut(&id).expect("checked by the caller");
         let removed = log.advance_start(start);
         self.push(id, change);
-        let round = self.next_round;
-        self.cleanups.extend(removed.into_iter().map(|s| (round, Cleanup::Segment(s))));
+        for segment in removed {
+            let generation = segment.generation();
+            self.files.push(id, self.next_round, Task::RemoveSegment(segment, generation));
+        }
     }
 
     pub(crate) fn push(&mut self, id: LogId, change: Change) {
@@ -454,7 +461,9 @@ impl Store {
         let mut changes: Vec<(LogId, Change)> = self.log_ids().into_iter().map(baseline).collect();
         changes.extend(staged);
         self.baseline_round = self.next_round;
-        let round = self.journal.round(self.next_round, &changes, &self.poisoned);
+        let mut round = self.journal.round(self.next_round, &changes, &self.poisoned);
+        // The file may be new.
+        round.first.directories.push((self.disk.clone(), self.dir.join("journal")));
         self.next_round += 1;
         round
     }
@@ -473,7 +482,7 @@ impl Store {
             let full = std::mem::replace(&mut self.journal, next);
             self.retired.push(full);
         }
-        self.journal.activate(self.next_journal_seq)?;
+        self.journal.activate(self.next_journal_seq);
         self.next_journal_seq += 1;
         self.bypassed_bytes = 0;
         Ok(())
@@ -485,7 +494,7 @@ impl Store {
         JournalFile::create(&*self.disk, &self.dir.join("journal"), &name)
     }
 
-    /// Marks a round as durable and removes the files that it made obsolete.
+    /// Marks a round as durable. [`Store::take_file_job`] removes the files that it made obsolete.
     ///
     /// # Panics
     /// If `seq` is not the round in flight.
@@ -494,17 +503,6 @@ impl Store {
         assert!(in_flight, "round {seq} is not in flight");
         self.done_round = seq;
         self.round_bytes = 0;
-        while self.cleanups.front().is_some_and(|(round, _)| *round <= seq) {
-            let (_, cleanup) = self.cleanups.pop_front().expect("the queue is not empty");
-            let result = match cleanup {
-                Cleanup::Segment(segment) => segment.remove(&*self.disk),
-                Cleanup::Directory(dir, _open_segments) => {
-                    let removed = self.disk.remove_dir_all(&dir);
-                    removed.map_err(StoreError::io("remove", &dir))
-                }
-            };
-            self.poison_on_io_error(result)?;
-        }
         Ok(())
     }
 
@@ -577,17 +575,17 @@ impl Store {
 
     /// Segments that will be removed when a round is durable.
     pub(crate) fn segments_pending_removal(&self) -> Vec<Arc<Segment>> {
-        let segment = |cleanup: &(u64, Cleanup)| match &cleanup.1 {
-            Cleanup::Segment(segment) => Some(segment.clone()),
-            Cleanup::Directory(..) => None,
+        let segment = |queued: &QueuedTask| match &queued.task {
+            Task::RemoveSegment(segment, _) => Some(segment.clone()),
+            _ => None,
         };
-        self.cleanups.iter().filter_map(segment).collect()
+        self.files.all().filter_map(segment).collect()
     }
 
     /// Writes staged changes and syncs everything, so that the next start has nothing to replay.
     ///
     /// # Panics
-    /// If a round or a checkpoint is in flight.
+    /// If a round, a checkpoint or a file job is in flight.
     pub fn flush_and_close(mut self) -> Result<(), StoreError> {
         self.check_usable()?;
         self.write_baseline_and_checkpoint()
@@ -602,6 +600,8 @@ impl Store {
         let round = self.build_baseline_round(staged);
         round.write_and_sync()?;
         self.round_done(round.seq())?;
+        assert!(!self.file_job_in_flight(), "one file job at a time");
+        self.run_file_tasks()?;
         self.checkpoint_now()
     }
 }

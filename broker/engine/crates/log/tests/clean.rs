@@ -65,6 +65,7 @@ impl Log {
         while let Some(round) = self.store.take_round().unwrap() {
             round.write_and_sync().unwrap();
             self.store.round_done(round.seq()).unwrap();
+            self.store.run_file_tasks().unwrap();
         }
     }
 

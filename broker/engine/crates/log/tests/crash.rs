@@ -14,8 +14,8 @@ use common::seeds;
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::Random;
 use headrace_log::{
-    CheckpointJob, CleanJob, Cleanable, Compaction, HardState, LogConfig, LogEntry, LogMeta,
-    LogStart, Removable, Store, StoreConfig,
+    CheckpointJob, CleanJob, Cleanable, Compaction, FileJob, HardState, LogConfig, LogEntry,
+    LogMeta, LogStart, Removable, Store, StoreConfig,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, Record, RecordIter};
@@ -199,6 +199,8 @@ struct Run {
     job: Option<CheckpointJob>,
     /// A compaction step, and whether it has run.
     clean: Option<(CleanJob, bool)>,
+    /// A file job, and whether it has run.
+    files: Option<(FileJob, bool)>,
     /// The clock passed to compaction.
     now_ms: i64,
     /// Commit index per log. Committed entries are never truncated and may be compacted.
@@ -230,6 +232,7 @@ impl Run {
             staged: BTreeMap::new(),
             job: None,
             clean: None,
+            files: None,
             now_ms: 1_000,
             committed: BTreeMap::new(),
             durably_committed: BTreeMap::new(),
@@ -305,9 +308,62 @@ impl Run {
             staged.min_truncation =
                 Some(staged.min_truncation.map_or(index, |lower| lower.min(index)));
         }
-        let staged = self.store().stage(id, entries, Some(hard));
+        // Released versions truncated within `stage`, so recovery must handle both ways.
+        let overlaps = keep < self.current[&id].entries.len();
+        if overlaps && below(&random, 3) > 0 && !self.truncate(id, entries[0].clone()) {
+            return false;
+        }
         self.current.insert(id, after);
-        staged.is_ok()
+        self.store().stage(id, entries, Some(hard)).is_ok()
+    }
+
+    /// Truncates a log with a file job, while the rest of the store keeps working.
+    fn truncate(&mut self, id: u64, entry: LogEntry) -> bool {
+        let random = self.sim.random.clone();
+        let (index, term, batch) = (entry.index, entry.term, entry.batch.clone());
+        let model = self.current.get_mut(&id).unwrap();
+        let replaced = model.entries.split_off((index - model.start.index - 1) as usize);
+        let replaced = (index..).zip(replaced).map(|(index, (term, batch))| (index, term, batch));
+        model.entries.push((term, batch));
+        let mut staged = self.staged[&id].entries.clone();
+        staged.extend(replaced);
+        let committed = self.committed.get(&id).copied().unwrap_or_default();
+        let mut works = self.store().begin_truncation(id, entry).is_ok();
+        while works && self.store().has_file_tasks(id) {
+            works = match below(&random, 8) {
+                0 => self.checkpoint(),
+                1 => self.clean(),
+                2 => self.store().maintain(2_000, &|_| Removable::default()).is_ok(),
+                // Fills the journal, so that a baseline may describe the log.
+                3 | 4 => self.append(1 + id % LOGS, false),
+                5 => self.round(),
+                _ => self.files(),
+            };
+            // The replacement is not acknowledged yet, so a crash may leave the log either way.
+            self.committed.insert(id, committed);
+            self.durably_committed.entry(id).and_modify(|index| *index = committed.min(*index));
+            self.truncated.push(id);
+            let pending = self.staged.entry(id).or_default();
+            pending.entries.clone_from(&staged);
+            pending.min_truncation = Some(pending.min_truncation.map_or(index, |i| i.min(index)));
+        }
+        works
+    }
+
+    /// Takes, runs or completes a file job.
+    fn files(&mut self) -> bool {
+        match self.files.take() {
+            None => self.files = self.store().take_file_job().map(|job| (job, false)),
+            Some((mut job, false)) => {
+                job.run();
+                self.files = Some((job, true));
+            }
+            Some((job, true)) => {
+                let Ok(truncated) = self.store().files_done(job) else { return false };
+                assert!(truncated.iter().all(|(_, result)| result.is_ok()), "{truncated:?}");
+            }
+        }
+        !self.store().is_poisoned()
     }
 
     fn move_start(&mut self, id: u64, reset: bool) -> bool {
@@ -412,7 +468,8 @@ impl Run {
     fn step(&mut self) -> bool {
         let random = self.sim.random.clone();
         let id = 1 + below(&random, LOGS);
-        match below(&random, 56) {
+        match below(&random, 66) {
+            56.. => self.files(),
             40.. => self.clean(),
             0..=14 => self.append(id, false),
             15..=17 => self.append(id, true),
@@ -455,6 +512,7 @@ impl Run {
         self.store = None;
         self.job = None;
         self.clean = None;
+        self.files = None;
         self.committed = self.durably_committed.clone();
         end(&self.sim.disk);
         let damaged = self.open();
@@ -612,6 +670,9 @@ fn a_clean_close_loses_nothing_and_replays_nothing() {
         assert!(run.round(), "unexpected disk fault");
         if run.job.is_some() {
             assert!(run.checkpoint(), "unexpected disk fault");
+        }
+        while run.files.is_some() {
+            assert!(run.files(), "unexpected disk fault");
         }
         let before = run.current.clone();
         run.store.take().unwrap().flush_and_close().expect("unexpected disk fault");

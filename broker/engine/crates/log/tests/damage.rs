@@ -42,6 +42,7 @@ fn round(store: &mut Store) {
     if let Some(round) = store.take_round().unwrap() {
         round.write_and_sync().unwrap();
         store.round_done(round.seq()).unwrap();
+        store.run_file_tasks().unwrap();
     }
 }
 
@@ -483,6 +484,7 @@ fn written_once() -> SimEnv {
         let round = store.take_round().unwrap().unwrap();
         round.write_and_sync().unwrap();
         store.round_done(round.seq()).unwrap();
+        store.run_file_tasks().unwrap();
         round.size_bytes() > batch_bytes
     };
     assert!(write(1..=5), "a small run is journaled");

@@ -70,6 +70,7 @@ fn written(
     let round = store.take_round().unwrap().unwrap();
     round.write_and_sync().unwrap();
     store.round_done(round.seq()).unwrap();
+    store.run_file_tasks().unwrap();
     Fixture { sim, store, written }
 }
 
@@ -347,6 +348,7 @@ fn records_without_timestamps_are_as_old_as_their_file() {
         let round = store.take_round().unwrap().unwrap();
         round.write_and_sync().unwrap();
         store.round_done(round.seq()).unwrap();
+        store.run_file_tasks().unwrap();
     };
     let check = |store: &mut Store| {
         retain(store, sim.env.clock.now_ms(), u64::MAX, true);
@@ -392,6 +394,7 @@ fn retention_removes_only_committed_expired_segments() {
     let round = fixture.store.take_round().unwrap().unwrap();
     round.write_and_sync().unwrap();
     fixture.store.round_done(round.seq()).unwrap();
+    fixture.store.run_file_tasks().unwrap();
     let after = fixture.sim.disk.list(Path::new("/d/shard-0/groups/0000000000000009"));
     assert!(after.unwrap().len() < before.unwrap().len(), "files are deleted");
 }
@@ -486,6 +489,7 @@ fn committed_reads_survive_concurrent_truncation() {
             store.take_round().unwrap().into_iter().for_each(|round| {
                 round.write_and_sync().unwrap();
                 store.round_done(round.seq()).unwrap();
+                store.run_file_tasks().unwrap();
             });
         }
     });

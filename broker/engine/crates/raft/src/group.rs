@@ -658,7 +658,7 @@ impl RaftGroup {
         Ok(Some(group_ready))
     }
 
-    fn to_store(
+    pub(crate) fn to_store(
         &self,
         entries: Vec<Entry>,
         snapshot: Option<&InstallSnapshot>,

@@ -6,6 +6,7 @@
 mod cached;
 mod catch_up;
 mod codec;
+mod conflict;
 mod entry;
 mod group;
 mod logger;

@@ -88,6 +88,11 @@ impl Replicas {
                     job.run();
                     shard.handle(Input::CheckpointDone(job), moment(self.now_ms));
                 }
+                if let Some(mut job) = output.files {
+                    idle = false;
+                    job.run();
+                    shard.handle(Input::FilesDone(job), moment(self.now_ms));
+                }
                 if let Some(mut job) = output.catch_up {
                     idle = false;
                     job.run();

@@ -88,7 +88,9 @@ impl Checks {
                     ));
                 }
             }
-            self.compare_commits(node, group, status.commit.min(status.last_index), shard)?;
+            // Beyond its persisted index, a follower may have entries that await truncation.
+            let stored = if status.established { status.last_index } else { status.persisted };
+            self.compare_commits(node, group, status.commit.min(stored), shard)?;
             self.check_ages(node, group, shard, now_ms)?;
             if status.established {
                 self.check_high_watermark(node, group, status.term, shard)?;

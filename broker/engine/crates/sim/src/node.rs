@@ -15,7 +15,7 @@ use headrace_cluster::shard::{
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
-use headrace_log::{CleanJob, Compaction, Log, LogConfig, Round, StoreConfig};
+use headrace_log::{CleanJob, Compaction, FileJob, Log, LogConfig, Round, StoreConfig};
 use headrace_raft::{decode_message, ConfState, FrameDecoder};
 use headrace_wire::batch::BatchHeader;
 use uuid::Uuid;
@@ -71,6 +71,10 @@ pub(crate) struct SimNode {
     cleaning: Option<CleanJob>,
     /// A read for followers whose result is being delayed.
     reading: Option<CatchUpJob>,
+    /// Truncations and removals that are being delayed, and whether they have run.
+    files: Option<(FileJob, bool)>,
+    /// Groups whose removal waits for their file tasks.
+    removing: BTreeSet<ReplicaGroupId>,
     chain: Chain,
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
@@ -144,6 +148,8 @@ impl SimNode {
             compact: spec.compact,
             cleaning: None,
             reading: None,
+            files: None,
+            removing: BTreeSet::new(),
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
@@ -263,6 +269,7 @@ impl SimNode {
         for &group in self.groups.iter().filter(|&&group| group != MACHINE_GROUP) {
             let new = self.replica(group);
             match (self.holds(group), open.contains(&group)) {
+                _ if self.removing.contains(&group) => {}
                 (true, false) => shard.open_now(new, now).map_err(|e| e.to_string())?,
                 (true, true) => {
                     shard.handle(Input::Configure { group, settings: new.settings }, now)
@@ -270,6 +277,10 @@ impl SimNode {
                 (false, true) => {
                     let reply = tokio::sync::oneshot::channel().0;
                     shard.handle(Input::Remove { group, moved: true, reply }, now);
+                    if shard.status(group).is_some() {
+                        self.removing.insert(group);
+                        continue;
+                    }
                     self.ends.remove(&group);
                     self.replaced.insert(group, 2);
                 }
@@ -485,7 +496,35 @@ impl SimNode {
             self.env.disk.cut_power_after(random.below(6));
             job.run();
         }
+        if let Some((mut job, false)) = self.files.take().filter(|_| random.below(2) == 0) {
+            // Fail during a truncation or removal.
+            self.env.disk.cut_power_after(random.below(10));
+            job.run();
+        }
+        self.removing.clear();
         (self.shard, self.reading) = (None, None);
+    }
+
+    /// Runs or completes the delayed file job.
+    fn advance_files(&mut self) -> Result<(), String> {
+        let now = self.now();
+        let (Some(shard), Some((mut job, has_run))) = (&mut self.shard, self.files.take()) else {
+            return Ok(());
+        };
+        if !has_run {
+            job.run();
+            self.files = Some((job, true));
+            return Ok(());
+        }
+        shard.handle(Input::FilesDone(job), now);
+        let is_removed = |group: &&ReplicaGroupId| shard.status(**group).is_none();
+        for group in self.removing.iter().filter(is_removed).copied().collect::<Vec<_>>() {
+            self.removing.remove(&group);
+            self.ends.remove(&group);
+            self.replaced.insert(group, 2);
+            self.image.take().map_or(Ok(()), |image| self.apply_metadata(image))?;
+        }
+        Ok(())
     }
 
     /// Completes due journal rounds and runs timers.
@@ -542,9 +581,13 @@ impl SimNode {
         sync_ms: u64,
         random: &SimRandom,
     ) -> Result<Vec<(NodeId, Bytes)>, String> {
+        if self.files.is_some() && random.below(4) == 0 {
+            self.advance_files()?;
+        }
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
+            files,
             frames,
             heartbeats,
             round,
@@ -555,6 +598,7 @@ impl SimNode {
             events,
             ..
         } = shard.run_iteration();
+        self.files = self.files.take().or(files.map(|job| (job, false)));
         self.pending_repairs.extend(events.into_iter().filter_map(|event| match event {
             ShardEvent::RepairNeeded { group, gaps } => Some((group, gaps)),
             _ => None,

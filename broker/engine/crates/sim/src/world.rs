@@ -500,7 +500,9 @@ impl World {
                 let last = gaps.iter().map(|gap| gap.end - 1).max().unwrap_or(0);
                 // Like a real node, serve only committed entries, since others may differ.
                 let fetched = shards.find_map(|shard| {
-                    shard.status(group).filter(|status| status.commit >= last)?;
+                    shard
+                        .status(group)
+                        .filter(|status| status.commit.min(status.persisted) >= last)?;
                     shard.with_log(group, read)?.ok().filter(is_complete)
                 });
                 let starts_after = |log: &headrace_log::Log| {

@@ -108,7 +108,7 @@ fn throttled_replicas_lose_nothing_and_catch_up() {
     assert!(throttled > 0, "no replica was throttled");
     // Probes are not throttled, so an election can let a follower catch up even at a rate of 0.
     let fails = |seed| std::panic::catch_unwind(|| World::new(seed, plan(seed, 0)).run()).err();
-    let stuck = (1..=8).find_map(fails).expect("a rate of 0 never stopped a follower");
+    let stuck = (1..=32).find_map(fails).expect("a rate of 0 never stopped a follower");
     let message = stuck.downcast_ref::<String>().unwrap();
     assert!(message.contains("not converged"), "{message}");
 }

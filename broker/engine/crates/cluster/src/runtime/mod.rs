@@ -10,7 +10,9 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use headrace_env::{Env, Moment, Threads};
-use headrace_log::{CheckpointJob, CleanJob, RecoveryReport, RepairJob, Round, StoreConfig};
+use headrace_log::{
+    CheckpointJob, CleanJob, FileJob, RecoveryReport, RepairJob, Round, StoreConfig,
+};
 use tokio::sync::oneshot;
 
 use crate::error::StartError;
@@ -54,6 +56,7 @@ enum Job {
     Round(Round),
     Checkpoint(Box<CheckpointJob>),
     States(StatesFile),
+    Files(FileJob),
     CatchUp(CatchUpJob),
     Clean(Box<CleanJob>),
     Repair(Box<RepairJob>),
@@ -64,6 +67,8 @@ struct Helpers {
     journal: Sender<Job>,
     /// Slow persistence work that must not block the journal.
     keeper: Sender<Job>,
+    /// Truncations, which must not wait for a checkpoint, and file removals.
+    files: Sender<Job>,
     /// Reads for lagging followers.
     reader: Sender<Job>,
     /// Long-running work on closed segments, which must delay nothing else.
@@ -90,6 +95,7 @@ pub(crate) fn start_shard(
     let helpers = Helpers {
         journal: helper.clone().start(format!("journal-{index}"))?,
         keeper: helper.clone().start(format!("keeper-{index}"))?,
+        files: helper.clone().start(format!("files-{index}"))?,
         reader: helper.clone().start(format!("reader-{index}"))?,
         cleaner: helper.start(format!("cleaner-{index}"))?,
     };
@@ -154,7 +160,7 @@ impl Helper {
         spawn(&self.env.threads.clone(), name, move || async move {
             while let Some(job) = jobs.recv(&self.env.threads, None).await {
                 self.env.threads.simulate_latency().await;
-                if self.shard.send_blocking(self.run(job)).is_err() {
+                if self.shard.send_result(self.run(job)).is_err() {
                     return;
                 }
             }
@@ -182,6 +188,10 @@ impl Helper {
                     Input::StatesSaved(Vec::new())
                 }
             },
+            Job::Files(mut job) => {
+                job.run();
+                Input::FilesDone(job)
+            }
             Job::CatchUp(mut job) => {
                 job.run();
                 Input::CatchUpDone(job)
@@ -218,7 +228,7 @@ impl Drop for PanicReport {
 fn activity(input: &Input) -> &'static str {
     match input {
         Input::Append { .. } | Input::Peer { .. } | Input::CatchUpDone(_) => "replication",
-        Input::RoundDone { .. } | Input::CheckpointDone(_) => "file_removal",
+        Input::FilesDone(_) | Input::CheckpointDone(_) => "file_removal",
         Input::CleanDone(_) | Input::RepairDone(_) => "segment_replacement",
         Input::Open { .. } | Input::Remove { .. } => "replica_change",
         _ => "other",
@@ -313,6 +323,9 @@ impl Driver {
         if let Some(job) = output.checkpoint {
             let _ = self.helpers.keeper.send(Job::Checkpoint(Box::new(job)));
         }
+        if let Some(job) = output.files {
+            let _ = self.helpers.files.send(Job::Files(job));
+        }
         if let Some(job) = output.catch_up {
             let _ = self.helpers.reader.send(Job::CatchUp(job));
         }
@@ -334,12 +347,18 @@ impl Driver {
         output.has_more_work
     }
 
-    /// Waits for the last round and checkpoint, then closes the store.
+    /// Waits for the last round, checkpoint and file job, then closes the store.
     async fn stop(mut self) {
         let deadline = Instant::now() + STOP_TIMEOUT;
         while self.shard.has_work_in_flight() && Instant::now() < deadline {
             let input = self.receiver.recv(&self.env.threads, deadline).await;
-            if let Some(input @ (Input::RoundDone { .. } | Input::CheckpointDone(_))) = input {
+            let is_awaited = |input: &Input| {
+                matches!(
+                    input,
+                    Input::RoundDone { .. } | Input::CheckpointDone(_) | Input::FilesDone(_)
+                )
+            };
+            if let Some(input) = input.filter(is_awaited) {
                 self.shard.handle(input, self.env.clock.moment());
             }
         }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use headrace_env::Moment;
-use headrace_log::{CheckpointJob, LogStart, Removable};
+use headrace_log::{CheckpointJob, HardState, LogStart, Removable};
 use headrace_raft::Role;
 
 use super::replica::Replica;
@@ -160,12 +160,16 @@ impl Shard {
         let is_due = |replica: &Replica| {
             replica.positions.committed > replica.positions.saved_commit
                 && replica.unsynced.is_empty()
+                && !replica.truncating
         };
         let due = self.replicas.values().filter(|replica| is_due(replica));
         let store = self.store.clone();
         for group in due.map(|replica| replica.group).collect::<Vec<_>>() {
             self.guarded(group, |replica, _| {
-                replica.stage(&mut store.borrow_mut(), Vec::new(), replica.raft.hard_state())
+                // Raft's own commit index may cover entries that are not staged yet.
+                let commit = replica.positions.committed;
+                let hard = HardState { commit, ..replica.raft.hard_state() };
+                replica.stage(&mut store.borrow_mut(), Vec::new(), hard)
             });
         }
     }

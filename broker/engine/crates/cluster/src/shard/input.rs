@@ -7,7 +7,7 @@ use std::time::Instant;
 
 use bytes::Bytes;
 use headrace_env::Threads;
-use headrace_log::{CheckpointJob, CleanJob, InspectJob, LogEntry, RepairJob};
+use headrace_log::{CheckpointJob, CleanJob, FileJob, InspectJob, LogEntry, RepairJob};
 use headrace_raft::{ConfState, Membership, RaftMessage};
 use tokio::sync::oneshot;
 use uuid::Uuid;
@@ -169,6 +169,8 @@ pub enum Input {
     RoundDone { seq: u64, result: Result<(), String> },
     /// A checkpoint finished.
     CheckpointDone(CheckpointJob),
+    /// Files were truncated or removed.
+    FilesDone(FileJob),
     /// Entries for lagging followers were read.
     CatchUpDone(CatchUpJob),
     /// A compaction step finished.
@@ -269,6 +271,11 @@ impl ShardSender {
     pub fn send_blocking(&self, input: Input) -> Result<(), PartitionError> {
         self.bytes.fetch_add(input.bytes(), Ordering::Relaxed);
         self.queue.send(input).map_err(|_| PartitionError::ShuttingDown)
+    }
+
+    /// Queues a job's result ahead of all requests. Never blocks.
+    pub(crate) fn send_result(&self, input: Input) -> Result<(), PartitionError> {
+        self.queue.send_urgent(input).map_err(|_| PartitionError::ShuttingDown)
     }
 }
 

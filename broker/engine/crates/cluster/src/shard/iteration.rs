@@ -72,9 +72,13 @@ impl Shard {
         }
         self.dirty.append(&mut unfinished);
         self.changes.report(&self.metrics);
+        // Taken first, because a round that finds the journal full would otherwise run it inline.
+        let checkpoint = self.store.borrow_mut().take_checkpoint();
         let round = self.take_round();
         if self.poisoned.is_some() {
+            self.retry_deferred();
             return IterationOutput {
+                checkpoint,
                 events: std::mem::take(&mut self.events),
                 ..IterationOutput::default()
             };
@@ -85,7 +89,8 @@ impl Shard {
             frames: self.outbox.take(),
             heartbeats: std::mem::take(&mut self.heartbeats),
             round,
-            checkpoint: self.store.borrow_mut().take_checkpoint(),
+            checkpoint,
+            files: self.store.borrow_mut().take_file_job(),
             clean: self.clean.take(),
             repair: self.repair.take(),
             events: std::mem::take(&mut self.events),
@@ -162,15 +167,19 @@ fn process(
 ) -> Result<Processed, String> {
     let was_leader = replica.leader.is_some();
     propose(replica);
+    replica.truncate_conflict(store)?;
     let mut staged = false;
     let mut readies = 0;
-    while readies < MAX_READIES {
+    while readies < MAX_READIES && !replica.truncating {
         let Some(ready) = replica.raft.ready().map_err(|e| e.to_string())? else { break };
         staged |= handle_ready(replica, store, outbox, ready, time.now)?;
         readies += 1;
     }
     let status = replica.sync_role(peer_of(node), time)?;
-    replica.advance_positions(&status);
+    // During a truncation, Raft's indexes refer to entries that the log does not have yet.
+    if !replica.truncating {
+        replica.advance_positions(&status);
+    }
     // Publish before acknowledging, so that a producer can immediately read its own record.
     let event = replica.publish(&status, node);
     replica.acknowledge(&status);
@@ -180,7 +189,7 @@ fn process(
     Ok(Processed {
         recovered,
         staged,
-        has_more_work: replica.raft.has_ready(),
+        has_more_work: !replica.truncating && replica.raft.has_ready(),
         needs_read: replica.raft.has_read_requests(),
         event,
         change: leadership_change(replica, was_leader, &status, node),

@@ -8,6 +8,7 @@ mod boot;
 mod catch_up;
 mod compaction;
 mod deletion;
+mod files;
 mod handle;
 mod housekeeping;
 mod input;
@@ -37,7 +38,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::{Disk, Moment};
-use headrace_log::{CheckpointJob, CleanJob, RepairJob, Round, Store};
+use headrace_log::{CheckpointJob, CleanJob, FileJob, RepairJob, Round, Store};
 use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role};
 use headrace_wire::batch::BatchHeader;
 
@@ -159,6 +160,8 @@ pub struct IterationOutput {
     pub round: Option<Round>,
     /// To be run on a thread that may block; [`Input::CheckpointDone`] must follow.
     pub checkpoint: Option<CheckpointJob>,
+    /// Blocking truncations and file removals; [`Input::FilesDone`] must follow.
+    pub files: Option<FileJob>,
     /// Blocking reads for lagging followers; [`Input::CatchUpDone`] must follow.
     pub catch_up: Option<CatchUpJob>,
     /// A blocking job that can take hours; [`Input::CleanDone`] must follow.
@@ -235,6 +238,8 @@ pub struct Shard {
     next_states_ms: i64,
     saving_states: bool,
     catch_up: catch_up::CatchUp,
+    /// Inputs that wait for their group's file tasks.
+    deferred: Vec<Input>,
     /// A compaction job waiting to be dispatched.
     clean: Option<CleanJob>,
     cleaner: compaction::Cleaner,
@@ -256,6 +261,7 @@ impl Shard {
     pub fn handle(&mut self, input: Input, now: Moment) {
         self.now = now;
         match input {
+            input if self.must_defer(&input) => self.deferred.push(input),
             Input::Append { group, batch, options, reply } => {
                 self.append(group, batch, options, reply);
             }
@@ -305,6 +311,7 @@ impl Shard {
             }
             Input::RoundDone { seq, result } => self.round_done(seq, result),
             Input::CheckpointDone(job) => self.checkpoint_done(job),
+            Input::FilesDone(job) => self.files_done(job),
             Input::CatchUpDone(job) => self.catch_up_done(job),
             Input::CleanDone(job) => self.clean_done(*job),
             Input::RepairDone(job) => self.repair_done(job),
@@ -536,9 +543,10 @@ impl Shard {
         Ok(app.producers().map(|p| p.list()).unwrap_or_default())
     }
 
-    /// Returns whether a journal round or checkpoint is in flight.
+    /// Returns whether a journal round, checkpoint or file job is in flight.
     pub fn has_work_in_flight(&self) -> bool {
-        self.in_flight.is_some() || self.store.borrow().checkpoint_in_flight()
+        let store = self.store.borrow();
+        self.in_flight.is_some() || store.checkpoint_in_flight() || store.file_job_in_flight()
     }
 
     /// Returns the active groups.

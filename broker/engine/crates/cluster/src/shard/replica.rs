@@ -161,6 +161,8 @@ pub(crate) struct Replica {
     pub leader: Option<Leader>,
     pub in_sync: Option<IsrTracker>,
     pub unsynced: VecDeque<Unsynced>,
+    /// The log is being truncated, and Raft's next ready has to wait for that.
+    pub truncating: bool,
     /// When an entry was last written or applied.
     pub active_ms: i64,
     /// The term and commit index at which the leader quiesced.
@@ -244,6 +246,20 @@ impl Replica {
             machine.restore(&state.payload)?;
         }
         Ok(())
+    }
+
+    /// Starts a truncation if Raft has entries that conflict with the log.
+    ///
+    /// # Errors
+    /// If the store rejects it. The replica must then be fenced.
+    pub fn truncate_conflict(&mut self, store: &RefCell<Store>) -> Result<(), String> {
+        if self.truncating {
+            return Ok(());
+        }
+        let Some(entry) = self.raft.conflict().map_err(|e| e.to_string())? else { return Ok(()) };
+        assert!(entry.index > self.positions.applied, "applied entries are final");
+        self.truncating = true;
+        store.borrow_mut().begin_truncation(self.group, entry).map_err(|e| e.to_string())
     }
 
     /// Stages entries and the hard state, which become durable with the next journal round.

@@ -10,7 +10,7 @@ use headrace_cluster::{
 };
 use headrace_env::sim::SimEnv;
 use headrace_env::OpenMode;
-use headrace_log::{LogConfig, StoreConfig};
+use headrace_log::{FileJob, LogConfig, StoreConfig};
 use headrace_raft::{decode_message, Body, ConfState, FrameDecoder, RaftMessage};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -29,6 +29,8 @@ struct Shards {
     held: Vec<(usize, RaftMessage)>,
     /// Bytes read by jobs that do not run on a shard thread.
     job_read_bytes: u64,
+    /// If set, file jobs collect here instead of running.
+    held_files: Option<Vec<FileJob>>,
 }
 
 fn open(sim: &SimEnv, node: usize) -> Shard {
@@ -86,7 +88,8 @@ impl Shards {
     fn new() -> Shards {
         let sims = (0..3).map(|node| (SimEnv::new(node as u64), node));
         let nodes = sims.map(|(sim, node)| (sim.clone(), open(&sim, node))).collect();
-        let mut shards = Shards { nodes, holding: None, held: Vec::new(), job_read_bytes: 0 };
+        let mut shards =
+            Shards { nodes, holding: None, held: Vec::new(), job_read_bytes: 0, held_files: None };
         shards.tick(&[0, 1, 2], 5);
         assert!(shards.offsets(0).is_leader);
         shards
@@ -94,6 +97,18 @@ impl Shards {
 
     fn offsets(&self, node: usize) -> Offsets {
         self.nodes[node].1.shared(GROUP).expect("not fenced").offsets()
+    }
+
+    fn syncs(&self, node: usize) -> u64 {
+        let stats = self.nodes[node].0.disk.stats();
+        stats.syncs + stats.dir_syncs
+    }
+
+    fn run_files(&mut self, node: usize, mut job: FileJob) {
+        job.run();
+        let before = self.syncs(node);
+        self.handle(node, Input::FilesDone(job));
+        assert_eq!(self.syncs(node), before, "the shard thread waited for a sync");
     }
 
     fn read_bytes(&self) -> u64 {
@@ -137,14 +152,22 @@ impl Shards {
 
     /// Runs one iteration and returns whether it did anything.
     fn iterate(&mut self, node: usize) -> bool {
+        let before = self.syncs(node);
         let output = self.nodes[node].1.run_iteration();
-        let has_jobs = output.round.is_some() || output.catch_up.is_some();
+        assert_eq!(self.syncs(node), before, "the shard thread waited for a sync");
+        let has_jobs =
+            output.round.is_some() || output.catch_up.is_some() || output.files.is_some();
         let busy = output.has_more_work || has_jobs || !output.frames.is_empty();
         if let Some(mut job) = output.catch_up {
             let before = self.read_bytes();
             job.run();
             self.job_read_bytes += self.read_bytes() - before;
             self.handle(node, Input::CatchUpDone(job));
+        }
+        match (output.files, &mut self.held_files) {
+            (Some(job), Some(held)) => held.push(job),
+            (Some(job), None) => self.run_files(node, job),
+            (None, _) => {}
         }
         if let Some(round) = output.round {
             let result = round.write_and_sync().map_err(|e| e.to_string());
@@ -190,6 +213,54 @@ fn responses_queued_during_a_pause_do_not_confirm_a_deposed_leader() {
     shards.tick(&[0, 1, 2], 5);
     let response = third.try_recv();
     assert!(matches!(response, Ok(Err(PartitionError::NotLeader { .. }))), "{response:?}");
+}
+
+/// Leaves node 0 with a batch that the new leader has replaced, and holds its truncation.
+fn truncating() -> (Shards, FileJob) {
+    let mut shards = Shards::new();
+    shards.append(0, idempotent_batch(7, 0, 0));
+    shards.tick(&[0, 1, 2], 5);
+    shards.append(0, idempotent_batch(7, 0, 1));
+    let output = shards.nodes[0].1.run_iteration();
+    let round = output.round.expect("the batch is staged");
+    round.write_and_sync().expect("the disk works");
+    shards.handle(0, Input::RoundDone { seq: round.seq(), result: Ok(()) });
+    shards.holding = Some(0);
+    shards.tick(&[1, 2], 100);
+    let leader = (1..3).find(|&node| shards.offsets(node).is_leader).expect("elected");
+    (0..3).for_each(|sequence| drop(shards.append(leader, idempotent_batch(8, 0, sequence))));
+    shards.settle();
+    (shards.holding, shards.held_files) = (None, Some(Vec::new()));
+    shards.tick(&[0, 1, 2], 10);
+    let job = shards.held_files.take().and_then(|mut held| held.pop()).expect("a truncation");
+    (shards, job)
+}
+
+#[test]
+fn replaced_batches_stay_hidden_while_another_thread_truncates_the_log() {
+    let (mut shards, job) = truncating();
+    let log = |shards: &Shards, node: usize| {
+        let read = |log: &headrace_log::Log| log.entries(1, u64::MAX, u64::MAX).expect("readable");
+        shards.nodes[node].1.with_log(GROUP, read)
+    };
+    let waiting = shards.offsets(0);
+    assert!(!waiting.is_leader && waiting.high_watermark < waiting.log_end, "{waiting:?}");
+    assert_ne!(log(&shards, 0), log(&shards, 1));
+    shards.run_files(0, job);
+    shards.tick(&[0, 1, 2], 10);
+    assert_eq!(log(&shards, 0), log(&shards, 1));
+    assert_eq!(shards.offsets(0).high_watermark, shards.offsets(1).log_end);
+}
+
+#[test]
+fn removal_waits_for_a_truncation() {
+    let (mut shards, mut job) = truncating();
+    let (reply, mut removed) = oneshot::channel();
+    shards.handle(0, Input::Remove { group: GROUP, moved: true, reply });
+    assert_eq!(removed.try_recv(), Err(TryRecvError::Empty));
+    job.run();
+    shards.handle(0, Input::FilesDone(job));
+    assert_eq!(removed.try_recv(), Ok(Ok(())));
 }
 
 #[test]

@@ -63,6 +63,7 @@ pub fn sync(store: &mut Store) {
     while let Some(round) = store.take_round().expect("the disk works") {
         round.write_and_sync().expect("the disk works");
         store.round_done(round.seq()).expect("the disk works");
+        store.run_file_tasks().expect("the disk works");
     }
 }
 

@@ -1,0 +1,221 @@
+//! Truncations and file removals, which run on another thread.
+//!
+//! A conflict is resolved in three steps, so that no crash leaves entries missing that the journal
+//! does not account for:
+//!
+//! 1. [`Store::begin_truncation`] stages the first replacement entry in the journal only.
+//! 2. Once that round is durable, a [`FileJob`] shortens the segments.
+//! 3. [`Store::files_done`] drops the old entries from memory and appends the replacement.
+
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, RwLock};
+
+use headrace_env::Disk;
+use headrace_wire::batch::BatchHeader;
+
+use crate::frame::Change;
+use crate::log::{truncate_segments, Renamed, TruncationMarker};
+use crate::segment::Segment;
+use crate::{LogEnd, LogEntry, LogId, Store, StoreError};
+
+/// Tasks per job. Small, so that the first logs resume before the last are truncated.
+const TASKS_MAX: usize = 16;
+
+pub(crate) enum Task {
+    Truncate(Truncation),
+    /// Canceled if the segment's generation changes.
+    RemoveSegment(Arc<Segment>, u64),
+    /// The segments stay open, so that removing them does not wait for their blocks to be freed.
+    RemoveDirectory(PathBuf, #[allow(dead_code)] Vec<Arc<Segment>>),
+    SyncReplacement(Renamed),
+}
+
+pub(crate) struct Truncation {
+    dir: PathBuf,
+    segments: Vec<Arc<Segment>>,
+    marker: TruncationMarker,
+    lock: Arc<RwLock<()>>,
+    replacement: (LogEntry, BatchHeader),
+}
+
+pub(crate) struct QueuedTask {
+    pub(crate) log_id: LogId,
+    /// The task may run once this round is durable.
+    round: u64,
+    pub(crate) task: Task,
+}
+
+/// A store's unfinished tasks, in the order in which they run.
+#[derive(Default)]
+pub(crate) struct FileTasks {
+    running: Vec<Arc<QueuedTask>>,
+    pub(crate) waiting: Vec<QueuedTask>,
+}
+
+impl FileTasks {
+    pub(crate) fn push(&mut self, log_id: LogId, round: u64, task: Task) {
+        self.waiting.push(QueuedTask { log_id, round, task });
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &QueuedTask> {
+        self.running.iter().map(|task| &**task).chain(&self.waiting)
+    }
+
+    /// Ensures that no task removes a segment of this log from now on.
+    pub(crate) fn cancel_removals(&self, id: LogId) {
+        for queued in self.all().filter(|queued| queued.log_id == id) {
+            if let Task::RemoveSegment(segment, _) = &queued.task {
+                segment.invalidate();
+            }
+        }
+    }
+}
+
+/// Truncates and removes files. [`FileJob::run`] blocks and may run on any thread.
+pub struct FileJob {
+    disk: Arc<dyn Disk>,
+    tasks: Vec<Arc<QueuedTask>>,
+    poisoned: Arc<AtomicBool>,
+    results: Vec<Result<(), StoreError>>,
+}
+
+impl std::fmt::Debug for FileJob {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "FileJob({} tasks)", self.tasks.len())
+    }
+}
+
+/// A finished truncation. An error means that the log is corrupt and must not be written to.
+pub type Truncated = (LogId, Result<(), StoreError>);
+
+impl FileJob {
+    /// Runs the tasks. The results are kept for [`Store::files_done`].
+    pub fn run(&mut self) {
+        for queued in &self.tasks {
+            if self.poisoned.load(Ordering::Acquire) {
+                return;
+            }
+            let result = queued.task.run(&*self.disk);
+            if matches!(result, Err(StoreError::Io { .. })) {
+                self.poisoned.store(true, Ordering::Release);
+            }
+            self.results.push(result);
+        }
+    }
+}
+
+impl Task {
+    fn run(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        match self {
+            Task::Truncate(Truncation { dir, segments, marker, lock, .. }) => {
+                marker.write(disk, dir)?;
+                let _guard = lock.write();
+                truncate_segments(disk, dir, segments, marker.index)
+            }
+            Task::RemoveSegment(segment, generation) => {
+                segment.remove_if_current(disk, *generation)
+            }
+            Task::RemoveDirectory(dir, _) => {
+                disk.remove_dir_all(dir).map_err(StoreError::io("remove", dir))
+            }
+            Task::SyncReplacement(renamed) => renamed.sync(disk),
+        }
+    }
+}
+
+impl Store {
+    /// Starts replacing the entries from `entry.index` onward with `entry`. The log must not be
+    /// staged to or reset until [`Store::files_done`] reports it. Until then, reads return the old
+    /// entries or fail, except for those before `entry`.
+    ///
+    /// # Errors
+    /// `BadEntry`, `UnknownLog` or `Poisoned`.
+    ///
+    /// # Panics
+    /// If `entry` follows the log end, or the log is already being truncated.
+    pub fn begin_truncation(&mut self, id: LogId, entry: LogEntry) -> Result<(), StoreError> {
+        self.check_usable()?;
+        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        assert!(entry.index <= log.last_index(), "nothing to truncate");
+        assert!(log.truncating_to.is_none(), "one truncation at a time");
+        let header = log.check(std::slice::from_ref(&entry))?[0];
+        let (index, round) = (entry.index - 1, self.next_round);
+        let term = log.term_at(index).expect("checked to be within the log");
+        log.truncating_to = Some(LogEnd { index, term, offset: header.base_offset });
+        log.barrier_round = round;
+        let truncation = Truncation {
+            dir: log.dir.clone(),
+            segments: log.with(|state| state.segments.clone()),
+            marker: TruncationMarker { index: entry.index, round },
+            lock: log.truncating.clone(),
+            replacement: (entry.clone(), header),
+        };
+        self.files.push(id, round, Task::Truncate(truncation));
+        self.push(id, Change::Append(entry));
+        Ok(())
+    }
+
+    /// Whether a log has tasks that are waiting or running.
+    pub fn has_file_tasks(&self, id: LogId) -> bool {
+        self.files.all().any(|task| task.log_id == id)
+    }
+
+    pub fn file_job_in_flight(&self) -> bool {
+        !self.files.running.is_empty()
+    }
+
+    /// Returns a job for the tasks whose rounds are durable, unless one is in flight.
+    pub fn take_file_job(&mut self) -> Option<FileJob> {
+        let is_due = |task: &&QueuedTask| task.round <= self.done_round;
+        let due = self.files.waiting.iter().take(TASKS_MAX).take_while(is_due).count();
+        if due == 0 || self.file_job_in_flight() || self.is_poisoned() {
+            return None;
+        }
+        self.files.running = self.files.waiting.drain(..due).map(Arc::new).collect();
+        let (disk, tasks) = (self.disk.clone(), self.files.running.clone());
+        Some(FileJob { disk, tasks, poisoned: self.poisoned.clone(), results: Vec::new() })
+    }
+
+    /// Completes a job and returns its truncations.
+    ///
+    /// # Errors
+    /// `Io` or `Poisoned`.
+    pub fn files_done(&mut self, job: FileJob) -> Result<Vec<Truncated>, StoreError> {
+        self.files.running.clear();
+        let mut truncated = Vec::new();
+        for (queued, result) in job.tasks.iter().zip(job.results) {
+            match (&queued.task, result) {
+                (_, Err(error @ StoreError::Io { .. })) => return Err(error),
+                (Task::Truncate(truncation), result) => {
+                    // The log may have been removed.
+                    let Some(log) = self.logs.get_mut(&queued.log_id) else { continue };
+                    log.truncating_to = None;
+                    if result.is_ok() {
+                        let (entry, header) = &truncation.replacement;
+                        log.forget_from(entry.index);
+                        let entries = std::slice::from_ref(entry);
+                        let appended = log.append(&*self.disk, entries, &[*header]);
+                        self.poison_on_io_error(appended)?;
+                        self.add_to_tail(queued.log_id, entry);
+                    }
+                    truncated.push((queued.log_id, result));
+                }
+                (_, result) => result?,
+            }
+        }
+        self.check_usable().map(|()| truncated)
+    }
+
+    /// Runs the tasks that are due on this thread. No job may be in flight.
+    ///
+    /// # Errors
+    /// The first task's error.
+    pub fn run_file_tasks(&mut self) -> Result<(), StoreError> {
+        while let Some(mut job) = self.take_file_job() {
+            job.run();
+            self.files_done(job)?.into_iter().try_for_each(|(_, result)| result)?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,26 @@
+//! Detects conflicts before a ready is taken, so that the log can be truncated on another thread.
+
+use headrace_log::LogEntry;
+
+use crate::{RaftGroup, SourceError};
+
+impl RaftGroup {
+    /// Returns the first entry of the next ready if staging it would truncate the log.
+    ///
+    /// The caller may postpone [`RaftGroup::ready`] while it replaces the log's suffix with that
+    /// entry. Raft holds the new entries in memory and does not read the stored suffix.
+    ///
+    /// # Errors
+    /// If the entry is invalid. The caller must fence the group.
+    pub fn conflict(&self) -> Result<Option<LogEntry>, SourceError> {
+        let unstable = self.raw.raft.raft_log.unstable_entries();
+        let Some(first) = unstable.first() else { return Ok(None) };
+        let source = &self.raw.store().source;
+        let last = source.last_index();
+        let is_stored = || first.index == last && source.term(last) == Some(first.term);
+        if first.index > last || self.raw.snap().is_some() || is_stored() {
+            return Ok(None);
+        }
+        Ok(self.to_store(vec![first.clone()], None)?.pop())
+    }
+}
