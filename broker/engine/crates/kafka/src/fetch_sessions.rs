@@ -1,17 +1,25 @@
 //! Incremental fetch sessions (KIP-227): requests and responses list only changed partitions.
 //!
+//! A partition whose consumer has caught up is *idle*: fetches skip it until its offsets, the
+//! client's parameters or the cluster metadata change.
+//!
 //! When all slots are taken, a session that has been idle for two minutes is evicted. Failing that,
 //! a session older than two minutes is evicted for a larger one. Otherwise the client gets no
 //! session and sends full fetches.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
+use headrace_cluster::image::Image;
+use headrace_cluster::Offsets;
 use headrace_env::Random;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::{FetchRequest, FetchResponse};
 use headrace_wire::{ErrorCode, Records, Str};
+use tokio::sync::watch;
 use uuid::Uuid;
+
+use crate::idle_partitions::{Changes, Subscription};
 
 /// Kafka's `min.incremental.fetch.session.eviction.ms`.
 const EVICTION_MS: i64 = 120_000;
@@ -41,6 +49,28 @@ struct CachedPartition {
     /// The last value sent to the client, or -1.
     high_watermark: i64,
     log_start: i64,
+    idle: Option<Subscription>,
+}
+
+impl CachedPartition {
+    fn max_bytes(&self) -> usize {
+        usize::try_from(self.params.partition_max_bytes).unwrap_or(0)
+    }
+}
+
+/// A partition that has nothing to report until its offsets change.
+pub(crate) struct IdlePartition<'a> {
+    pub topic: &'a FetchTopic,
+    pub partition: i32,
+    pub offsets: watch::Receiver<Offsets>,
+}
+
+/// The partitions that a fetch skips.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Skipped {
+    pub partitions: usize,
+    /// The sum of their size limits.
+    pub max_bytes: usize,
 }
 
 #[derive(Default)]
@@ -54,32 +84,76 @@ struct Session {
     /// In fetch order. A partition that returned records moves to the end.
     partitions: BTreeMap<u64, CachedPartition>,
     positions: HashMap<Key, u64>,
+    /// The positions of the partitions that are not idle.
+    active: BTreeSet<u64>,
+    idle: Skipped,
+    changes: Arc<Changes>,
+    /// The metadata that the idle partitions were checked against.
+    image: Weak<Image>,
 }
 
 impl Session {
     fn put(&mut self, key: Key, params: FetchPartition) {
-        if let Some(cached) =
-            self.positions.get(&key).and_then(|position| self.partitions.get_mut(position))
-        {
-            cached.params = params;
+        if let Some(&position) = self.positions.get(&key) {
+            self.activate(position);
+            self.partitions.entry(position).and_modify(|cached| cached.params = params);
             return;
         }
-        let cached =
-            CachedPartition { key: key.clone(), params, high_watermark: -1, log_start: -1 };
-        self.positions.insert(key, self.next);
+        self.append(CachedPartition { key, params, high_watermark: -1, log_start: -1, idle: None });
+    }
+
+    fn append(&mut self, cached: CachedPartition) {
+        self.positions.insert(cached.key.clone(), self.next);
         self.partitions.insert(self.next, cached);
+        self.active.insert(self.next);
         self.next += 1;
     }
 
-    fn forget(&mut self, key: &Key) {
-        if let Some(position) = self.positions.remove(key) {
-            self.partitions.remove(&position);
+    fn remove(&mut self, key: &Key) -> Option<CachedPartition> {
+        let position = self.positions.remove(key)?;
+        self.activate(position);
+        self.active.remove(&position);
+        self.partitions.remove(&position)
+    }
+
+    /// Returns whether the partition was idle.
+    fn activate(&mut self, position: u64) -> bool {
+        let Some(cached) = self.partitions.get_mut(&position) else { return false };
+        if cached.idle.take().is_none() {
+            return false;
+        }
+        self.idle.partitions -= 1;
+        self.idle.max_bytes -= cached.max_bytes();
+        self.active.insert(position)
+    }
+
+    /// Activates the idle partitions that changed, and returns their positions.
+    fn activate_changed(&mut self) -> Vec<u64> {
+        self.changes.take().into_iter().filter(|&position| self.activate(position)).collect()
+    }
+
+    fn set_idle(&mut self, IdlePartition { topic, partition, offsets }: IdlePartition<'_>) {
+        let key = Key::new(&topic.topic, topic.topic_id, partition);
+        let Some(&position) = self.positions.get(&key) else { return };
+        let cached = self.partitions.get_mut(&position).filter(|cached| cached.idle.is_none());
+        let Some(cached) = cached else { return };
+        let Offsets { high_watermark, log_start, .. } = *offsets.borrow();
+        if (high_watermark, log_start) != (cached.high_watermark, cached.log_start) {
+            return;
+        }
+        cached.idle = self.changes.subscribe(position, offsets);
+        if cached.idle.is_some() {
+            self.idle.partitions += 1;
+            self.idle.max_bytes += cached.max_bytes();
+            self.active.remove(&position);
         }
     }
 
-    fn topics(&self) -> Vec<FetchTopic> {
+    fn topics<'a>(&self, positions: impl IntoIterator<Item = &'a u64>) -> Vec<FetchTopic> {
         let mut topics: Vec<FetchTopic> = Vec::new();
-        for CachedPartition { key, params, .. } in self.partitions.values() {
+        for CachedPartition { key, params, .. } in
+            positions.into_iter().map(|p| &self.partitions[p])
+        {
             let same =
                 |last: &&mut FetchTopic| last.topic == key.topic && last.topic_id == key.topic_id;
             match topics.last_mut().filter(same) {
@@ -106,14 +180,13 @@ impl Session {
             || data.log_start_offset != cached.log_start
             || data.diverging_epoch.end_offset >= 0
             || data.preferred_read_replica >= 0;
-        // Always include the partition in the response that follows an error.
-        cached.high_watermark = if failed { -1 } else { data.high_watermark };
+        // Always include the partition in the response that follows an error or a divergence.
+        let diverged = data.diverging_epoch.end_offset >= 0;
+        cached.high_watermark = if failed || diverged { -1 } else { data.high_watermark };
         cached.log_start = data.log_start_offset;
         if records {
-            if let Some(cached) = self.partitions.remove(&position) {
-                self.positions.insert(cached.key.clone(), self.next);
-                self.partitions.insert(self.next, cached);
-                self.next += 1;
+            if let Some(cached) = self.remove(key) {
+                self.append(cached);
             }
         }
         changed
@@ -131,7 +204,28 @@ pub(crate) enum FetchContext {
     Incremental {
         id: i32,
         next_epoch: i32,
+        signal: watch::Receiver<()>,
+        skipped: Skipped,
     },
+}
+
+impl FetchContext {
+    pub fn skipped(&self) -> Skipped {
+        match self {
+            FetchContext::Incremental { skipped, .. } => *skipped,
+            _ => Skipped::default(),
+        }
+    }
+
+    /// Waits until a skipped partition changes.
+    pub async fn changed(&mut self) {
+        if let FetchContext::Incremental { signal, .. } = self {
+            if signal.changed().await.is_ok() {
+                return;
+            }
+        }
+        std::future::pending().await
+    }
 }
 
 /// All sessions of a node.
@@ -149,11 +243,12 @@ impl FetchSessions {
         self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the full list of partitions to fetch and the request's session context.
+    /// Returns the partitions to fetch, without the idle ones, and the request's session context.
     pub fn begin(
         &self,
         request: &mut FetchRequest,
         by_id: bool,
+        image: &Arc<Image>,
         now_ms: i64,
     ) -> Result<(Vec<FetchTopic>, FetchContext), ErrorCode> {
         let id = request.session_id;
@@ -182,7 +277,7 @@ impl FetchSessions {
         }
         for topic in &request.forgotten_topics_data {
             for &partition in &topic.partitions {
-                session.forget(&Key::new(&topic.topic, topic.topic_id, partition));
+                session.remove(&Key::new(&topic.topic, topic.topic_id, partition));
             }
         }
         if session.partitions.is_empty() {
@@ -195,14 +290,40 @@ impl FetchSessions {
         }
         session.used_ms = now_ms;
         session.epoch = session.epoch.checked_add(1).unwrap_or(1);
-        Ok((session.topics(), FetchContext::Incremental { id, next_epoch: session.epoch }))
+        // Permissions or replicas may have changed.
+        if !session.image.ptr_eq(&Arc::downgrade(image)) {
+            session.image = Arc::downgrade(image);
+            for position in session.partitions.keys().copied().collect::<Vec<_>>() {
+                session.activate(position);
+            }
+        }
+        let (next_epoch, signal) = (session.epoch, session.changes.signal());
+        session.activate_changed();
+        let context = FetchContext::Incremental { id, next_epoch, signal, skipped: session.idle };
+        Ok((session.topics(&session.active), context))
+    }
+
+    /// Returns the partitions that a waiting fetch has skipped but that are no longer idle.
+    pub fn take_changed(&self, context: &mut FetchContext) -> Vec<FetchTopic> {
+        let FetchContext::Incremental { id, next_epoch, signal, skipped } = context else {
+            return Vec::new();
+        };
+        signal.mark_unchanged();
+        let mut sessions = self.lock();
+        let session = sessions.get_mut(id).filter(|session| session.epoch == *next_epoch);
+        let Some(session) = session else { return Vec::new() };
+        let changed = session.activate_changed();
+        *skipped = session.idle;
+        session.topics(&changed)
     }
 
     /// Removes unchanged partitions from an incremental response, or creates the new session.
-    pub fn end(
+    /// Later fetches skip the `idle` partitions.
+    pub fn end<'a>(
         &self,
         context: FetchContext,
         response: &mut FetchResponse,
+        idle: impl Iterator<Item = IdlePartition<'a>>,
         random: &dyn Random,
         now_ms: i64,
     ) {
@@ -225,11 +346,12 @@ impl FetchSessions {
                 update_session(&mut session, response, false);
                 response.session_id = self.insert(session, random, now_ms);
             }
-            FetchContext::Incremental { id, next_epoch } => {
+            FetchContext::Incremental { id, next_epoch, .. } => {
                 let mut sessions = self.lock();
                 let session = sessions.get_mut(&id).filter(|s| s.epoch == next_epoch);
                 if let Some(session) = session {
                     update_session(session, response, true);
+                    idle.for_each(|partition| session.set_idle(partition));
                 }
                 response.session_id = id;
             }
@@ -336,11 +458,18 @@ mod tests {
     /// Creates a session for `partitions` and returns its ID.
     fn create_session(sessions: &FetchSessions, partitions: &[i32], now_ms: i64) -> i32 {
         let mut first = request(0, INITIAL_EPOCH, partitions);
-        let (requested, context) = sessions.begin(&mut first, false, now_ms).expect("a full fetch");
+        let (requested, context) =
+            sessions.begin(&mut first, false, &Arc::default(), now_ms).expect("a full fetch");
         assert_eq!(indexes(&requested), partitions);
         let all: Vec<_> = partitions.iter().map(|&p| (p, 5, 0, 0)).collect();
         let mut response = fetch_response(&all);
-        sessions.end(context, &mut response, &SimRandom::new(now_ms.unsigned_abs()), now_ms);
+        sessions.end(
+            context,
+            &mut response,
+            [].into_iter(),
+            &SimRandom::new(now_ms.unsigned_abs()),
+            now_ms,
+        );
         assert_eq!(returned(&response), partitions, "the first response is complete");
         response.session_id
     }
@@ -357,9 +486,10 @@ mod tests {
                 partitions: forget.to_vec(),
                 ..Default::default()
             }];
-            let (requested, context) = sessions.begin(&mut request, false, 0).expect("a session");
+            let (requested, context) =
+                sessions.begin(&mut request, false, &Arc::default(), 0).expect("a session");
             let mut response = fetch_response(data);
-            sessions.end(context, &mut response, &SimRandom::new(1), 0);
+            sessions.end(context, &mut response, [].into_iter(), &SimRandom::new(1), 0);
             assert_eq!(response.session_id, id);
             (indexes(&requested), returned(&response))
         };
@@ -378,11 +508,46 @@ mod tests {
     }
 
     #[test]
+    fn idle_partitions_are_skipped_until_something_changes() {
+        let (sessions, image) = (FetchSessions::new(10), Arc::default());
+        let all: Vec<i32> = (0..300).collect();
+        let id = create_session(&sessions, &all, 0);
+        let offsets = Offsets { high_watermark: 5, log_start: -1, ..Default::default() };
+        let replicas: Vec<_> = all.iter().map(|_| watch::Sender::new(offsets)).collect();
+        let topic = fetch_topics(&[0]).remove(0);
+        let mut epoch = 0;
+        // Returns the partitions of a fetch, during which `changing` changes.
+        let mut fetch = |updated: &[i32], image: &Arc<Image>, changing: Option<usize>| {
+            epoch += 1;
+            let (mut topics, mut context) =
+                sessions.begin(&mut request(id, epoch, updated), false, image, 0).unwrap();
+            changing.inspect(|&partition| replicas[partition].send_modify(|_| {}));
+            topics.extend(sessions.take_changed(&mut context));
+            let visited = indexes(&topics);
+            assert_eq!(context.skipped().partitions + visited.len(), all.len());
+            let data: Vec<_> = visited.iter().map(|&partition| (partition, 5, 0, 0)).collect();
+            let idle = visited.iter().map(|&partition| {
+                let offsets = replicas[partition as usize].subscribe();
+                IdlePartition { topic: &topic, partition, offsets }
+            });
+            sessions.end(context, &mut fetch_response(&data), idle, &SimRandom::new(1), 0);
+            visited
+        };
+        assert_eq!(fetch(&[], &image, None), all);
+        assert_eq!(fetch(&[], &image, None), [0; 0]);
+        assert_eq!(fetch(&[7], &image, Some(299)), [7, 299]);
+        replicas[3].send_modify(|offsets| offsets.high_watermark = 6);
+        assert_eq!(fetch(&[], &image, None), [3]);
+        assert_eq!(fetch(&[], &image, None), [3], "its new high watermark was not reported");
+        assert_eq!(fetch(&[], &Arc::default(), None), all);
+    }
+
+    #[test]
     fn mismatched_id_epoch_or_topic_format_is_rejected() {
         let sessions = FetchSessions::new(10);
         let id = create_session(&sessions, &[0], 0);
         let rejected = |request: &mut FetchRequest, by_id| {
-            sessions.begin(request, by_id, 0).err().expect("request is rejected")
+            sessions.begin(request, by_id, &Arc::default(), 0).err().expect("request is rejected")
         };
         let unknown = rejected(&mut request(id ^ 1, 1, &[]), false);
         assert_eq!(unknown, ErrorCode::FetchSessionIdNotFound);
@@ -391,7 +556,9 @@ mod tests {
         assert_eq!(late, ErrorCode::InvalidFetchSessionEpoch);
         let named = rejected(&mut request(id, 1, &[]), true);
         assert_eq!(named, ErrorCode::FetchSessionTopicIdError);
-        assert!(sessions.begin(&mut request(id, FINAL_EPOCH, &[0]), false, 0).is_ok());
+        assert!(sessions
+            .begin(&mut request(id, FINAL_EPOCH, &[0]), false, &Arc::default(), 0)
+            .is_ok());
         let closed = rejected(&mut request(id, 1, &[]), false);
         assert_eq!(closed, ErrorCode::FetchSessionIdNotFound, "the client closed it");
     }
@@ -406,7 +573,7 @@ mod tests {
             "both sessions are too new to evict"
         );
         let use_at = |id, epoch, now_ms| {
-            sessions.begin(&mut request(id, epoch, &[]), false, now_ms).map(|_| ())
+            sessions.begin(&mut request(id, epoch, &[]), false, &Arc::default(), now_ms).map(|_| ())
         };
         let later = EVICTION_MS + 10;
         assert_eq!(use_at(a, 1, later), Ok(()));

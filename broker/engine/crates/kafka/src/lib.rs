@@ -15,6 +15,7 @@ mod error;
 mod fetch_sessions;
 mod handlers;
 mod http_users;
+mod idle_partitions;
 mod lag;
 mod metrics;
 mod net;

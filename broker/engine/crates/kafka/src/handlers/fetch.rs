@@ -1,7 +1,7 @@
 //! Fetch: returns records below the high watermark, long-polling until `min_bytes` are available.
 //!
-//! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, so this
-//! module only sees full fetches.
+//! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, and leave
+//! out idle partitions until they change.
 //!
 //! A waiting fetch holds no response memory. Once data is available it takes a lease, which bounds
 //! the read and is released when the response has been written.
@@ -26,6 +26,7 @@ use super::await_leaders::request_timeout;
 use super::lookup;
 use crate::context::RequestContext;
 use crate::error::partition_error;
+use crate::fetch_sessions::IdlePartition;
 use crate::net::{MemoryLease, Reply};
 
 /// The first version that identifies topics by ID.
@@ -98,8 +99,9 @@ impl ResponseSize {
 
 pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Reply {
     let (sessions, by_id) = (&cx.broker.fetch_sessions, cx.version >= TOPIC_IDS_SINCE);
-    let (requested, session_context) =
-        match sessions.begin(&mut request, by_id, cx.broker.env.clock.now_ms()) {
+    let image = cx.image();
+    let (requested, mut session_context) =
+        match sessions.begin(&mut request, by_id, &image, cx.broker.env.clock.now_ms()) {
             Ok(expanded) => expanded,
             Err(error) => {
                 let response = FetchResponse { error_code: cx.code(error), ..Default::default() };
@@ -107,22 +109,22 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
             }
         };
     let mut deadline = Instant::now() + request_timeout(request.max_wait_ms);
-    let image = cx.image();
     let (min_bytes, isolation) = (bytes(request.min_bytes), isolation(request.isolation_level));
     let limit = bytes(request.max_bytes).min(cx.broker.config.fetch_max_bytes);
     let limit = limit.min(cx.burst(QuotaType::Fetch));
     let allow_follower =
         cx.version >= FOLLOWERS_SINCE || request.replica_id == lookup::DEBUGGING_REPLICA_ID;
     let resolve = |topic| resolve(&cx, &image, topic, &request.rack_id, allow_follower);
-    let topics: Vec<ResolvedTopic> = requested.into_iter().map(resolve).collect();
-    if topics.iter().all(|topic| topic.partitions.iter().all(|p| p.group.is_none())) {
+    let mut topics: Vec<ResolvedTopic> = requested.into_iter().map(resolve).collect();
+    let has_idle = session_context.skipped().partitions > 0;
+    if !has_idle && topics.iter().all(|topic| topic.partitions.iter().all(|p| p.group.is_none())) {
         deadline = deadline.min(Instant::now() + lookup::UNFETCHABLE_WAIT);
     }
     // Created lazily, since most fetches of a busy consumer never wait.
     let mut watches: Option<Watches> = None;
     loop {
         let closing = *cx.session.peer.closing.borrow();
-        let timed_out = topics.is_empty() || closing || Instant::now() >= deadline;
+        let timed_out = (topics.is_empty() && !has_idle) || closing || Instant::now() >= deadline;
         // Any change after this point wakes the wait below.
         watches.iter_mut().flatten().for_each(|watch| {
             watch.borrow_and_update();
@@ -131,7 +133,8 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
             let mut lease = cx.reserve_response_memory(limit).await;
             let capacity = lease.bytes();
             let limits = ReadLimits { bytes_left: capacity, isolation, first: true };
-            let (mut response, total) = read_all(&cx, &image, &topics, limits).await;
+            let (mut response, mut total) = read_all(&cx, &image, &topics, limits).await;
+            total.max = total.max.saturating_add(session_context.skipped().max_bytes);
             if timed_out
                 || total.is_enough(min_bytes, capacity)
                 || needs_immediate_response(&response)
@@ -140,7 +143,7 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
                 response.throttle_time_ms = cx.record_usage(QuotaType::Fetch, total.read as f64);
                 let env = &cx.broker.env;
                 let (random, now_ms) = (env.random.as_ref(), env.clock.now_ms());
-                sessions.end(session_context, &mut response, random, now_ms);
+                sessions.end(session_context, &mut response, idle(&topics), random, now_ms);
                 return cx.reply(&response, lease);
             }
         }
@@ -149,8 +152,28 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
             continue;
         };
         // The next iteration detects the timeout.
-        let _ = timeout_at(deadline, changed(&cx, watches)).await;
+        let _ = timeout_at(deadline, changed(&cx, watches, session_context.changed())).await;
+        let known = topics.len();
+        topics.extend(sessions.take_changed(&mut session_context).into_iter().map(resolve));
+        watches.extend(watch(&topics[known..]));
     }
+}
+
+/// Returns the partitions whose consumer has reached the leader's high watermark. A follower is
+/// never idle, because it can lose its leader without any change of offsets.
+fn idle(topics: &[ResolvedTopic]) -> impl Iterator<Item = IdlePartition<'_>> {
+    topics.iter().flat_map(|topic| {
+        topic.partitions.iter().filter_map(|partition| {
+            let mut receiver = partition.state.as_ref().ok()?.offsets_changed();
+            let offsets = *receiver.borrow_and_update();
+            let is_idle = offsets.is_leader
+                && partition.params.fetch_offset == offsets.high_watermark
+                && partition.preferred_replica.is_none()
+                && partition.check_position(&offsets).is_ok();
+            let (topic, partition) = (&topic.data, partition.index);
+            is_idle.then_some(IdlePartition { topic, partition, offsets: receiver })
+        })
+    })
 }
 
 /// Converts a size from the request, treating negative values as zero.
@@ -225,11 +248,16 @@ fn watch(topics: &[ResolvedTopic]) -> Watches {
     handles.flatten().map(PartitionHandle::offsets_changed).collect()
 }
 
-/// Waits until any partition's offsets change or the connection closes.
-async fn changed(cx: &RequestContext, watches: &mut [watch::Receiver<Offsets>]) {
+/// Waits until any partition's offsets change, `idle` completes or the connection closes.
+async fn changed(
+    cx: &RequestContext,
+    watches: &mut [watch::Receiver<Offsets>],
+    idle: impl Future<Output = ()> + Send,
+) {
     let mut closing = cx.session.peer.closing.clone();
     let mut waits: Vec<Pin<Box<dyn Future<Output = ()> + Send + '_>>> =
-        Vec::with_capacity(watches.len() + 1);
+        Vec::with_capacity(watches.len() + 2);
+    waits.push(Box::pin(idle));
     waits.push(Box::pin(async move {
         let _ = closing.wait_for(|&closing| closing).await;
     }));

@@ -78,3 +78,23 @@ async fn session_exchanges_only_changes() {
     assert_eq!(client.call(11, &incremental(id, 5, Vec::new())).await.error_code, 70);
     broker.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_record_in_an_idle_partition_ends_the_long_poll() {
+    let broker = TestBroker::start().await;
+    let (mut consumer, mut producer) = (broker.client().await, broker.client().await);
+    producer.create_topic("t", 1, &[]).await;
+    producer.produce("t", 0, batch(&["x"])).await;
+    let first = FetchRequest { session_epoch: 0, ..fetch_request("t", 0, 1) };
+    let id = consumer.call(11, &first).await.session_id;
+    assert!(partitions(&consumer.call(11, &incremental(id, 1, Vec::new())).await).is_empty());
+    // A response at the deadline would contain the record too, so this must never be reached.
+    let poll = FetchRequest { max_wait_ms: i32::MAX, ..incremental(id, 2, Vec::new()) };
+    let produce = async {
+        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+        producer.produce("t", 0, batch(&["y"])).await
+    };
+    let (response, _) = tokio::join!(consumer.call(11, &poll), produce);
+    assert_eq!(values(&response.responses[0].partitions[0]).len(), 1);
+    broker.stop().await;
+}
