@@ -1,7 +1,7 @@
 //! Fetch: returns records below the high watermark, long-polling until `min_bytes` are available.
 //!
-//! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, and leave
-//! out idle partitions until they change.
+//! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, and
+//! leave out idle partitions until they change.
 //!
 //! A waiting fetch holds no response memory. Once data is available it takes a lease, which bounds
 //! the read and is released when the response has been written.
