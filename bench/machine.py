@@ -1,9 +1,11 @@
-"""Control CPU scheduling and memory on the benchmark machine."""
+"""Control CPU scheduling, memory and sync latency on the benchmark machine."""
 
 from __future__ import annotations
 
 import contextlib
 import os
+import resource
+import subprocess
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -94,6 +96,20 @@ def _fill_page_cache(path: Path) -> None:
         file.truncate(min(PREFAULT_BYTES, _meminfo("MemFree")))
         while file.read(STEP_BYTES):
             pass
+
+
+def delay_syncs(delay_ms: int, directory: Path) -> None:
+    """Add `delay_ms` to every fsync and fdatasync of the processes started from now on."""
+    library, source = directory / "slow_sync.so", Path(__file__).with_name("slow_sync.c")
+    compile_library = ["cc", "-shared", "-fPIC", f"-DDELAY_MS={delay_ms}", "-o"]
+    subprocess.run([*compile_library, library, source], check=True)
+    os.environ["LD_PRELOAD"] = str(library)
+
+
+def client_cpu_seconds() -> float:
+    """Return the CPU time of the child processes that have exited."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 def cpu_ticks() -> tuple[int, int]:

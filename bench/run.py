@@ -28,7 +28,7 @@ import encryption
 import loads
 import peer
 import report as reports
-from machine import autogroup_disabled, cpu_ticks, prefaulted_memory
+from machine import autogroup_disabled, cpu_ticks, delay_syncs, prefaulted_memory
 from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, exit_on_signals, running
 from workloads import (
     LONG,
@@ -247,6 +247,9 @@ def parse_args() -> argparse.Namespace:
         f"in ${BEFORE_VARIABLE}",
     )
     parser.add_argument("--tls", action="store_true", help="use TLS 1.3 for all clients")
+    parser.add_argument(
+        "--sync-delay-ms", type=int, default=0, help="model a slow disk by delaying every sync"
+    )
     parser.add_argument("--seconds", type=float, default=10, help="measured duration of each load")
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument(
@@ -293,6 +296,7 @@ def report_metadata(bench: Bench) -> dict[str, Any]:
         "kafka_version": peer.VERSION,
         "kafka_heap": peer.KafkaPeer.heap,
         "repetitions": bench.options.repeat,
+        "sync_delay_ms": bench.options.sync_delay_ms,
         "tls": bench.options.tls,
         "seconds": bench.plan.seconds,
         "loads": bench.plan.loads,
@@ -323,6 +327,8 @@ def main() -> None:
         base = Path(name)
         if options.tls:
             encryption.enable(base / "tls")
+        if options.sync_delay_ms > 0:
+            delay_syncs(options.sync_delay_ms, base)
         log("prefaulting memory")
         with prefaulted_memory(base) as report["memory_kept"]:
             bench.run(base, save)

@@ -11,7 +11,7 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import loads
-from machine import evict_page_cache
+from machine import client_cpu_seconds, evict_page_cache
 from systems import Cluster, Side, kill
 
 if TYPE_CHECKING:
@@ -145,7 +145,7 @@ def one_producer(run: Run) -> Metrics:
 
 
 def consume(run: Run) -> Metrics:
-    """Measure both consumers and the brokers' CPU time, from the page cache and from disk."""
+    """Measure both consumers' throughput and CPU time, from the page cache and from disk."""
     topic, size = run.topic("n", 12), run.plan.record_bytes
     records = CONSUMED_BYTES // size
     run.write(topic, records=records, seconds=600, warm_seconds=0)
@@ -160,10 +160,29 @@ def consume(run: Run) -> Metrics:
         for name, read in consumers.items():
             if source == "disk":
                 evict_page_cache(run.cluster.data_dirs)
+            client_before = client_cpu_seconds()
             with run.cluster.sampled() as usage:
                 metrics[f"{name} {source} mb_s"] = read()
+            client = client_cpu_seconds() - client_before
+            metrics[f"{name} {source} client cpu_s_per_gb"] = client / (CONSUMED_BYTES / 1e9)
             metrics[f"{name} {source} cpu_s_per_gb"] = usage["cpu_s"] / (CONSUMED_BYTES / 1e9)
     return metrics
+
+
+def idle_partitions(run: Run) -> Metrics:
+    """Measure the brokers' CPU time while a Java consumer follows one of 1,000 partitions."""
+    topic, rate = run.topic("i", MANY_PARTITIONS), 200
+    seconds = run.plan.seconds * 4
+    # A single key sends every record to the same partition.
+    producer = loads.start(
+        *("open", run.cluster.bootstrap, topic),
+        bytes=run.plan.record_bytes, rate=rate, keys=1, linger_ms=0,
+        seconds=seconds, warm_seconds=0,
+    )  # fmt: skip
+    with run.cluster.sampled() as usage:
+        loads.java_consume(run.cluster.bootstrap, topic, MANY_PARTITIONS + int(rate * seconds) - 1)
+    loads.result(producer)
+    return {"cpu_percent": usage["cpu_s"] / seconds * 100}
 
 
 def ladder(run: Run) -> Metrics:
@@ -320,6 +339,7 @@ STANDARD: dict[str, Callable[[Run], Metrics]] = {
     "throughput": throughput,
     "one_producer": one_producer,
     "consume": consume,
+    "idle_partitions": idle_partitions,
     "ladder": ladder,
     "small": small,
     "catch_up": catch_up,
