@@ -7,70 +7,18 @@
 //! 2. Once that round is durable, a [`FileJob`] shortens the segments.
 //! 3. [`Store::files_done`] drops the old entries from memory and appends the replacement.
 
-use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use headrace_env::Disk;
-use headrace_wire::batch::BatchHeader;
 
 use crate::frame::Change;
-use crate::log::{truncate_segments, Renamed, TruncationMarker};
-use crate::segment::Segment;
+use crate::log::{truncate_segments, TruncationMarker};
+use crate::store::{QueuedTask, Task, Truncation};
 use crate::{LogEnd, LogEntry, LogId, Store, StoreError};
 
 /// Tasks per job. Small, so that the first logs resume before the last are truncated.
 const TASKS_MAX: usize = 16;
-
-pub(crate) enum Task {
-    Truncate(Truncation),
-    /// Canceled if the segment's generation changes.
-    RemoveSegment(Arc<Segment>, u64),
-    /// The segments stay open, so that removing them does not wait for their blocks to be freed.
-    RemoveDirectory(PathBuf, #[allow(dead_code)] Vec<Arc<Segment>>),
-    SyncReplacement(Renamed),
-}
-
-pub(crate) struct Truncation {
-    dir: PathBuf,
-    segments: Vec<Arc<Segment>>,
-    marker: TruncationMarker,
-    lock: Arc<RwLock<()>>,
-    replacement: (LogEntry, BatchHeader),
-}
-
-pub(crate) struct QueuedTask {
-    pub(crate) log_id: LogId,
-    /// The task may run once this round is durable.
-    round: u64,
-    pub(crate) task: Task,
-}
-
-/// A store's unfinished tasks, in the order in which they run.
-#[derive(Default)]
-pub(crate) struct FileTasks {
-    running: Vec<Arc<QueuedTask>>,
-    pub(crate) waiting: Vec<QueuedTask>,
-}
-
-impl FileTasks {
-    pub(crate) fn push(&mut self, log_id: LogId, round: u64, task: Task) {
-        self.waiting.push(QueuedTask { log_id, round, task });
-    }
-
-    pub(crate) fn all(&self) -> impl Iterator<Item = &QueuedTask> {
-        self.running.iter().map(|task| &**task).chain(&self.waiting)
-    }
-
-    /// Ensures that no task removes a segment of this log from now on.
-    pub(crate) fn cancel_removals(&self, id: LogId) {
-        for queued in self.all().filter(|queued| queued.log_id == id) {
-            if let Task::RemoveSegment(segment, _) = &queued.task {
-                segment.invalidate();
-            }
-        }
-    }
-}
 
 /// Truncates and removes files. [`FileJob::run`] blocks and may run on any thread.
 pub struct FileJob {

@@ -15,8 +15,8 @@ use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
 use crate::damage::LenientReader;
-use crate::files::Task;
 use crate::segment::{Rewrite, Segment};
+use crate::store::Task;
 use crate::types::{LogEntry, LogMeta};
 use crate::{LogId, Store, StoreError};
 

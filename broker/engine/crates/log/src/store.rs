@@ -6,16 +6,16 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
 use headrace_env::{Disk, Env};
+use headrace_wire::batch::BatchHeader;
 
 use crate::checkpoint::CheckpointJob;
-use crate::files::{FileTasks, QueuedTask, Task};
 use crate::frame::{Change, Summary};
 use crate::journal::{JournalFile, Prerequisites, Round};
-use crate::log::{log_dir, Log, TruncationMarker};
+use crate::log::{log_dir, Log, Renamed, TruncationMarker};
 use crate::repair::Scrub;
 use crate::segment::Segment;
 use crate::sync_cost::SyncCost;
@@ -27,6 +27,57 @@ use crate::{recovery, LogId, RecoveryReport, StoreError};
 const RETIRED_MAX: usize = 3;
 /// Evicted batches whose headers stay in memory, so that applying them needs no disk read.
 const EVICTED_HEADERS_MAX: usize = 8192;
+
+/// Work for a `FileJob`.
+pub(crate) enum Task {
+    Truncate(Truncation),
+    /// Canceled if the segment's generation changes.
+    RemoveSegment(Arc<Segment>, u64),
+    /// The segments stay open, so that removing them does not wait for their blocks to be freed.
+    RemoveDirectory(PathBuf, #[allow(dead_code)] Vec<Arc<Segment>>),
+    SyncReplacement(Renamed),
+}
+
+pub(crate) struct Truncation {
+    pub(crate) dir: PathBuf,
+    pub(crate) segments: Vec<Arc<Segment>>,
+    pub(crate) marker: TruncationMarker,
+    pub(crate) lock: Arc<RwLock<()>>,
+    pub(crate) replacement: (LogEntry, BatchHeader),
+}
+
+pub(crate) struct QueuedTask {
+    pub(crate) log_id: LogId,
+    /// The task may run once this round is durable.
+    pub(crate) round: u64,
+    pub(crate) task: Task,
+}
+
+/// A store's unfinished tasks, in the order in which they run.
+#[derive(Default)]
+pub(crate) struct FileTasks {
+    pub(crate) running: Vec<Arc<QueuedTask>>,
+    pub(crate) waiting: Vec<QueuedTask>,
+}
+
+impl FileTasks {
+    pub(crate) fn push(&mut self, log_id: LogId, round: u64, task: Task) {
+        self.waiting.push(QueuedTask { log_id, round, task });
+    }
+
+    pub(crate) fn all(&self) -> impl Iterator<Item = &QueuedTask> {
+        self.running.iter().map(|task| &**task).chain(&self.waiting)
+    }
+
+    /// Ensures that no task removes a segment of this log from now on.
+    fn cancel_removals(&self, id: LogId) {
+        for queued in self.all().filter(|queued| queued.log_id == id) {
+            if let Task::RemoveSegment(segment, _) = &queued.task {
+                segment.invalidate();
+            }
+        }
+    }
+}
 
 /// The durable state of one shard.
 pub struct Store {
