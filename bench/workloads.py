@@ -177,12 +177,17 @@ def idle_partitions(run: Run) -> Metrics:
     producer = loads.start(
         *("open", run.cluster.bootstrap, topic),
         bytes=run.plan.record_bytes, rate=rate, keys=1, linger_ms=0,
-        seconds=seconds, warm_seconds=0,
+        seconds=seconds, warm_seconds=run.plan.warm_seconds,
     )  # fmt: skip
+    time.sleep(run.plan.warm_seconds)
+    # Creating the topic wrote one record to each partition.
+    records = MANY_PARTITIONS + int(rate * (run.plan.warm_seconds + seconds - 1))
+    started = time.monotonic()
     with run.cluster.sampled() as usage:
-        loads.java_consume(run.cluster.bootstrap, topic, MANY_PARTITIONS + int(rate * seconds) - 1)
+        loads.java_consume(run.cluster.bootstrap, topic, records)
+    elapsed = time.monotonic() - started
     loads.result(producer)
-    return {"cpu_percent": usage["cpu_s"] / seconds * 100}
+    return {"cpu_percent": usage["cpu_s"] / elapsed * 100}
 
 
 def ladder(run: Run) -> Metrics:
