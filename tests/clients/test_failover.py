@@ -10,12 +10,14 @@ from pathlib import Path
 
 import pytest
 from anyrequest import fetch, only_partition, send_request
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
+from confluent_kafka import KafkaError, Producer, TopicPartition
 from kafka.protocol.admin import DeleteRecordsRequest
 from kafka.protocol.consumer import OffsetForLeaderEpochRequest
 from kafka.protocol.metadata import MetadataRequest
 from rawkafka import Produced, RawConnection, batch
 from records import WAIT_SECONDS, consume, eventually, produce, read_partition
+
+from headrace.cli.clients.consumer import GroupConsumer
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -162,7 +164,7 @@ def test_new_leader_reports_end_offsets_of_older_epochs(failover_cluster, make_t
         assert not following.diverging_epoch or following.diverging_epoch.end_offset == -1
         assert following.records
     settings = {"bootstrap.servers": address, "group.id": "unused", "auto.offset.reset": "latest"}
-    consumer = Consumer(settings)
+    consumer = GroupConsumer(settings)
     try:
         consumer.assign([TopicPartition(topic, 0, 3, leader_epoch=old)])
         assert [message.value() for message in consume(consumer, 1)] == [b"w"]
@@ -203,7 +205,7 @@ def test_group_survives_coordinator_failover(failover_cluster, make_topic, uniqu
         "enable.auto.commit": False,
     }
     producer = Producer({"bootstrap.servers": failover_cluster.bootstrap})
-    consumer = Consumer(settings)
+    consumer = GroupConsumer(settings)
     consumer.subscribe([topic])
     try:
         seen = []

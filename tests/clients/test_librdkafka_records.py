@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import time
+from concurrent.futures import ThreadPoolExecutor
+
 import pytest
 from confluent_kafka import (
     OFFSET_INVALID,
@@ -290,7 +293,7 @@ def test_an_unknown_group_has_no_offsets(bootstrap, make_topic, unique):
         consumer.close()
 
 
-def test_a_dead_member_is_replaced_when_its_session_ends(bootstrap, make_topic, unique):
+def test_a_member_that_stops_polling_is_replaced(bootstrap, make_topic, unique):
     topic, group = make_topic(partitions=2), unique("group")
     short_timeouts = {"session.timeout.ms": 6000, "heartbeat.interval.ms": 1000}
     silent = member(bootstrap, group, topic, **short_timeouts, **{"max.poll.interval.ms": 6000})
@@ -304,6 +307,20 @@ def test_a_dead_member_is_replaced_when_its_session_ends(bootstrap, make_topic, 
             successor.close()
     finally:
         silent.close()
+
+
+def test_closing_during_a_rebalance_does_not_deadlock(bootstrap, make_topic, unique):
+    """A plain Consumer blocks forever in about one of a hundred such closes."""
+    topic = make_topic(partitions=2)
+
+    def close_with_unhandled_assignment(_):
+        consumer = member(bootstrap, unique("group"), topic)
+        consumer.poll(0)
+        time.sleep(0.3)
+        consumer.close()
+
+    with ThreadPoolExecutor(20) as pool:
+        assert len(list(pool.map(close_with_unhandled_assignment, range(300)))) == 300
 
 
 def test_static_member_rejoins_without_a_rebalance(bootstrap, make_topic, unique):

@@ -6,12 +6,14 @@ import time
 
 import pytest
 from anyrequest import send_request
-from confluent_kafka import Consumer, KafkaError
+from confluent_kafka import KafkaError
 from confluent_kafka.admin import AdminClient
 from kafka.protocol.admin import AlterConfigsRequest, IncrementalAlterConfigsRequest
 from logins import CLUSTER, allow, connect, create_user, http, set_properties
 from records import WAIT_SECONDS, eventually
 from securedcluster import TOPIC, as_ann, create, settings
+
+from headrace.cli.clients.consumer import GroupConsumer
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -88,7 +90,7 @@ def test_a_pattern_subscription_follows_the_acls(secured):
     set_properties(secured, dict.fromkeys(intervals, 200))
     allow(secured, "ann", "read group:sales", "read topic:sales-1")
     admin = AdminClient(settings(secured))
-    consumer = Consumer(as_ann(secured, group_id="sales", group_protocol="consumer"))
+    consumer = GroupConsumer(as_ann(secured, group_id="sales", group_protocol="consumer"))
     consumer.subscribe(["^sales-.*"])
 
     def assigned() -> set[str]:

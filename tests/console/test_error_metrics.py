@@ -6,8 +6,10 @@ from contextlib import closing
 
 import httpx
 import pytest
-from confluent_kafka import Consumer, TopicPartition
+from confluent_kafka import TopicPartition
 from devcluster import headrace
+
+from headrace.cli.clients.consumer import GroupConsumer
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])
@@ -21,7 +23,7 @@ def test_group_page_causes_no_kafka_errors(start_cluster, protocol):
 
     headrace("topic", "create", "orders", "--brokers", cluster.bootstrap)
     conf = {"bootstrap.servers": cluster.bootstrap, "group.id": "billing"}
-    with closing(Consumer(conf | {"group.protocol": protocol})) as consumer:
+    with closing(GroupConsumer(conf | {"group.protocol": protocol})) as consumer:
         consumer.subscribe(["orders"])
         while not consumer.assignment():
             consumer.poll(0.1)

@@ -14,10 +14,12 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from confluent_kafka import Consumer, admin
+from confluent_kafka import admin
 from freeport import free_port
 from migratecheck import by_code, check, error, report
 from records import WAIT_SECONDS, consume, produce
+
+from headrace.cli.clients.consumer import GroupConsumer
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "clients/compat"))
 
@@ -115,7 +117,7 @@ def kafka(tmp_path_factory):
         for number, protocol in enumerate(("classic", "consumer")):
             group = {"group.id": f"{protocol}\x1b[2J", "group.protocol": protocol}
             member = {"client.id": f"app\x1b[2J-{number}", "auto.offset.reset": "earliest"}
-            consumer = stack.enter_context(closing(Consumer(connection | group | member)))
+            consumer = stack.enter_context(closing(GroupConsumer(connection | group | member)))
             consumer.subscribe(["orders"])
             consume(consumer, 1)
         yield SimpleNamespace(directory=directory, admin=client, **addresses)

@@ -11,12 +11,12 @@ from confluent_kafka import (
     OFFSET_BEGINNING,
     OFFSET_END,
     TIMESTAMP_LOG_APPEND_TIME,
-    Consumer,
     KafkaException,
     Producer,
     TopicPartition,
 )
 
+from headrace.cli.clients.consumer import GroupConsumer
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.output import note
 from headrace.dropin.client import TIMEOUT_S, Parser, assignments, client_config, connect
@@ -95,13 +95,14 @@ def consume(parser: Parser, arguments: list[str]) -> None:
     defaults = {
         "group.id": f"console-consumer-{secrets.token_hex(4)}",
         "enable.auto.commit": "group.id" in config,
+        "enable.auto.offset.store": False,
         "auto.offset.reset": "earliest" if options.from_beginning else "latest",
         "isolation.level": options.isolation_level,
         "allow.auto.create.topics": True,
         "topic.metadata.refresh.interval.ms": 1000,
     }
     connect(options)
-    with contextlib.closing(Consumer(defaults | config)) as consumer:
+    with contextlib.closing(GroupConsumer(defaults | config)) as consumer:
         if options.partition < 0:
             consumer.subscribe([options.topic])
         else:
@@ -122,6 +123,7 @@ def _print_records(consumer: Any, formatter: dict[str, str], limit: int, timeout
             if (error := message.error()) is None:
                 sys.stdout.buffer.write(_format(message, formatter))
                 sys.stdout.buffer.flush()
+                consumer.store_offsets(message)
                 count, last_record = count + 1, time.monotonic()
             elif error.name() == "UNKNOWN_TOPIC_OR_PART":
                 note(f"warning: {error.str()}")

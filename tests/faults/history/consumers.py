@@ -9,6 +9,8 @@ from typing import TYPE_CHECKING, Any
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
 from records import eventually
 
+from headrace.cli.clients.consumer import GroupConsumer
+
 from .offsets import begin_commit
 from .workload import EVENTS, ID_HEADER, PARTITIONS, WAIT_SECONDS, partition_name
 
@@ -31,7 +33,7 @@ def connect(
         "isolation.level": "read_committed" if read_committed else "read_uncommitted",
         "check.crcs": True,
     }
-    return Consumer(workload.config(name) | defaults | config)
+    return GroupConsumer(workload.config(name) | defaults | config)
 
 
 def is_record(message: Message) -> bool:

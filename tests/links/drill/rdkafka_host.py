@@ -7,7 +7,9 @@ import sys
 import threading
 from functools import partial
 
-from confluent_kafka import Consumer, KafkaException, Message, Producer
+from confluent_kafka import KafkaException, Message, Producer
+
+from headrace.cli.clients.consumer import GroupConsumer
 
 INTERVAL_SECONDS, COMMIT_SECONDS, KEYS = 0.2, 1, 8
 # A commit fails with these during a rebalance or a change of coordinator.
@@ -66,7 +68,7 @@ def consume(session: str, kind: str, topic: str, config: dict, stop: threading.E
     if kind == "classic":
         config |= {"session.timeout.ms": 20_000, "heartbeat.interval.ms": 1_000}
     settings = {"auto.offset.reset": "error", "enable.auto.commit": False}
-    consumer = Consumer({**config, **settings, "group.protocol": kind})
+    consumer = GroupConsumer({**config, **settings, "group.protocol": kind})
     batch: list[Message] = []
 
     def commit(*_: object) -> None:

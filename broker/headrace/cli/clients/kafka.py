@@ -154,9 +154,9 @@ class Session:
         return self._create(Producer, conf)
 
     def consumer(self, **conf: Any) -> "Consumer":
-        from confluent_kafka import Consumer
+        from headrace.cli.clients.consumer import GroupConsumer
 
-        return self._create(Consumer, conf)
+        return self._create(GroupConsumer, conf)
 
     def call(self, action: Callable[[], T], context: str = "") -> T:
         """Run a client call and convert its errors to CliError, prefixed with `context`."""
