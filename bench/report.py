@@ -83,6 +83,7 @@ def markdown(report: dict[str, Any]) -> str:
             f"{report['machine']}; load average at the start {report['load_average']:.2f}; "
             f"{report['repetitions']} alternating repetitions; commit {report['commit']}."
             + (" Clients use TLS." if report["tls"] else "")
+            + (f" Syncs are delayed by {delay} ms." if (delay := report["sync_delay_ms"]) else "")
             + ("" if report["shared_by_thread"] else f" {AUTOGROUP_WARNING}")
             + ("" if report["memory_kept"] else f" {MEMORY_WARNING}")
             + _steal_note(report["stolen_percent"])
@@ -144,16 +145,19 @@ def _baseline_note(report: dict[str, Any]) -> list[str]:
     reached = by_metric.get("throughput 64 partitions mb_s", {}).get("headrace")
     if not floors or not reached:
         return []
-    floor = statistics.median(run["mb_s"] for run in floors)
-    spread = max(run["mb_s"] for run in floors) / min(run["mb_s"] for run in floors)
-    ratio = reached["median"] / floor
+
+    def share(metric: str) -> str:
+        rates = [run[metric] for run in floors]
+        ratio = reached["median"] / statistics.median(rates)
+        return f"{ratio:.2f} of its throughput (spread {max(rates) / min(rates):.1f})"
+
     return [
         "",
         (
-            "The hardware baseline for one replica is a single thread that reads 64 KB frames "
-            "from loopback, writes them to a zero-filled file and syncs before acknowledging. "
-            "With three replicas, each written to a journal and a segment, Headrace reaches "
-            f"{ratio:.2f} of its throughput (spread {spread:.1f})."
+            "The hardware baseline is a loop that reads 64 KB frames from loopback, writes them "
+            "to a zero-filled file and syncs before acknowledging. Headrace, with three replicas, "
+            f"reaches {share('mb_s')}. When three such loops share the machine, Headrace reaches "
+            f"{share('replicated mb_s')}."
         ),
     ]
 

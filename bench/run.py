@@ -12,11 +12,13 @@ import contextlib
 import os
 import platform
 import shutil
+import statistics
 import subprocess
 import sys
 import tempfile
 import time
 from collections import defaultdict
+from concurrent.futures import ThreadPoolExecutor
 from datetime import UTC, datetime
 from pathlib import Path
 from typing import TYPE_CHECKING, Any
@@ -53,6 +55,7 @@ FAILOVER, COORDINATOR, START, RESTART = "failover", "coordinator", "start", "res
 RESTART_RECORD_BYTES = 10_000
 FLOOR_BATCH_BYTES = 65_536
 FLOOR_RATE = 500
+REPLICAS = 3
 # Failures of a load generator, client or node.
 FAILURES = (RuntimeError, OSError, KafkaException, subprocess.SubprocessError)
 
@@ -144,7 +147,7 @@ class Bench:
             base, bytes=self.plan.record_bytes, rate=FLOOR_RATE, seconds=self.plan.seconds / 2
         )
         metrics = {f"{name}_ms": value for name, value in single["latency"]["ms"].items()}
-        return {"mb_s": full["mb_s"]} | metrics
+        return {"mb_s": full["mb_s"], "replicated mb_s": replicated_floor(base)} | metrics
 
     def start(self, system: str, directory: Path) -> None:
         """Measure startup and failover of a new cluster, then single-node startup."""
@@ -221,6 +224,17 @@ class Bench:
         for side in sides:
             self.runs[side.name].append(metrics[side.name])
             self.curves[side.name].append(curves[side.name])
+
+
+def replicated_floor(base: Path) -> float:
+    """Return the MB/s per replica when one baseline loop per replica runs on the same disk."""
+
+    def loop(_: int) -> float:
+        with tempfile.TemporaryDirectory(dir=base) as name:
+            return float(loads.floor(Path(name), bytes=FLOOR_BATCH_BYTES, seconds=5)["mb_s"])
+
+    with ThreadPoolExecutor(REPLICAS) as pool:
+        return statistics.mean(pool.map(loop, range(REPLICAS)))
 
 
 def choices(options: argparse.Namespace) -> list[str]:

@@ -23,6 +23,7 @@ from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-def
 import encryption
 import peer
 from headrace.cli.dev.ports import port_plan
+from machine import client_cpu_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -97,6 +98,8 @@ class Cluster:
     data_dirs: list[Path]
     node_ids: list[int]
     start_seconds: float
+    # Empty for Apache Kafka.
+    metrics_urls: list[str] = field(default_factory=list)
 
     def admin(self) -> AdminClient:
         return AdminClient({**self.client(), "log_level": 3})
@@ -182,7 +185,10 @@ class Cluster:
 
     @contextlib.contextmanager
     def sampled(self) -> Iterator[dict[str, float]]:
-        """Track the peak per-node `rss_mib` and the total `cpu_s` during the context."""
+        """Track the peak per-node `rss_mib` and the total `cpu_s` during the context.
+
+        `client_cpu_s` is the CPU time of the child processes that exit within it.
+        """
         usage = {"rss_mib": 0.0, "cpu_s": 0.0}
         stop = threading.Event()
 
@@ -193,7 +199,7 @@ class Cluster:
                     return
 
         thread = threading.Thread(target=sample)
-        before = self.cpu_seconds()
+        before, client_before = self.cpu_seconds(), client_cpu_seconds()
         thread.start()
         try:
             yield usage
@@ -201,6 +207,7 @@ class Cluster:
             stop.set()
             thread.join()
             usage["cpu_s"] = self.cpu_seconds() - before
+            usage["client_cpu_s"] = client_cpu_seconds() - client_before
 
 
 def first_records(client: ClientConfig, topic: str, partitions: int) -> None:
@@ -351,6 +358,7 @@ def _headrace(
             [Path(node["dir"]) / "data" for node in members],
             [node["id"] for node in members],
             ready_at - min(start_time(node["pid"]) for node in members),
+            [f"http://127.0.0.1:{port.admin}/metrics" for port in port_plan(base_port, nodes)],
         )
     finally:
         down = [*command, "down", "--dir", str(directory), *([] if keep else ["--wipe"])]

@@ -11,7 +11,8 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 import loads
-from machine import client_cpu_seconds, evict_page_cache
+import stalls
+from machine import evict_page_cache
 from systems import Cluster, Side, kill
 
 if TYPE_CHECKING:
@@ -77,6 +78,21 @@ class Run:
         options = {"seconds": plan.seconds, "warm_seconds": plan.warm_seconds, **options}
         return self.load("write", topic, **options)
 
+    def costed_write(self, topic: str, **options: float) -> Metrics:
+        """Like `write`, but return the throughput and the resources that it took."""
+        options.setdefault("warm_seconds", self.plan.warm_seconds)
+        with self.cluster.sampled() as usage:
+            stats = self.write(topic, **options)
+        # The CPU time includes the warm-up, so the byte count must too.
+        seconds = self.plan.seconds + options["warm_seconds"]
+        gigabytes = stats["mb_s"] * seconds / 1000
+        return {
+            "mb_s": stats["mb_s"],
+            "rss_mib": usage["rss_mib"],
+            "cpu_s_per_gb": usage["cpu_s"] / gigabytes,
+            "client cpu_s_per_gb": usage["client_cpu_s"] / gigabytes,
+        }
+
     def open(self, topic: str, rate: float, **options: float) -> loads.LoadStats:
         """Produce at a fixed rate for the planned duration."""
         plan = self.plan
@@ -105,17 +121,14 @@ def throughput(run: Run) -> Metrics:
         topic = run.topic(f"a{partitions}", partitions)
         # The first writes to many partitions are slow.
         longer = {"warm_seconds": 10.0} if partitions >= MANY_PARTITIONS else {}
-        with run.cluster.sampled() as usage:
-            stats = run.write(topic, **longer)
+        stats = run.costed_write(topic, **longer)
         label = f"{partitions} partitions"
         metrics[f"{label} mb_s"] = stats["mb_s"]
         if partitions == LADDER_PARTITIONS:
-            metrics["loaded rss_mib"] = usage["rss_mib"]
-            # The CPU time includes the warm-up, so the byte count must too.
-            duration = run.plan.seconds + run.plan.warm_seconds
-            gigabytes = stats["mb_s"] * duration / 1000
-            metrics["cpu_s_per_gb"] = usage["cpu_s"] / gigabytes
-            metrics |= java(run, topic, int(stats["records_s"] * run.plan.seconds))
+            metrics["loaded rss_mib"] = stats["rss_mib"]
+            metrics |= {name: stats[name] for name in ("cpu_s_per_gb", "client cpu_s_per_gb")}
+            records = stats["mb_s"] * 1e6 * run.plan.seconds / run.plan.record_bytes
+            metrics |= java(run, topic, int(records))
         run.clean()
     return metrics
 
@@ -138,8 +151,8 @@ def one_producer(run: Run) -> Metrics:
     """Measure one producer's throughput with few partitions, by record size."""
     metrics: Metrics = {}
     for partitions, size in ((1, 100), (1, 1024), (1, 100_000), (10, 1024)):
-        stats = run.write(run.topic(f"o{partitions}-{size}", partitions), bytes=size)
-        metrics[f"{partitions} partitions {size} bytes mb_s"] = stats["mb_s"]
+        stats = run.costed_write(run.topic(f"o{partitions}-{size}", partitions), bytes=size)
+        metrics |= {f"{partitions} partitions {size} bytes {name}": stats[name] for name in stats}
         run.clean()
     return metrics
 
@@ -160,12 +173,11 @@ def consume(run: Run) -> Metrics:
         for name, read in consumers.items():
             if source == "disk":
                 evict_page_cache(run.cluster.data_dirs)
-            client_before = client_cpu_seconds()
             with run.cluster.sampled() as usage:
                 metrics[f"{name} {source} mb_s"] = read()
-            client = client_cpu_seconds() - client_before
-            metrics[f"{name} {source} client cpu_s_per_gb"] = client / (CONSUMED_BYTES / 1e9)
-            metrics[f"{name} {source} cpu_s_per_gb"] = usage["cpu_s"] / (CONSUMED_BYTES / 1e9)
+            gigabytes = CONSUMED_BYTES / 1e9
+            metrics[f"{name} {source} client cpu_s_per_gb"] = usage["client_cpu_s"] / gigabytes
+            metrics[f"{name} {source} cpu_s_per_gb"] = usage["cpu_s"] / gigabytes
     return metrics
 
 
@@ -320,8 +332,9 @@ def growth(run: Run) -> Metrics:
 def endurance(run: Run) -> Metrics:
     """Produce at a steady rate for 20 minutes."""
     topic = run.topic("z", 12, **{"retention.bytes": str(128 << 20)})
-    stats = run.open(topic, 2000, seconds=1200, linger_ms=0, groups=1)
-    return run.latencies("ack", stats["latency"]) | {"end rss_mib": run.cluster.rss_mib()}
+    with stalls.counted(run.cluster.metrics_urls) as causes:
+        stats = run.open(topic, 2000, seconds=1200, linger_ms=0, groups=1)
+    return run.latencies("ack", stats["latency"]) | causes | {"end rss_mib": run.cluster.rss_mib()}
 
 
 def backlog(run: Run) -> Metrics:

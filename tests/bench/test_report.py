@@ -41,6 +41,7 @@ def make_report(by_side):
         "commit": "c",
         "shared_by_thread": True,
         "tls": False,
+        "sync_delay_ms": 4,
         "memory_kept": True,
         "stolen_percent": {"headrace": [0.0, 12.4], "kafka": [0.2, 0.4]},
         "failed": ["growth: kafka: queue full"],
@@ -48,7 +49,7 @@ def make_report(by_side):
         "sides": [{"name": "headrace", "promise": "on disk"}],
         "runs": by_side,
         "rows": report.rows(by_side),
-        "floors": [{"mb_s": 100.0}, {"mb_s": 110.0}, {"mb_s": 120.0}],
+        "floors": [{"mb_s": mb_s, "replicated mb_s": mb_s / 4} for mb_s in (100, 110, 120)],
     }
 
 
@@ -74,6 +75,8 @@ def test_markdown_has_ratios_spreads_and_the_baseline():
     line = next(line for line in text.splitlines() if line.startswith("| throughput 64"))
     assert line.split("|")[2:5] == [" higher ", " 0.27 (1.2, 1.0) ", " 0.35 (1.2, 1.1) "]
     assert "0.10 of its throughput (spread 1.2)" in text
+    assert "0.40 of its throughput (spread 1.2)" in text
+    assert "Syncs are delayed by 4 ms." in text
     assert "mb_s (" not in text, "absolute values are not reported"
     assert "CPU steal reached 12% for headrace." in text
     assert "- growth: kafka: queue full" in text
