@@ -309,9 +309,11 @@ def test_a_member_that_stops_polling_is_replaced(bootstrap, make_topic, unique):
         silent.close()
 
 
-def test_closing_during_a_rebalance_does_not_deadlock(bootstrap, make_topic, unique):
+def test_closing_during_a_rebalance_does_not_deadlock(start_cluster, unique):
     """A plain Consumer blocks forever in about one of a hundred such closes."""
-    topic = make_topic(partitions=2)
+    # A separate cluster keeps these groups out of other tests' listings.
+    bootstrap, topic = start_cluster(1, "headrace.auto_create_topics_enable=true").bootstrap, "t"
+    produce(bootstrap, topic, [b"v"])
 
     def close_with_unhandled_assignment(_):
         consumer = member(bootstrap, unique("group"), topic)
