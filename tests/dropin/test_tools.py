@@ -55,6 +55,8 @@ def test_records_and_groups(tool):
     assert tool(f"{consume} --from-beginning --group g {keys}") == "a\t1:2\nb\tnull\n"
     assert tool(f"{consume} --partition 0 --offset 1") == "null\n\n"
     assert tool(f"{consume} --partition 0 --timeout-ms 100") == ""
+    auto_store = "--consumer-property enable.auto.offset.store=true"
+    assert tool(f"{consume} --partition 0 --offset 1 {auto_store}") == "null\n\n"
     assert tool("get-offsets --topic t") == "t:0:3\n"
     assert tool("consumer-groups --describe --group g").split()[-3:] == ["2", "3", "1"]
     tool("consumer-groups --delete --group g")

@@ -95,14 +95,15 @@ def consume(parser: Parser, arguments: list[str]) -> None:
     defaults = {
         "group.id": f"console-consumer-{secrets.token_hex(4)}",
         "enable.auto.commit": "group.id" in config,
-        "enable.auto.offset.store": False,
         "auto.offset.reset": "earliest" if options.from_beginning else "latest",
         "isolation.level": options.isolation_level,
         "allow.auto.create.topics": True,
         "topic.metadata.refresh.interval.ms": 1000,
     }
     connect(options)
-    with contextlib.closing(GroupConsumer(defaults | config)) as consumer:
+    # An offset is stored only after its record has been printed.
+    required = {"enable.auto.offset.store": False}
+    with contextlib.closing(GroupConsumer(defaults | config | required)) as consumer:
         if options.partition < 0:
             consumer.subscribe([options.topic])
         else:
