@@ -19,6 +19,8 @@ pub struct CheckpointJob {
     starts: Vec<MetadataFile>,
     dirs: Vec<PathBuf>,
     retired: Vec<JournalFile>,
+    /// How many of the retired files are reused. The others are removed.
+    reused: usize,
     /// The next journal file, to be preallocated.
     spare: Option<JournalFile>,
     /// The size to preallocate.
@@ -41,6 +43,9 @@ impl CheckpointJob {
     ) -> CheckpointJob {
         let mut job = Self::preallocate_only(store, None, poisoned);
         job.retired = retired;
+        // One spare is enough. Recovery may have found more.
+        job.reused = usize::from(store.spare.is_empty());
+        job.retired.extend(store.spare.split_off(1 - job.reused));
         job.dirs.push(store.dir.join("groups"));
         // Sync segments pending removal too: a crash could still lose the new log start.
         for segment in store.segments_pending_removal() {
@@ -60,7 +65,7 @@ impl CheckpointJob {
             }
             job.dirs.push(log.dir.clone());
             let dirty = |segment: &&Arc<Segment>| segment.take_dirty();
-            // An index must not describe a segment whose truncation is in progress.
+            // An index must not describe a segment whose truncation or removal is in progress.
             let generation = |segment: &Segment| match log.truncating_to {
                 Some(_) => u64::MAX,
                 None => segment.generation(),
@@ -86,6 +91,7 @@ impl CheckpointJob {
             starts: Vec::new(),
             dirs: Vec::new(),
             retired: Vec::new(),
+            reused: 0,
             spare,
             journal_bytes: store.journal_bytes(),
             poisoned,
@@ -113,6 +119,9 @@ impl CheckpointJob {
         }
         // Journal files may be retired only after everything above is durable.
         self.retired.iter_mut().try_for_each(JournalFile::retire)?;
+        for file in self.retired.drain(self.reused.min(self.retired.len())..) {
+            self.disk.remove_file(&file.path).map_err(StoreError::io("remove", &file.path))?;
+        }
         for (segment, body, generation) in &self.segments {
             segment.write_index(&*self.disk, body, *generation)?;
         }

@@ -196,6 +196,9 @@ impl Store {
                 continue;
             }
             let Some(config) = self.logs[&id].config.compaction else { continue };
+            if self.logs[&id].truncating_to.is_some() {
+                continue;
+            }
             let Some(cleanable) = bounds(id) else { continue };
             let Some((dirty_ratio, pending)) = self.dirty_ratio(id, &config, &cleanable, now_ms)
             else {

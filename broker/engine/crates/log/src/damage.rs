@@ -3,7 +3,7 @@
 //! Recovery keeps the valid prefix, and the rest is fetched from another replica. Corrupt files,
 //! later segments and journal-only entries are quarantined in the log directory, and the `damage`
 //! file records the previous log end. They remain until the log is repaired
-//! ([`Store::clear_damage`]) or salvaged ([`Store::salvage`]).
+//! ([`Store::begin_mark_recovered`]) or salvaged ([`Store::salvage`]).
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -137,17 +137,16 @@ impl Log {
         }
         Ok(end)
     }
+}
 
-    /// Removes the quarantined files and the damage marker.
-    fn clear_damage(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
-        for name in names.iter().filter(|name| survives_reset(name) && *name != MISSING_FILE) {
-            let path = self.dir.join(name);
-            disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
-        }
-        self.damage = None;
-        disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))
+/// Durably removes the quarantined files and the damage marker.
+pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+    let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
+    for name in names.iter().filter(|name| survives_reset(name) && *name != MISSING_FILE) {
+        let path = dir.join(name);
+        disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
     }
+    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
 }
 
 /// Marks a log as damaged with an unknown end.
@@ -393,18 +392,6 @@ impl Store {
         let Some(log) = self.logs.get(&id) else { return Vec::new() };
         let start = log.start_offset();
         log.missing.iter().copied().filter(|&(_, upto)| upto > start).collect()
-    }
-
-    /// Removes the quarantined files of a log that has been repaired.
-    pub fn clear_damage(&mut self, id: LogId) -> Result<(), StoreError> {
-        self.check_usable()?;
-        let disk = self.disk.clone();
-        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
-        if log.damage.is_none() {
-            return Ok(());
-        }
-        let result = log.clear_damage(&*disk);
-        self.poison_on_io_error(result)
     }
 
     /// Marks a log as damaged and quarantines its entries from `index` onward.

@@ -1,4 +1,4 @@
-//! Truncations and file removals, which run on another thread.
+//! Truncations, resets and file removals, which run on another thread.
 //!
 //! A conflict is resolved in three steps, so that no crash leaves entries missing that the journal
 //! does not account for:
@@ -6,6 +6,9 @@
 //! 1. [`Store::begin_truncation`] stages the first replacement entry in the journal only.
 //! 2. Once that round is durable, a [`FileJob`] shortens the segments.
 //! 3. [`Store::files_done`] drops the old entries from memory and appends the replacement.
+//!
+//! A reset takes the opposite order, because recovery would mistake old segments for the new log's.
+//! The job removes the files, and only then does [`Store::files_done`] stage the reset.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
@@ -13,9 +16,10 @@ use std::sync::Arc;
 use headrace_env::Disk;
 
 use crate::frame::Change;
-use crate::log::{truncate_segments, TruncationMarker};
-use crate::store::{QueuedTask, Task, Truncation};
-use crate::{LogEnd, LogEntry, LogId, Store, StoreError};
+use crate::log::{remove_log_files, truncate_segments, TruncationMarker};
+use crate::store::{QueuedTask, Reset, Task, Truncation};
+use crate::{damage, lost};
+use crate::{HardState, LogEnd, LogEntry, LogId, LogStart, Store, StoreError};
 
 /// Tasks per job. Small, so that the first logs resume before the last are truncated.
 const TASKS_MAX: usize = 16;
@@ -34,8 +38,9 @@ impl std::fmt::Debug for FileJob {
     }
 }
 
-/// A finished truncation. An error means that the log is corrupt and must not be written to.
-pub type Truncated = (LogId, Result<(), StoreError>);
+/// A log whose truncation, reset or recovery has finished. An error means that the log is corrupt
+/// and must not be written to.
+pub type Resumable = (LogId, Result<(), StoreError>);
 
 impl FileJob {
     /// Runs the tasks. The results are kept for [`Store::files_done`].
@@ -61,13 +66,15 @@ impl Task {
                 let _guard = lock.write();
                 truncate_segments(disk, dir, segments, marker.index)
             }
-            Task::RemoveSegment(segment, generation) => {
-                segment.remove_if_current(disk, *generation)
-            }
+            Task::Reset(Reset { dir, segments, .. }) => remove_log_files(disk, dir, segments),
+            Task::RemoveSegment(segment) => segment.remove(disk),
             Task::RemoveDirectory(dir, _) => {
                 disk.remove_dir_all(dir).map_err(StoreError::io("remove", dir))
             }
             Task::SyncReplacement(renamed) => renamed.sync(disk),
+            Task::ClearDamage(dir) => damage::clear(disk, dir),
+            Task::MarkLost(path) => lost::write_marker(disk, path),
+            Task::UnmarkLost(path) => lost::remove_marker(disk, path),
         }
     }
 }
@@ -104,6 +111,39 @@ impl Store {
         Ok(())
     }
 
+    /// Starts replacing a log with an empty one at `start`. The log must not be staged to until
+    /// [`Store::files_done`] reports it, and the reset is durable with the round after that. Until
+    /// then, reads return the old entries, and a crash may leave the log damaged.
+    ///
+    /// # Errors
+    /// `UnknownLog` or `Poisoned`.
+    ///
+    /// # Panics
+    /// If `hard` has a lower term than the log's hard state, or the log is being truncated or reset.
+    pub fn begin_reset(
+        &mut self,
+        id: LogId,
+        start: LogStart,
+        hard: HardState,
+    ) -> Result<(), StoreError> {
+        self.check_usable()?;
+        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        assert!(hard.term >= log.hard.term, "the term must not decrease");
+        assert!(log.truncating_to.is_none(), "one truncation at a time");
+        // Baselines keep the old end, so that recovery reports the removed entries as missing.
+        log.truncating_to = Some(log.end());
+        log.barrier_round = u64::MAX;
+        let (dir, segments) = (log.dir.clone(), log.with(|state| state.segments.clone()));
+        // Tasks run in order, so no earlier removal can hit a new segment with the same name.
+        self.files.push(id, self.done_round, Task::Reset(Reset { dir, segments, start, hard }));
+        Ok(())
+    }
+
+    /// Whether a log's reset is waiting or running.
+    pub fn is_resetting(&self, id: LogId) -> bool {
+        self.files.all().any(|queued| queued.log_id == id && matches!(queued.task, Task::Reset(_)))
+    }
+
     /// Whether a log has tasks that are waiting or running.
     pub fn has_file_tasks(&self, id: LogId) -> bool {
         self.files.all().any(|task| task.log_id == id)
@@ -125,13 +165,13 @@ impl Store {
         Some(FileJob { disk, tasks, poisoned: self.poisoned.clone(), results: Vec::new() })
     }
 
-    /// Completes a job and returns its truncations.
+    /// Completes a job and returns the logs that can be written to again.
     ///
     /// # Errors
     /// `Io` or `Poisoned`.
-    pub fn files_done(&mut self, job: FileJob) -> Result<Vec<Truncated>, StoreError> {
+    pub fn files_done(&mut self, job: FileJob) -> Result<Vec<Resumable>, StoreError> {
         self.files.running.clear();
-        let mut truncated = Vec::new();
+        let mut resumable = Vec::new();
         for (queued, result) in job.tasks.iter().zip(job.results) {
             match (&queued.task, result) {
                 (_, Err(error @ StoreError::Io { .. })) => return Err(error),
@@ -147,12 +187,21 @@ impl Store {
                         self.poison_on_io_error(appended)?;
                         self.add_to_tail(queued.log_id, entry);
                     }
-                    truncated.push((queued.log_id, result));
+                    resumable.push((queued.log_id, result));
                 }
+                (Task::Reset(Reset { start, hard, .. }), Ok(())) => {
+                    let Some(log) = self.logs.get_mut(&queued.log_id) else { continue };
+                    log.reset(start.clone());
+                    (log.hard, log.truncating_to) = (*hard, None);
+                    log.barrier_round = self.next_round;
+                    self.push(queued.log_id, Change::Reset(start.clone(), *hard));
+                    resumable.push((queued.log_id, Ok(())));
+                }
+                (Task::UnmarkLost(_), Ok(())) => resumable.push((queued.log_id, Ok(()))),
                 (_, result) => result?,
             }
         }
-        self.check_usable().map(|()| truncated)
+        self.check_usable().map(|()| resumable)
     }
 
     /// Runs the tasks that are due on this thread. No job may be in flight.

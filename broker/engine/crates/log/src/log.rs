@@ -76,8 +76,8 @@ pub struct Log {
     /// Compaction has mapped all keys below this offset. Segment headers may cover more.
     pub(crate) cleaned_before: i64,
     truncation: Option<TruncationMarker>,
-    /// The end that a truncation on another thread will leave. Until it has finished, nothing may
-    /// change the list of segments.
+    /// The end that baselines record while another thread truncates or resets the log. Until it has
+    /// finished, nothing may change the list of segments.
     pub(crate) truncating_to: Option<LogEnd>,
     /// The round with the latest creation, reset or truncation. Until it is durable, a restart may
     /// discard staged entries.
@@ -235,6 +235,20 @@ impl Log {
         log.start_dirty = start_dirty;
         log.dirty = log.with(|s| s.segments.iter().any(|segment| segment.is_dirty()));
         Ok((log, opened))
+    }
+
+    /// Removes index files that have no segment, so that a new segment need not wait for that. The
+    /// next checkpoint makes it durable.
+    pub(crate) fn remove_orphaned_indexes(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
+        let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
+        for name in names.iter().filter(|name| name.ends_with(".idx")) {
+            let path = self.dir.join(name);
+            if names.binary_search(&name.replace(".idx", ".log")).is_err() {
+                disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
+                self.dirty = true;
+            }
+        }
+        Ok(())
     }
 
     /// Replaces a segment with a copy.
@@ -462,26 +476,15 @@ impl Log {
         state.evicted.retain(|(evicted, _)| *evicted < index);
     }
 
-    /// Replaces the log with an empty one that begins at `start`.
-    pub(crate) fn reset(&mut self, disk: &dyn Disk, start: LogStart) -> Result<(), StoreError> {
+    /// Replaces the log with an empty one that begins at `start`, after [`remove_log_files`].
+    pub(crate) fn reset(&mut self, start: LogStart) {
+        // A job that began during the removal has seen the current generations.
         self.invalidate_segments();
-        let names = disk.list(&self.dir).map_err(StoreError::io("list", &self.dir))?;
-        // A checkpoint may be about to rename a temporary start file.
-        let is_start = |name: &str| {
-            name == START_FILE || (name.starts_with(START_FILE) && name.ends_with(".tmp"))
-        };
-        let is_removable = |name: &&String| !is_start(name) && !damage::survives_reset(name);
-        for name in names.iter().filter(is_removable) {
-            let path = self.dir.join(name);
-            disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
-        }
-        disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
         self.set_empty(start);
         self.dirty = true;
         self.start_dirty = true;
         self.cleaned_before = 0;
         self.truncation = None;
-        Ok(())
     }
 
     /// Replaces a closed segment with its rewritten version. Returns `None` if the segment
@@ -652,6 +655,28 @@ pub(crate) fn truncate_segments(
     }
     let last = kept.last().expect("a log with entries has a segment");
     last.truncate(disk, index.max(last.header.base_index))
+}
+
+/// Durably removes the files that a reset makes obsolete. Open segments remain readable.
+pub(crate) fn remove_log_files(
+    disk: &dyn Disk,
+    dir: &Path,
+    segments: &[Arc<Segment>],
+) -> Result<(), StoreError> {
+    segments.iter().for_each(|segment| segment.invalidate());
+    let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
+    // A checkpoint may be about to rename a temporary start file.
+    let is_start =
+        |name: &str| name == START_FILE || (name.starts_with(START_FILE) && name.ends_with(".tmp"));
+    for name in names.iter().filter(|name| !is_start(name) && !damage::survives_reset(name)) {
+        let path = dir.join(name);
+        match disk.remove_file(&path) {
+            // An aborted compaction pass removes its own file.
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            result => result.map_err(StoreError::io("remove", &path))?,
+        }
+    }
+    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
 }
 
 /// A segment that has replaced another. Until it is synced, a power loss may restore the old file.

@@ -421,6 +421,7 @@ impl Replay<'_> {
                 damaged.push((id, reason, state));
                 continue;
             }
+            state.log.remove_orphaned_indexes(self.disk)?;
             let kept = state.log.last_index().saturating_sub(state.end.index);
             self.report.entries_kept += kept;
             logs.insert(id, state.log);
@@ -430,6 +431,7 @@ impl Replay<'_> {
         for (id, reason, mut state) in damaged {
             let entries = journal_entries.remove(&id).unwrap_or_default();
             let end = state.quarantine(self.disk, entries)?;
+            state.log.remove_orphaned_indexes(self.disk)?;
             let LogMeta { topic_id, partition } = state.log.meta;
             tracing::error!(%topic_id, partition, reason, "log is damaged and needs repair");
             self.report.damaged.push(Damage { log_id: id, reason, end });

@@ -31,11 +31,23 @@ const EVICTED_HEADERS_MAX: usize = 8192;
 /// Work for a `FileJob`.
 pub(crate) enum Task {
     Truncate(Truncation),
-    /// Canceled if the segment's generation changes.
-    RemoveSegment(Arc<Segment>, u64),
+    Reset(Reset),
+    RemoveSegment(Arc<Segment>),
     /// The segments stay open, so that removing them does not wait for their blocks to be freed.
     RemoveDirectory(PathBuf, #[allow(dead_code)] Vec<Arc<Segment>>),
     SyncReplacement(Renamed),
+    /// Holds the log's directory.
+    ClearDamage(PathBuf),
+    /// These two hold the marker's path.
+    MarkLost(PathBuf),
+    UnmarkLost(PathBuf),
+}
+
+pub(crate) struct Reset {
+    pub(crate) dir: PathBuf,
+    pub(crate) segments: Vec<Arc<Segment>>,
+    pub(crate) start: LogStart,
+    pub(crate) hard: HardState,
 }
 
 pub(crate) struct Truncation {
@@ -68,15 +80,6 @@ impl FileTasks {
     pub(crate) fn all(&self) -> impl Iterator<Item = &QueuedTask> {
         self.running.iter().map(|task| &**task).chain(&self.waiting)
     }
-
-    /// Ensures that no task removes a segment of this log from now on.
-    fn cancel_removals(&self, id: LogId) {
-        for queued in self.all().filter(|queued| queued.log_id == id) {
-            if let Task::RemoveSegment(segment, _) = &queued.task {
-                segment.invalidate();
-            }
-        }
-    }
 }
 
 /// The durable state of one shard.
@@ -95,7 +98,7 @@ pub struct Store {
     /// checkpoint saves recovery from scanning them.
     bypassed_bytes: u64,
     sync_cost: Arc<SyncCost>,
-    spare: Vec<JournalFile>,
+    pub(crate) spare: Vec<JournalFile>,
     retired: Vec<JournalFile>,
     next_journal_seq: u64,
     pub(crate) next_round: u64,
@@ -352,34 +355,8 @@ impl Store {
         }
     }
 
-    /// Replaces a log with an empty one at `start`. Used for damaged logs and for followers that
-    /// are behind the leader's log start.
-    ///
-    /// # Panics
-    /// If the log is being truncated.
-    pub fn reset_log(
-        &mut self,
-        id: LogId,
-        start: LogStart,
-        hard: HardState,
-    ) -> Result<(), StoreError> {
-        self.check_usable()?;
-        let disk = self.disk.clone();
-        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
-        assert!(hard.term >= log.hard.term, "the term must not decrease");
-        log.hard = hard;
-        log.barrier_round = self.next_round;
-        assert!(log.truncating_to.is_none(), "the log is being truncated");
-        // Cancel pending removals, because new segments may reuse those names.
-        self.files.cancel_removals(id);
-        let result = log.reset(&*disk, start.clone());
-        self.poison_on_io_error(result)?;
-        self.push(id, Change::Reset(start, hard));
-        Ok(())
-    }
-
     /// Advances the log start, stores the new application state, and removes earlier segments.
-    /// Ignores an older start, and any start while the log is being truncated. Fails with
+    /// Ignores an older start, and any start during a truncation or reset. Fails with
     /// `BadEntry` if `start` is past the last index.
     pub fn truncate_prefix(&mut self, id: LogId, start: LogStart) -> Result<(), StoreError> {
         self.check_usable()?;
@@ -401,8 +378,7 @@ impl Store {
         let removed = log.advance_start(start);
         self.push(id, change);
         for segment in removed {
-            let generation = segment.generation();
-            self.files.push(id, self.next_round, Task::RemoveSegment(segment, generation));
+            self.files.push(id, self.next_round, Task::RemoveSegment(segment));
         }
     }
 
@@ -549,12 +525,11 @@ impl Store {
     ///
     /// # Panics
     /// If `seq` is not the round in flight.
-    pub fn round_done(&mut self, seq: u64) -> Result<(), StoreError> {
+    pub fn round_done(&mut self, seq: u64) {
         let in_flight = self.rounds_in_flight() == 1 && seq == self.done_round + 1;
         assert!(in_flight, "round {seq} is not in flight");
         self.done_round = seq;
         self.round_bytes = 0;
-        Ok(())
     }
 
     /// Returns a background job that syncs segments and frees full journal files, or preallocates
@@ -605,13 +580,7 @@ impl Store {
     /// Completes a checkpoint. A failed checkpoint has poisoned the store and returns its error.
     pub fn checkpoint_done(&mut self, job: CheckpointJob) -> Result<(), StoreError> {
         self.checkpoint_in_flight = false;
-        let freed = job.finish()?;
-        self.spare.extend(freed);
-        while self.spare.len() > 1 {
-            let extra = self.spare.pop().expect("more than one");
-            let removed = self.disk.remove_file(&extra.path);
-            self.poison_on_io_error(removed.map_err(StoreError::io("remove", &extra.path)))?;
-        }
+        self.spare.extend(job.finish()?);
         Ok(())
     }
 
@@ -627,7 +596,7 @@ impl Store {
     /// Segments that will be removed when a round is durable.
     pub(crate) fn segments_pending_removal(&self) -> Vec<Arc<Segment>> {
         let segment = |queued: &QueuedTask| match &queued.task {
-            Task::RemoveSegment(segment, _) => Some(segment.clone()),
+            Task::RemoveSegment(segment) => Some(segment.clone()),
             _ => None,
         };
         self.files.all().filter_map(segment).collect()
@@ -639,7 +608,12 @@ impl Store {
     /// If a round, a checkpoint or a file job is in flight.
     pub fn flush_and_close(mut self) -> Result<(), StoreError> {
         self.check_usable()?;
-        self.write_baseline_and_checkpoint()
+        self.write_baseline_and_checkpoint()?;
+        // A reset is staged only once its task has run.
+        if !self.staged.is_empty() {
+            self.write_baseline_and_checkpoint()?;
+        }
+        Ok(())
     }
 
     /// Durably starts a new journal file, then frees the old ones.
@@ -650,7 +624,7 @@ impl Store {
         self.poison_on_io_error(rotated)?;
         let round = self.build_baseline_round(staged);
         round.write_and_sync()?;
-        self.round_done(round.seq())?;
+        self.round_done(round.seq());
         assert!(!self.file_job_in_flight(), "one file job at a time");
         self.run_file_tasks()?;
         self.checkpoint_now()
@@ -678,7 +652,7 @@ mod tests {
             store.stage(log_id, Vec::new(), Some(hard)).unwrap();
             let round = store.take_round().unwrap().unwrap();
             round.write_and_sync().unwrap();
-            store.round_done(round.seq()).unwrap();
+            store.round_done(round.seq());
             if let Some(mut job) = store.take_checkpoint() {
                 job.run();
                 store.checkpoint_done(job).unwrap();
@@ -702,7 +676,7 @@ mod tests {
             store.stage(1, Vec::new(), Some(hard)).unwrap();
             let Some(round) = store.take_round().unwrap() else { break };
             round.write_and_sync().unwrap();
-            store.round_done(round.seq()).unwrap();
+            store.round_done(round.seq());
             slow = slow.or_else(|| store.take_checkpoint());
             rounds += 1;
             assert!(rounds < 1_000, "the journal grew without bound");

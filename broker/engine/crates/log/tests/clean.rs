@@ -64,7 +64,7 @@ impl Log {
     fn round(&mut self) {
         while let Some(round) = self.store.take_round().unwrap() {
             round.write_and_sync().unwrap();
-            self.store.round_done(round.seq()).unwrap();
+            self.store.round_done(round.seq());
             self.store.run_file_tasks().unwrap();
         }
     }
@@ -361,7 +361,8 @@ fn pass_is_aborted_after_log_reset() {
     let mut job = log.store.take_clean(5_000, &|_| Some(cleanable.clone())).unwrap();
     job.run();
     let hard = HardState { term: 2, ..HardState::default() };
-    log.store.reset_log(LOG, Default::default(), hard).unwrap();
+    log.store.begin_reset(LOG, Default::default(), hard).unwrap();
+    log.store.run_file_tasks().unwrap();
     (log.next_index, log.next_offset) = (1, 0);
     log.put_in_term(2, &[("z", Some("9"))]);
     assert!(log.store.clean_done(job).unwrap().is_none());

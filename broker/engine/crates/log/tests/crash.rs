@@ -319,7 +319,6 @@ impl Run {
 
     /// Truncates a log with a file job, while the rest of the store keeps working.
     fn truncate(&mut self, id: u64, entry: LogEntry) -> bool {
-        let random = self.sim.random.clone();
         let (index, term, batch) = (entry.index, entry.term, entry.batch.clone());
         let model = self.current.get_mut(&id).unwrap();
         let replaced = model.entries.split_off((index - model.start.index - 1) as usize);
@@ -330,15 +329,7 @@ impl Run {
         let committed = self.committed.get(&id).copied().unwrap_or_default();
         let mut works = self.store().begin_truncation(id, entry).is_ok();
         while works && self.store().has_file_tasks(id) {
-            works = match below(&random, 8) {
-                0 => self.checkpoint(),
-                1 => self.clean(),
-                2 => self.store().maintain(2_000, &|_| Removable::default()).is_ok(),
-                // Fills the journal, so that a baseline may describe the log.
-                3 | 4 => self.append(1 + id % LOGS, false),
-                5 => self.round(),
-                _ => self.files(),
-            };
+            works = self.step_during_file_task(id);
             // The replacement is not acknowledged yet, so a crash may leave the log either way.
             self.committed.insert(id, committed);
             self.durably_committed.entry(id).and_modify(|index| *index = committed.min(*index));
@@ -348,6 +339,35 @@ impl Run {
             pending.min_truncation = Some(pending.min_truncation.map_or(index, |i| i.min(index)));
         }
         works
+    }
+
+    /// Resets a log with a file job, while the rest of the store keeps working.
+    fn reset(&mut self, id: u64, after: Model) -> bool {
+        let mut works = self.store().begin_reset(id, after.start.clone(), after.hard).is_ok();
+        while works && self.store().is_resetting(id) {
+            assert!(!self.store().survives_restart(id));
+            works = self.step_during_file_task(id);
+            self.truncated.push(id);
+            self.reset.push(id);
+        }
+        if works {
+            self.committed.insert(id, after.start.index);
+            self.staged.entry(id).or_default().starts.push(after.start.clone());
+            self.current.insert(id, after);
+        }
+        works
+    }
+
+    fn step_during_file_task(&mut self, id: u64) -> bool {
+        match below(&self.sim.random, 8) {
+            0 => self.checkpoint(),
+            1 => self.clean(),
+            2 => self.store().maintain(2_000, &|_| Removable::default()).is_ok(),
+            // Fills the journal, so that a baseline may describe the log.
+            3 | 4 => self.append(1 + id % LOGS, false),
+            5 => self.round(),
+            _ => self.files(),
+        }
     }
 
     /// Takes, runs or completes a file job.
@@ -376,13 +396,7 @@ impl Run {
             let (term, offset) = (model.hard.term.max(1), model.end_offset(model.entries.len()));
             after.start = LogStart { index, term, offset: offset + 7, app };
             after.entries.clear();
-            self.committed.insert(id, index);
-            self.truncated.push(id);
-            self.reset.push(id);
-            let (start, hard) = (after.start.clone(), after.hard);
-            self.staged.entry(id).or_default().starts.push(start.clone());
-            self.current.insert(id, after);
-            return self.store().reset_log(id, start, hard).is_ok();
+            return self.reset(id, after);
         }
         let count = below(&random, model.entries.len() as u64 + 1) as usize;
         if count > 0 {
@@ -426,7 +440,8 @@ impl Run {
             *committed += below(&self.sim.random, more + 1);
         }
         self.durably_committed = self.committed.clone();
-        self.store().round_done(round.seq()).is_ok()
+        self.store().round_done(round.seq());
+        true
     }
 
     /// Advances the clock and runs one compaction step.
@@ -542,10 +557,10 @@ impl Run {
         self.removed.retain(|id| !recovered.contains_key(id));
         self.current = recovered;
         for id in damaged {
-            let hard = self.store().hard_state(id);
+            let hard = HardState { commit: 0, ..self.store().hard_state(id) };
             let start = LogStart::default();
-            self.store().clear_damage(id).unwrap();
-            self.store().reset_log(id, start.clone(), hard).unwrap();
+            self.store().begin_discard(id).unwrap();
+            self.store().run_file_tasks().unwrap();
             self.current.insert(id, Model { start, entries: Vec::new(), hard });
             self.committed.insert(id, 0);
         }
@@ -674,7 +689,11 @@ fn a_clean_close_loses_nothing_and_replays_nothing() {
         while run.files.is_some() {
             assert!(run.files(), "unexpected disk fault");
         }
-        let before = run.current.clone();
+        let mut before = run.current.clone();
+        if let Some((&id, model)) = before.iter_mut().next().filter(|_| seed % 2 == 0) {
+            run.store().begin_discard(id).unwrap();
+            *model = Model { hard: HardState { commit: 0, ..model.hard }, ..Model::default() };
+        }
         run.store.take().unwrap().flush_and_close().expect("unexpected disk fault");
         // A power loss immediately afterward must not matter.
         let random = run.sim.random.clone();

@@ -41,7 +41,7 @@ fn config() -> LogConfig {
 fn round(store: &mut Store) {
     if let Some(round) = store.take_round().unwrap() {
         round.write_and_sync().unwrap();
-        store.round_done(round.seq()).unwrap();
+        store.round_done(round.seq());
         store.run_file_tasks().unwrap();
     }
 }
@@ -128,7 +128,8 @@ fn truncated_segment_keeps_valid_prefix_until_repaired() {
     assert_eq!((report.damaged, store.damage(LOG)), (vec![], Some(END)));
     let last = entry(ENTRIES, END.offset - 2);
     store.stage(LOG, vec![last], None).unwrap();
-    store.clear_damage(LOG).unwrap();
+    store.begin_mark_recovered(LOG).unwrap();
+    store.run_file_tasks().unwrap();
     assert_eq!((records(&store), store.damage(LOG)), (all_but(|_| false), None));
     let names = sim.disk.list(&log_dir()).unwrap();
     assert!(!names.iter().any(|name| name.contains("aside")), "{names:?}");
@@ -483,7 +484,7 @@ fn written_once() -> SimEnv {
         store.stage(LOG, entries, Some(hard)).unwrap();
         let round = store.take_round().unwrap().unwrap();
         round.write_and_sync().unwrap();
-        store.round_done(round.seq()).unwrap();
+        store.round_done(round.seq());
         store.run_file_tasks().unwrap();
         round.size_bytes() > batch_bytes
     };

@@ -69,7 +69,7 @@ fn written(
     }
     let round = store.take_round().unwrap().unwrap();
     round.write_and_sync().unwrap();
-    store.round_done(round.seq()).unwrap();
+    store.round_done(round.seq());
     store.run_file_tasks().unwrap();
     Fixture { sim, store, written }
 }
@@ -347,7 +347,7 @@ fn records_without_timestamps_are_as_old_as_their_file() {
         next_index += count;
         let round = store.take_round().unwrap().unwrap();
         round.write_and_sync().unwrap();
-        store.round_done(round.seq()).unwrap();
+        store.round_done(round.seq());
         store.run_file_tasks().unwrap();
     };
     let check = |store: &mut Store| {
@@ -393,7 +393,7 @@ fn retention_removes_only_committed_expired_segments() {
     let before = fixture.sim.disk.list(Path::new("/d/shard-0/groups/0000000000000009"));
     let round = fixture.store.take_round().unwrap().unwrap();
     round.write_and_sync().unwrap();
-    fixture.store.round_done(round.seq()).unwrap();
+    fixture.store.round_done(round.seq());
     fixture.store.run_file_tasks().unwrap();
     let after = fixture.sim.disk.list(Path::new("/d/shard-0/groups/0000000000000009"));
     assert!(after.unwrap().len() < before.unwrap().len(), "files are deleted");
@@ -444,7 +444,8 @@ fn corrupt_segment_is_reported_without_affecting_other_logs() {
         assert!(reason.contains(name.as_str()), "the reason names the file: {reason}");
         let second = store.log(10).unwrap();
         assert_eq!((second.entries(1, 2, 1).unwrap(), second.hard_state()), (vec![entry], hard));
-        store.reset_log(LOG, LogStart::default(), hard).unwrap();
+        store.begin_reset(LOG, LogStart::default(), hard).unwrap();
+        store.run_file_tasks().unwrap();
         let first = LogEntry { index: 1, term: 4, batch: data(0, 4, 1, 5) };
         store.stage(LOG, vec![first], None).unwrap();
     }
@@ -488,7 +489,7 @@ fn committed_reads_survive_concurrent_truncation() {
             store.stage(LOG, vec![entry], None).unwrap();
             store.take_round().unwrap().into_iter().for_each(|round| {
                 round.write_and_sync().unwrap();
-                store.round_done(round.seq()).unwrap();
+                store.round_done(round.seq());
                 store.run_file_tasks().unwrap();
             });
         }

@@ -1,10 +1,20 @@
-//! Detects conflicts before a ready is taken, so that the log can be truncated on another thread.
+//! Detects conflicts and snapshots before a ready is taken, so that the log can be truncated or
+//! reset on another thread.
 
 use headrace_log::LogEntry;
 
-use crate::{RaftGroup, SourceError};
+use crate::group::install;
+use crate::{InstallSnapshot, RaftGroup, SourceError};
 
 impl RaftGroup {
+    /// Returns the snapshot of the next ready.
+    ///
+    /// The caller may postpone [`RaftGroup::ready`] while it resets the log, which Raft no longer
+    /// reads. A newer snapshot can arrive in the meantime.
+    pub fn pending_snapshot(&self) -> Option<InstallSnapshot> {
+        self.raw.snap().and_then(install)
+    }
+
     /// Returns the first entry of the next ready if staging it would truncate the log.
     ///
     /// The caller may postpone [`RaftGroup::ready`] while it replaces the log's suffix with that

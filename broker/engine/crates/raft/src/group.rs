@@ -755,7 +755,7 @@ impl RaftGroup {
     }
 }
 
-fn install(snapshot: &raft::eraftpb::Snapshot) -> Option<InstallSnapshot> {
+pub(crate) fn install(snapshot: &raft::eraftpb::Snapshot) -> Option<InstallSnapshot> {
     if snapshot.is_empty() {
         return None;
     }

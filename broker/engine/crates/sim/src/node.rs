@@ -12,12 +12,13 @@ use headrace_cluster::shard::{
     CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
     ShardConfig, ShardEvent, Throttle, Throttled,
 };
-use headrace_cluster::{Metrics, NodeId, PartitionConfig, ReplicaGroupId};
+use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
 use headrace_log::{CleanJob, Compaction, FileJob, Log, LogConfig, Round, StoreConfig};
 use headrace_raft::{decode_message, ConfState, FrameDecoder};
 use headrace_wire::batch::BatchHeader;
+use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use crate::machine::{Chain, HashMachine};
@@ -73,8 +74,8 @@ pub(crate) struct SimNode {
     reading: Option<CatchUpJob>,
     /// Truncations and removals that are being delayed, and whether they have run.
     files: Option<(FileJob, bool)>,
-    /// Groups whose removal waits for their file tasks.
-    removing: BTreeSet<ReplicaGroupId>,
+    /// Groups whose opening or removal may still be waiting for their file tasks.
+    changing: BTreeMap<ReplicaGroupId, oneshot::Receiver<Result<(), PartitionError>>>,
     chain: Chain,
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
@@ -115,6 +116,15 @@ pub(crate) struct NodeSpec {
     pub throttle_rate: Option<u64>,
 }
 
+/// Runs work of the shard thread, which must never wait for a sync.
+fn without_sync<T>(env: &SimEnv, work: impl FnOnce() -> T) -> T {
+    let syncs = || env.disk.stats().syncs + env.disk.stats().dir_syncs;
+    let before = syncs();
+    let result = work();
+    assert_eq!(syncs(), before, "the shard thread waited for a sync");
+    result
+}
+
 impl SimNode {
     pub fn new(spec: NodeSpec) -> SimNode {
         let voters = (0..spec.nodes).map(|n| u64::try_from(n).unwrap_or(0) + 1).collect();
@@ -149,7 +159,7 @@ impl SimNode {
             cleaning: None,
             reading: None,
             files: None,
-            removing: BTreeSet::new(),
+            changing: BTreeMap::new(),
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
@@ -186,8 +196,11 @@ impl SimNode {
     /// Passes an input to the shard, if it is running.
     pub fn handle(&mut self, input: Input) {
         let now = self.now();
-        if let Some(shard) = &mut self.shard {
-            shard.handle(input, now);
+        let Some(shard) = &mut self.shard else { return };
+        match input {
+            // Quarantining a damaged log blocks.
+            Input::Entries { .. } => shard.handle(input, now),
+            _ => without_sync(&self.env, || shard.handle(input, now)),
         }
     }
 
@@ -263,31 +276,31 @@ impl SimNode {
     /// Applies new metadata by opening, reconfiguring and removing replicas.
     pub fn apply_metadata(&mut self, image: Image) -> Result<(), String> {
         self.image = Some(image);
-        let now = self.now();
-        let Some(mut shard) = self.shard.take() else { return Ok(()) };
+        let Some(shard) = &self.shard else { return Ok(()) };
         let open: Vec<ReplicaGroupId> = shard.groups().collect();
-        for &group in self.groups.iter().filter(|&&group| group != MACHINE_GROUP) {
-            let new = self.replica(group);
+        for group in self.groups.clone().into_iter().filter(|&group| group != MACHINE_GROUP) {
+            match self.changing.get_mut(&group).map(oneshot::Receiver::try_recv) {
+                Some(Ok(result)) => result.map_err(|e| format!("group {group}: {e}"))?,
+                Some(Err(_)) => continue,
+                None => {}
+            }
+            self.changing.remove(&group);
+            let (replica, (reply, response)) = (Box::new(self.replica(group)), oneshot::channel());
             match (self.holds(group), open.contains(&group)) {
-                _ if self.removing.contains(&group) => {}
-                (true, false) => shard.open_now(new, now).map_err(|e| e.to_string())?,
-                (true, true) => {
-                    shard.handle(Input::Configure { group, settings: new.settings }, now)
+                (true, false) => {
+                    let on_open =
+                        Box::new(|opened: Result<_, _>| drop(reply.send(opened.map(drop))));
+                    self.handle(Input::Open { replica, on_open });
+                    self.changing.insert(group, response);
                 }
+                (true, true) => self.handle(Input::Configure { group, settings: replica.settings }),
                 (false, true) => {
-                    let reply = tokio::sync::oneshot::channel().0;
-                    shard.handle(Input::Remove { group, moved: true, reply }, now);
-                    if shard.status(group).is_some() {
-                        self.removing.insert(group);
-                        continue;
-                    }
-                    self.ends.remove(&group);
-                    self.replaced.insert(group, 2);
+                    self.handle(Input::Remove { group, moved: true, reply });
+                    self.changing.insert(group, response);
                 }
                 (false, false) => {}
             }
         }
-        self.shard = Some(shard);
         Ok(())
     }
 
@@ -431,7 +444,8 @@ impl SimNode {
             let Some((start, last)) = bounds else { continue };
             let before = self.ends.insert(group, last);
             // The replaced log may have extended past the snapshot.
-            if before.is_some_and(|before| start > before || (start == last && last < before)) {
+            let is_replaced = |before| start > before || (start == last && last < before);
+            if before.is_some_and(is_replaced) || shard.is_resetting(group) {
                 // The round in flight may not hold it yet.
                 self.replaced.insert(group, 2);
             }
@@ -501,30 +515,20 @@ impl SimNode {
             self.env.disk.cut_power_after(random.below(10));
             job.run();
         }
-        self.removing.clear();
+        self.changing.clear();
         (self.shard, self.reading) = (None, None);
     }
 
     /// Runs or completes the delayed file job.
-    fn advance_files(&mut self) -> Result<(), String> {
-        let now = self.now();
-        let (Some(shard), Some((mut job, has_run))) = (&mut self.shard, self.files.take()) else {
-            return Ok(());
-        };
-        if !has_run {
-            job.run();
-            self.files = Some((job, true));
-            return Ok(());
+    fn advance_files(&mut self) {
+        match self.files.take() {
+            Some((mut job, false)) => {
+                job.run();
+                self.files = Some((job, true));
+            }
+            Some((job, true)) => self.handle(Input::FilesDone(job)),
+            None => {}
         }
-        shard.handle(Input::FilesDone(job), now);
-        let is_removed = |group: &&ReplicaGroupId| shard.status(**group).is_none();
-        for group in self.removing.iter().filter(is_removed).copied().collect::<Vec<_>>() {
-            self.removing.remove(&group);
-            self.ends.remove(&group);
-            self.replaced.insert(group, 2);
-            self.image.take().map_or(Ok(()), |image| self.apply_metadata(image))?;
-        }
-        Ok(())
     }
 
     /// Completes due journal rounds and runs timers.
@@ -537,7 +541,9 @@ impl SimNode {
                 true => Ok(()),
                 false => writing.round.write_and_sync().map_err(|e| e.to_string()),
             };
-            shard.handle(Input::RoundDone { seq: writing.round.seq(), result }, now);
+            without_sync(&self.env, || {
+                shard.handle(Input::RoundDone { seq: writing.round.seq(), result }, now)
+            });
             self.replaced.retain(|_, rounds| {
                 *rounds -= 1;
                 *rounds > 0
@@ -545,15 +551,15 @@ impl SimNode {
         }
         if now_ms >= self.next_tick_ms {
             self.next_tick_ms = now_ms + TICK_MS as i64;
-            shard.tick(now);
+            without_sync(&self.env, || shard.tick(now));
         }
         if now_ms >= self.next_maintain_ms {
             self.next_maintain_ms = now_ms + MAINTENANCE_INTERVAL_MS;
             let clock_confirmed = self.clocks.is_confirmed(self.id, &self.nodes, now);
-            if let Some(states) = shard.maintain(now, clock_confirmed) {
+            if let Some(states) = without_sync(&self.env, || shard.maintain(now, clock_confirmed)) {
                 let dir = PathBuf::from(format!("/node-{}/shard-0", self.id));
                 states.write(self.env.env.disk.as_ref(), &dir).map_err(|e| e.to_string())?;
-                shard.handle(Input::StatesSaved(states.indices), now);
+                without_sync(&self.env, || shard.handle(Input::StatesSaved(states.indices), now));
             }
         }
         Ok(())
@@ -582,7 +588,7 @@ impl SimNode {
         random: &SimRandom,
     ) -> Result<Vec<(NodeId, Bytes)>, String> {
         if self.files.is_some() && random.below(4) == 0 {
-            self.advance_files()?;
+            self.advance_files();
         }
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
@@ -597,7 +603,7 @@ impl SimNode {
             repair,
             events,
             ..
-        } = shard.run_iteration();
+        } = without_sync(&self.env, || shard.run_iteration());
         self.files = self.files.take().or(files.map(|job| (job, false)));
         self.pending_repairs.extend(events.into_iter().filter_map(|event| match event {
             ShardEvent::RepairNeeded { group, gaps } => Some((group, gaps)),
@@ -605,25 +611,25 @@ impl SimNode {
         }));
         if let Some(mut job) = repair {
             job.run();
-            shard.handle(Input::RepairDone(Box::new(job)), now);
+            without_sync(&self.env, || shard.handle(Input::RepairDone(Box::new(job)), now));
         }
         self.track_resets();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         if let Some(mut job) = checkpoint {
             job.run();
-            shard.handle(Input::CheckpointDone(job), now);
+            without_sync(&self.env, || shard.handle(Input::CheckpointDone(job), now));
         }
         if let Some(mut job) = catch_up {
             job.run();
             self.reading = Some(job);
         }
         if let Some(job) = self.reading.take_if(|_| random.below(3) == 0) {
-            shard.handle(Input::CatchUpDone(job), now);
+            without_sync(&self.env, || shard.handle(Input::CatchUpDone(job), now));
         }
         self.cleaning = self.cleaning.take().or(clean);
         if let Some(mut job) = self.cleaning.take_if(|_| random.below(30) == 0) {
             job.run();
-            shard.handle(Input::CleanDone(Box::new(job)), now);
+            without_sync(&self.env, || shard.handle(Input::CleanDone(Box::new(job)), now));
         }
         if let Some(round) = round {
             let written = random.below(2) == 0;

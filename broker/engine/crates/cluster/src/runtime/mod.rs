@@ -67,7 +67,7 @@ struct Helpers {
     journal: Sender<Job>,
     /// Slow persistence work that must not block the journal.
     keeper: Sender<Job>,
-    /// Truncations, which must not wait for a checkpoint, and file removals.
+    /// Truncations and resets, which must not wait for a checkpoint, and file removals.
     files: Sender<Job>,
     /// Reads for lagging followers.
     reader: Sender<Job>,

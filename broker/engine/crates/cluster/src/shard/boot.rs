@@ -30,7 +30,7 @@ impl BootMarker {
     pub fn open(disk: &dyn Disk, dir: &Path) -> Result<BootMarker, StoreError> {
         let path = dir.join(BOOT_FILE);
         if !disk.exists(&path) {
-            write(disk, &path, &disk.boot_id())?;
+            write(disk, &path, &disk.boot_id(), Durability::Synced)?;
             return Ok(BootMarker { path, cache_lost: false });
         }
         let read = || {
@@ -45,7 +45,7 @@ impl BootMarker {
     /// Records a disk failure for the next startup, if the disk is still writable.
     pub fn mark_failed(&mut self, disk: &dyn Disk) {
         if !std::mem::replace(&mut self.cache_lost, true) {
-            if let Err(error) = write(disk, &self.path, FAILED) {
+            if let Err(error) = write(disk, &self.path, FAILED, Durability::Synced) {
                 tracing::warn!(%error, "cannot record the disk failure");
             }
         }
@@ -71,13 +71,27 @@ fn io_error(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> Stor
     move |source| StoreError::Io { action, path, source }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Durability {
+    Synced,
+    PageCache,
+}
+
 /// Writes atomically, because a partial boot ID would be mistaken for a power loss.
-fn write(disk: &dyn Disk, path: &Path, boot_id: &str) -> Result<(), StoreError> {
+fn write(
+    disk: &dyn Disk,
+    path: &Path,
+    boot_id: &str,
+    durability: Durability,
+) -> Result<(), StoreError> {
     let temporary = path.with_extension("tmp");
     let write = || {
         let file = disk.open(&temporary, OpenMode::Create)?;
         file.set_len(0)?;
         file.write_all_at(boot_id.as_bytes(), 0)?;
+        if durability == Durability::PageCache {
+            return disk.rename(&temporary, path);
+        }
         file.sync_data()?;
         disk.rename(&temporary, path)?;
         disk.sync_dir(parent_dir(path))
@@ -99,7 +113,9 @@ impl Shard {
             return Ok(());
         }
         let boot_id = self.disk.boot_id();
-        write(self.disk.as_ref(), &self.boot.path, &boot_id).map_err(|error| error.to_string())?;
+        // No sync is needed: after a power loss, no contents match the next boot ID.
+        let written = write(self.disk.as_ref(), &self.boot.path, &boot_id, Durability::PageCache);
+        written.map_err(|error| error.to_string())?;
         self.boot.cache_lost = false;
         Ok(())
     }

@@ -1,5 +1,5 @@
-//! Truncations and file removals. They run on another thread, so that the syncs for one replica do
-//! not delay the shard's other partitions.
+//! Truncations, resets, markers and file removals. They run on another thread, so that the syncs
+//! for one replica do not delay the shard's other partitions.
 
 use headrace_log::FileJob;
 
@@ -16,11 +16,15 @@ fn changed_group(input: &Input) -> Option<ReplicaGroupId> {
 }
 
 impl Shard {
-    /// Returns whether `input` has to wait for its group's file tasks.
-    pub(super) fn must_defer(&self, input: &Input) -> bool {
-        changed_group(input).is_some_and(|group| {
-            self.poisoned.is_none() && self.store.borrow().has_file_tasks(group)
-        })
+    /// Returns whether `input` has to wait for its group's file tasks, and queues those it needs.
+    pub(super) fn must_defer(&mut self, input: &Input) -> bool {
+        let Some(group) = changed_group(input).filter(|_| self.poisoned.is_none()) else {
+            return false;
+        };
+        if let Input::Open { replica, .. } = input {
+            self.mark_if_joining(replica);
+        }
+        self.store.borrow().has_file_tasks(group)
     }
 
     /// Handles the deferred inputs again, in order.
@@ -32,16 +36,20 @@ impl Shard {
 
     pub(super) fn files_done(&mut self, job: FileJob) {
         let done = self.store.borrow_mut().files_done(job);
-        let truncated = match done {
-            Ok(truncated) => truncated,
+        let resumable = match done {
+            Ok(resumable) => resumable,
             Err(error) => return self.poison(error.to_string()),
         };
-        for (group, result) in truncated {
-            let resumed = self.guarded(group, |replica, _| {
-                replica.truncating = false;
+        for (group, result) in resumable {
+            if !self.replicas.contains_key(&group) && !self.fenced.contains_key(&group) {
+                self.saved.remove(&group);
+            }
+            self.guarded(group, |replica, _| {
+                replica.waits_for_files = false;
                 result.map_err(|error| error.to_string())
             });
-            self.dirty.extend(resumed.map(|()| group));
+            // Immediately, so that housekeeping never sees a reset log with the old state.
+            self.process_group(group);
         }
         self.retry_deferred();
     }

@@ -160,7 +160,7 @@ impl Shard {
         let is_due = |replica: &Replica| {
             replica.positions.committed > replica.positions.saved_commit
                 && replica.unsynced.is_empty()
-                && !replica.truncating
+                && !replica.waits_for_files
         };
         let due = self.replicas.values().filter(|replica| is_due(replica));
         let store = self.store.clone();

@@ -30,47 +30,14 @@ struct Processed {
     needs_read: bool,
     event: Option<ShardEvent>,
     change: Option<(Change, Arc<str>)>,
-    /// An incomplete log has caught up.
-    recovered: bool,
 }
 
 impl Shard {
     /// Processes all input received since the last iteration.
     pub fn run_iteration(&mut self) -> IterationOutput {
-        let mut unfinished = std::collections::BTreeSet::new();
         for group in std::mem::take(&mut self.dirty) {
-            if self.poisoned.is_some() {
-                break;
-            }
-            let store = self.store.clone();
-            let node = self.config.node;
-            let time = Timing {
-                now: self.now,
-                lag_ms: self.config.replica_lag_ms,
-                silence_ms: self.config.silence_ms(),
-            };
-            let done = self
-                .guarded(group, |replica, outbox| process(replica, &store, outbox, node, &time));
-            let Some(done) = done else { continue };
-            if done.staged {
-                self.staged.insert(group);
-            }
-            if done.has_more_work {
-                unfinished.insert(group);
-            }
-            if done.needs_read {
-                self.catch_up.waiting.insert(group);
-            }
-            self.quiesce_follower(group);
-            if done.recovered {
-                self.clear_lost_log(group);
-            }
-            if let Some((change, partition)) = done.change {
-                self.changes.add(change, partition);
-            }
-            self.events.extend(done.event);
+            self.process_group(group);
         }
-        self.dirty.append(&mut unfinished);
         self.changes.report(&self.metrics);
         // Taken first, because a round that finds the journal full would otherwise run it inline.
         let checkpoint = self.store.borrow_mut().take_checkpoint();
@@ -96,6 +63,33 @@ impl Shard {
             events: std::mem::take(&mut self.events),
             has_more_work: !self.dirty.is_empty(),
         }
+    }
+
+    pub(super) fn process_group(&mut self, group: ReplicaGroupId) {
+        let store = self.store.clone();
+        let node = self.config.node;
+        let time = Timing {
+            now: self.now,
+            lag_ms: self.config.replica_lag_ms,
+            silence_ms: self.config.silence_ms(),
+        };
+        let done =
+            self.guarded(group, |replica, outbox| process(replica, &store, outbox, node, &time));
+        let Some(done) = done else { return };
+        if done.staged {
+            self.staged.insert(group);
+        }
+        if done.has_more_work {
+            self.dirty.insert(group);
+        }
+        if done.needs_read {
+            self.catch_up.waiting.insert(group);
+        }
+        self.quiesce_follower(group);
+        if let Some((change, partition)) = done.change {
+            self.changes.add(change, partition);
+        }
+        self.events.extend(done.event);
     }
 
     fn take_round(&mut self) -> Option<headrace_log::Round> {
@@ -137,11 +131,7 @@ impl Shard {
             return;
         }
         let Some(groups) = self.in_flight.take() else { return };
-        let done = self.store.borrow_mut().round_done(seq);
-        if let Err(error) = done {
-            self.poison(error.to_string());
-            return;
-        }
+        self.store.borrow_mut().round_done(seq);
         self.metrics.rounds.inc();
         self.update_backlog_gauge();
         for group in groups {
@@ -149,7 +139,10 @@ impl Shard {
                 while replica.unsynced.front().is_some_and(|u| u.round != 0 && u.round <= seq) {
                     let Some(unsynced) = replica.unsynced.pop_front() else { break };
                     replica.raft.persisted(unsynced.token);
-                    outbox.send(group, unsynced.messages);
+                    match replica.lost_log || replica.waits_for_files {
+                        true => replica.withheld.extend(unsynced.messages),
+                        false => outbox.send(group, unsynced.messages),
+                    }
                 }
                 Ok(())
             });
@@ -167,29 +160,30 @@ fn process(
 ) -> Result<Processed, String> {
     let was_leader = replica.leader.is_some();
     propose(replica);
-    replica.truncate_conflict(store)?;
+    replica.prepare_log(&mut store.borrow_mut())?;
     let mut staged = false;
     let mut readies = 0;
-    while readies < MAX_READIES && !replica.truncating {
+    while readies < MAX_READIES && !replica.waits_for_files {
         let Some(ready) = replica.raft.ready().map_err(|e| e.to_string())? else { break };
         staged |= handle_ready(replica, store, outbox, ready, time.now)?;
         readies += 1;
     }
     let status = replica.sync_role(peer_of(node), time)?;
-    // During a truncation, Raft's indexes refer to entries that the log does not have yet.
-    if !replica.truncating {
+    // During a truncation or reset, Raft's indexes refer to entries that the log does not have yet.
+    if !replica.waits_for_files {
         replica.advance_positions(&status);
     }
     // Publish before acknowledging, so that a producer can immediately read its own record.
     let event = replica.publish(&status, node);
     replica.acknowledge(&status);
     replica.apply_throttle(time.now.monotonic_ms);
-    let recovered = replica.lost_log && !replica.raft.lost_log() && !replica.raft.in_doubt();
-    replica.lost_log &= !recovered;
+    replica.finish_recovery(&mut store.borrow_mut())?;
+    if !replica.waits_for_files {
+        outbox.send(replica.group, std::mem::take(&mut replica.withheld));
+    }
     Ok(Processed {
-        recovered,
         staged,
-        has_more_work: !replica.truncating && replica.raft.has_ready(),
+        has_more_work: !replica.waits_for_files && replica.raft.has_ready(),
         needs_read: replica.raft.has_read_requests(),
         event,
         change: leadership_change(replica, was_leader, &status, node),
@@ -242,7 +236,7 @@ fn handle_ready(
         replica.active_ms = now.monotonic_ms;
     }
     if let Some(snapshot) = ready.snapshot.take() {
-        replica.install_snapshot(&mut store.borrow_mut(), &snapshot, ready.hard_state)?;
+        replica.install_snapshot(&snapshot)?;
     }
     if ready.must_sync {
         let entries = std::mem::take(&mut ready.entries);

@@ -160,7 +160,7 @@ pub struct IterationOutput {
     pub round: Option<Round>,
     /// To be run on a thread that may block; [`Input::CheckpointDone`] must follow.
     pub checkpoint: Option<CheckpointJob>,
-    /// Blocking truncations and file removals; [`Input::FilesDone`] must follow.
+    /// Blocking truncations, resets and file removals; [`Input::FilesDone`] must follow.
     pub files: Option<FileJob>,
     /// Blocking reads for lagging followers; [`Input::CatchUpDone`] must follow.
     pub catch_up: Option<CatchUpJob>,
@@ -260,8 +260,10 @@ impl Shard {
     /// Processes one input.
     pub fn handle(&mut self, input: Input, now: Moment) {
         self.now = now;
+        if self.must_defer(&input) {
+            return self.deferred.push(input);
+        }
         match input {
-            input if self.must_defer(&input) => self.deferred.push(input),
             Input::Append { group, batch, options, reply } => {
                 self.append(group, batch, options, reply);
             }
@@ -569,18 +571,26 @@ impl Shard {
         Some(self.fenced.get(&group)?.1.as_str())
     }
 
-    /// Opens a replica synchronously, like [`Input::Open`].
+    /// Like [`Input::Open`], but blocks. For tests, before the first iteration.
     ///
     /// # Errors
     /// If its log is unusable.
     pub fn open_now(&mut self, replica: NewReplica, now: Moment) -> Result<(), PartitionError> {
         self.now = now;
+        self.mark_if_joining(&replica);
+        let marked = self.store.borrow_mut().run_file_tasks();
+        marked.map_err(|e| PartitionError::Storage(e.to_string()))?;
         self.open_replica(replica).map(|_| ())
     }
 
     /// Returns a replica's published state. For tests.
     pub fn shared(&self, group: ReplicaGroupId) -> Option<&PartitionShared> {
         Some(&self.replicas.get(&group)?.shared)
+    }
+
+    /// Returns whether a crash could leave a replica's log partly removed. For tests.
+    pub fn is_resetting(&self, group: ReplicaGroupId) -> bool {
+        self.store.borrow().is_resetting(group)
     }
 
     /// Reads from a replica's log. For tests.

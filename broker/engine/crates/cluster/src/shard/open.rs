@@ -2,11 +2,11 @@
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use headrace_env::{Env, OpenMode};
+use headrace_env::Env;
 use headrace_log::{HardState, LogMeta, LogStart, RecoveryReport, Store, StoreConfig, StoreError};
 use headrace_raft::{ConfState, GroupConfig, LostLog, PersistedState, RaftGroup};
 
@@ -180,7 +180,8 @@ impl Shard {
             leader: None,
             in_sync: None,
             unsynced: Default::default(),
-            truncating: false,
+            waits_for_files: false,
+            withheld: Vec::new(),
             active_ms: self.now.monotonic_ms,
             quiesce_offer: None,
             positions,
@@ -193,7 +194,7 @@ impl Shard {
         Ok(replica)
     }
 
-    fn raft_config(&self, group: ReplicaGroupId, name: Arc<str>) -> GroupConfig {
+    pub(super) fn raft_config(&self, group: ReplicaGroupId, name: Arc<str>) -> GroupConfig {
         GroupConfig {
             group,
             name,
@@ -272,8 +273,7 @@ impl Shard {
     /// existing group. The condition persists across restarts until the replica catches up.
     fn lost_log(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
         let (group, partition) = (new.group, &*new.name);
-        let marked = self.disk.exists(&lost_log_marker(&self.config.dir, group));
-        if marked || self.mark_if_joining(group, new.joining)? {
+        if self.store.borrow().is_marked_lost(group) {
             return Ok(Some(LostLog::default()));
         }
         let Some(end) = self.store.borrow().damage(group) else { return Ok(None) };
@@ -301,41 +301,15 @@ impl Shard {
         Ok(Some(LostLog { end: Some((end.term, end.index)) }))
     }
 
-    fn mark_lost_log(&self, group: ReplicaGroupId) -> Result<(), String> {
-        let marker = lost_log_marker(&self.config.dir, group);
-        let io = |e: std::io::Error| format!("{}: {e}", marker.display());
-        self.disk.open(&marker, OpenMode::Create).and_then(|f| f.sync_data()).map_err(io)?;
-        self.disk.sync_dir(&self.config.dir).map_err(io)
-    }
-
-    /// Treats a replica that joins an existing group like one that lost its log.
-    fn mark_if_joining(&self, group: ReplicaGroupId, joining: bool) -> Result<bool, String> {
-        let store = self.store.borrow();
-        let empty = store.log(group).is_some_and(|log| log.last_index() == 0);
-        if !joining || !empty || store.hard_state(group) != HardState::default() {
-            return Ok(false);
-        }
-        self.mark_lost_log(group).map(|()| true)
-    }
-
-    /// Removes the marker of an incomplete log.
-    pub(super) fn unmark_lost_log(&self, group: ReplicaGroupId) -> Result<(), String> {
-        let marker = lost_log_marker(&self.config.dir, group);
-        if self.disk.exists(&marker) {
-            let removed = self.disk.remove_file(&marker);
-            let synced = removed.and_then(|()| self.disk.sync_dir(&self.config.dir));
-            synced.map_err(|e| format!("{}: {e}", marker.display()))?;
-        }
-        Ok(())
-    }
-
-    /// Clears the damage records once the replica has caught up.
-    pub(super) fn clear_lost_log(&self, group: ReplicaGroupId) {
-        let cleared = self.store.borrow_mut().clear_damage(group).map_err(|e| e.to_string());
-        let partition = self.replicas.get(&group).map(|replica| &*replica.name);
-        match cleared.and_then(|()| self.unmark_lost_log(group)) {
-            Ok(()) => tracing::info!(partition, "log fully recovered"),
-            Err(error) => tracing::warn!(partition, %error, "cannot clear the log damage marker"),
+    /// Starts marking the log of a replica that joins an existing group as lost. The replica must
+    /// not be opened before the file task has finished.
+    pub(super) fn mark_if_joining(&mut self, new: &NewReplica) {
+        let (group, mut store) = (new.group, self.store.borrow_mut());
+        let is_new = store.log(group).is_none_or(|log| log.last_index() == 0)
+            && store.hard_state(group) == HardState::default()
+            && !self.replicas.contains_key(&group);
+        if new.joining && is_new && !store.has_file_tasks(group) && !store.is_marked_lost(group) {
+            store.begin_mark_lost(group);
         }
     }
 
@@ -347,26 +321,22 @@ impl Shard {
         group: ReplicaGroupId,
         moved: bool,
     ) -> Result<(), PartitionError> {
-        if moved {
-            self.mark_lost_log(group).map_err(PartitionError::Storage)?;
-        }
         if let Some(mut replica) = self.take_replica(group) {
+            if moved {
+                self.saved.insert(group, replica.state());
+            }
             if let Some(leader) = replica.leader.take() {
                 leader.step_down(None);
             }
             replica.shared.fence("the partition was removed from this node");
         }
         self.fenced.remove(&group);
-        self.saved.remove(&group);
+        // A crash can undo a move until its files are removed, so its state is kept until then.
+        if !moved {
+            self.saved.remove(&group);
+        }
         let mut store = self.store.borrow_mut();
-        let removed = match moved {
-            true => {
-                let hard = HardState { commit: 0, ..store.hard_state(group) };
-                let cleared = store.clear_damage(group);
-                cleared.and_then(|()| store.reset_log(group, LogStart::default(), hard))
-            }
-            false => store.remove_log(group),
-        };
+        let removed = if moved { store.begin_discard(group) } else { store.remove_log(group) };
         removed.map_err(|e| PartitionError::Storage(e.to_string()))
     }
 
@@ -399,10 +369,6 @@ impl Shard {
         }
         self.boot.close(self.disk.as_ref())
     }
-}
-
-fn lost_log_marker(dir: &Path, group: ReplicaGroupId) -> PathBuf {
-    dir.join(format!("lost-log-{group}"))
 }
 
 /// Restores a state machine from `state`.

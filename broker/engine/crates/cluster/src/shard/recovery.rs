@@ -36,7 +36,7 @@ impl Shard {
         let forced = catching_panics(|| {
             self.check_unapplied(group, &name, &initial_members)?;
             self.salvage_as_single_member(group, initial_members, above_term)?;
-            self.unmark_lost_log(group)
+            self.store.borrow_mut().unmark_lost(group).map_err(|e| e.to_string())
         });
         forced.map_err(PartitionError::Storage)?;
         tracing::warn!(partition = name, "forced the replica to become the only member");

@@ -3,8 +3,11 @@
 use std::ops::Range;
 
 use headrace_log::{LogEntry, RepairJob, RepairStatus};
+use headrace_raft::{GroupConfig, LostLog, PersistedState, RaftGroup};
 
-use super::{Shard, ShardEvent};
+use super::positions::Positions;
+use super::source::LogSource;
+use super::{catching_panics, Shard, ShardEvent};
 use crate::image::ReplicaGroupId;
 use crate::partition::in_sync::peer_of;
 
@@ -102,6 +105,45 @@ impl Shard {
         }
     }
 
+    /// Cuts a state machine's log before an unreadable entry that the other replicas have replaced
+    /// with a snapshot, so that the leader sends it. Does nothing while the replica is busy,
+    /// because the repair is retried.
+    fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+        self.truncate_machine_log(group)?;
+        let Some(replica) = self.replicas.get(&group) else { return Ok(()) };
+        let (name, members) = (replica.name.clone(), replica.raft.members().clone());
+        let (applied, last) = (replica.positions.applied, replica.log.last_index());
+        let is_busy = replica.leader.is_some()
+            || !replica.unsynced.is_empty()
+            || self.store.borrow().has_file_tasks(group);
+        if is_busy || members.voters.len() < 2 || replica.log.start().index < applied {
+            return Ok(());
+        }
+        self.check_unapplied(group, &name, &members)?;
+        let store = self.store.borrow();
+        let Some(end) = store.damage(group).filter(|_| replica.log.last_index() < last) else {
+            return Ok(());
+        };
+        let end = (!store.is_marked_lost(group)).then_some((end.term, end.index));
+        let config = GroupConfig {
+            broadcast_commit: true,
+            lost_log: Some(LostLog { end }),
+            ..self.raft_config(group, name)
+        };
+        let hard_state = store.hard_state(group);
+        let source = LogSource { log: replica.log.clone(), app: replica.app.clone() };
+        let durable = PersistedState { hard_state, members, applied };
+        let raft = RaftGroup::new(config, durable, Box::new(source)).map_err(|e| e.to_string())?;
+        drop(store);
+        let replica = self.replicas.get_mut(&group).expect("looked up above");
+        let start = replica.log.start().index;
+        replica.positions = Positions::open(start, &raft.status(), hard_state.commit, 0);
+        (replica.raft, replica.lost_log) = (raft, true);
+        replica.withheld.clear();
+        self.touch(group);
+        Ok(())
+    }
+
     /// Handles entries fetched from another replica.
     pub(super) fn receive_entries(&mut self, group: ReplicaGroupId, entries: Vec<LogEntry>) {
         let Some(mut pending) =
@@ -109,7 +151,14 @@ impl Shard {
         else {
             return;
         };
-        if entries.is_empty() && !self.has_machine(group) {
+        if entries.is_empty() && self.has_machine(group) {
+            self.store.borrow_mut().repair_failed(&pending.job);
+            if let Err(reason) = catching_panics(|| self.refetch_unapplied(group)) {
+                self.fence(group, reason);
+            }
+            return;
+        }
+        if entries.is_empty() {
             // Retention has already deleted them on the other replicas.
             pending.job.fill_with_empty();
             self.repair = Some(*pending.job);

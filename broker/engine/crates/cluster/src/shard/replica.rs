@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::Moment;
-use headrace_log::{HardState, LogEntry, LogReader, Store};
+use headrace_log::{HardState, LogEntry, LogReader, LogStart, Store};
 use headrace_raft::{
     Committed, ConfState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage, Role, Status,
     Token,
@@ -161,8 +161,12 @@ pub(crate) struct Replica {
     pub leader: Option<Leader>,
     pub in_sync: Option<IsrTracker>,
     pub unsynced: VecDeque<Unsynced>,
-    /// The log is being truncated, and Raft's next ready has to wait for that.
-    pub truncating: bool,
+    /// Another thread is truncating or resetting the log, or marking it as recovered. Raft's next
+    /// ready has to wait for that.
+    pub waits_for_files: bool,
+    /// Acknowledgments that must not leave before the log is marked as recovered. They could make
+    /// this the only voter, which a restart with the marker would leave unable to campaign.
+    pub withheld: Vec<(PeerId, RaftMessage)>,
     /// When an entry was last written or applied.
     pub active_ms: i64,
     /// The term and commit index at which the leader quiesced.
@@ -219,27 +223,13 @@ impl Replica {
         self.throttle_state.apply(self.group, &mut self.raft, in_sync, now_ms);
     }
 
-    /// Replaces the log and state with a snapshot.
+    /// Replaces the state with a snapshot, for which the log has already been reset.
     ///
     /// # Errors
-    /// If the snapshot is invalid or the store fails. The replica must then be fenced.
-    pub fn install_snapshot(
-        &mut self,
-        store: &mut Store,
-        snapshot: &InstallSnapshot,
-        hard: HardState,
-    ) -> Result<(), String> {
-        assert!(snapshot.index >= self.positions.applied, "a snapshot must not undo entries");
-        let (offset, mut state) =
-            decode_snapshot(snapshot.data.clone()).map_err(|e| e.to_string())?;
-        state.members = snapshot.members.clone();
-        let start = headrace_log::LogStart {
-            index: snapshot.index,
-            term: snapshot.term,
-            offset,
-            app: state.encode(),
-        };
-        store.reset_log(self.group, start, hard).map_err(|e| e.to_string())?;
+    /// If the snapshot is invalid. The replica must then be fenced.
+    pub fn install_snapshot(&mut self, snapshot: &InstallSnapshot) -> Result<(), String> {
+        let (start, state) = snapshot_start(snapshot)?;
+        assert!(self.is_empty_at(&start), "the log must be reset first");
         let aborted = self.shared.aborted().clone();
         *self.app.borrow_mut() = AppState::open(&state, self.machine.is_some(), aborted)?;
         if let Some(machine) = &mut self.machine {
@@ -248,18 +238,46 @@ impl Replica {
         Ok(())
     }
 
-    /// Starts a truncation if Raft has entries that conflict with the log.
+    fn is_empty_at(&self, start: &LogStart) -> bool {
+        self.log.last_index() == start.index && self.log.start() == *start
+    }
+
+    /// Starts the reset or truncation that Raft's next ready needs, if any.
     ///
     /// # Errors
-    /// If the store rejects it. The replica must then be fenced.
-    pub fn truncate_conflict(&mut self, store: &RefCell<Store>) -> Result<(), String> {
-        if self.truncating {
+    /// If a snapshot is invalid or the store fails. The replica must then be fenced.
+    pub fn prepare_log(&mut self, store: &mut Store) -> Result<(), String> {
+        if self.waits_for_files {
             return Ok(());
         }
-        let Some(entry) = self.raft.conflict().map_err(|e| e.to_string())? else { return Ok(()) };
-        assert!(entry.index > self.positions.applied, "applied entries are final");
-        self.truncating = true;
-        store.borrow_mut().begin_truncation(self.group, entry).map_err(|e| e.to_string())
+        let begun = if let Some(snapshot) = self.raft.pending_snapshot() {
+            assert!(snapshot.index >= self.positions.applied, "a snapshot must not undo entries");
+            let (start, _) = snapshot_start(&snapshot)?;
+            if self.is_empty_at(&start) {
+                return Ok(());
+            }
+            store.begin_reset(self.group, start, self.raft.hard_state())
+        } else if let Some(entry) = self.raft.conflict().map_err(|e| e.to_string())? {
+            assert!(entry.index > self.positions.applied, "applied entries are final");
+            store.begin_truncation(self.group, entry)
+        } else {
+            return Ok(());
+        };
+        self.waits_for_files = true;
+        begun.map_err(|e| e.to_string())
+    }
+
+    /// Starts clearing the markers of an incomplete log once it has caught up.
+    ///
+    /// # Errors
+    /// If the store fails. The replica must then be fenced.
+    pub fn finish_recovery(&mut self, store: &mut Store) -> Result<(), String> {
+        if !self.lost_log || self.waits_for_files || self.raft.lost_log() || self.raft.in_doubt() {
+            return Ok(());
+        }
+        tracing::info!(partition = &*self.name, "log fully recovered");
+        (self.lost_log, self.waits_for_files) = (false, true);
+        store.begin_mark_recovered(self.group).map_err(|e| e.to_string())
     }
 
     /// Stages entries and the hard state, which become durable with the next journal round.
@@ -480,6 +498,14 @@ impl Replica {
             is_leader,
         }
     }
+}
+
+/// Returns the log start that a snapshot results in, and its state.
+fn snapshot_start(snapshot: &InstallSnapshot) -> Result<(LogStart, GroupState), String> {
+    let (offset, mut state) = decode_snapshot(snapshot.data.clone()).map_err(|e| e.to_string())?;
+    state.members = snapshot.members.clone();
+    let (index, term) = (snapshot.index, snapshot.term);
+    Ok((LogStart { index, term, offset, app: state.encode() }, state))
 }
 
 /// Visits the batch of each entry after `index` that the log still holds.

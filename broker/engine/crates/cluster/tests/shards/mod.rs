@@ -33,7 +33,7 @@ struct Shards {
     held_files: Option<Vec<FileJob>>,
 }
 
-fn open(sim: &SimEnv, node: usize) -> Shard {
+fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
     let config = ShardConfig {
         node: node as NodeId,
         dir: PathBuf::from("/data/shard-0"),
@@ -86,8 +86,12 @@ fn replica(node: usize) -> NewReplica {
 
 impl Shards {
     fn new() -> Shards {
+        Shards::with(replica)
+    }
+
+    fn with(replica: fn(usize) -> NewReplica) -> Shards {
         let sims = (0..3).map(|node| (SimEnv::new(node as u64), node));
-        let nodes = sims.map(|(sim, node)| (sim.clone(), open(&sim, node))).collect();
+        let nodes = sims.map(|(sim, node)| (sim.clone(), open(&sim, node, replica))).collect();
         let mut shards =
             Shards { nodes, holding: None, held: Vec::new(), job_read_bytes: 0, held_files: None };
         shards.tick(&[0, 1, 2], 5);
@@ -106,9 +110,7 @@ impl Shards {
 
     fn run_files(&mut self, node: usize, mut job: FileJob) {
         job.run();
-        let before = self.syncs(node);
         self.handle(node, Input::FilesDone(job));
-        assert_eq!(self.syncs(node), before, "the shard thread waited for a sync");
     }
 
     fn read_bytes(&self) -> u64 {
@@ -116,8 +118,10 @@ impl Shards {
     }
 
     fn handle(&mut self, node: usize, input: Input) {
+        let before = self.syncs(node);
         let (sim, shard) = &mut self.nodes[node];
         shard.handle(input, sim.env.clock.moment());
+        assert_eq!(self.syncs(node), before, "the shard thread waited for a sync");
     }
 
     fn deliver(&mut self, from: usize, to: usize, message: RaftMessage) {
@@ -172,6 +176,10 @@ impl Shards {
         if let Some(round) = output.round {
             let result = round.write_and_sync().map_err(|e| e.to_string());
             self.handle(node, Input::RoundDone { seq: round.seq(), result });
+        }
+        if let Some(mut job) = output.repair {
+            job.run();
+            self.handle(node, Input::RepairDone(Box::new(job)));
         }
         if let Some(mut job) = output.checkpoint {
             job.run();
@@ -261,6 +269,57 @@ fn removal_waits_for_a_truncation() {
     job.run();
     shards.handle(0, Input::FilesDone(job));
     assert_eq!(removed.try_recv(), Ok(Ok(())));
+}
+
+/// Removes node 2's replica and adds it again. Later file jobs are held.
+fn rejoining() -> Shards {
+    let mut shards = Shards::new();
+    shards.append(0, batch("x"));
+    shards.settle();
+    shards.handle(2, Input::Remove { group: GROUP, moved: true, reply: oneshot::channel().0 });
+    let replica = Box::new(NewReplica { joining: true, ..replica(2) });
+    shards.handle(2, Input::Open { replica, on_open: Box::new(drop) });
+    assert!(shards.nodes[2].1.status(GROUP).is_none(), "the old log is still there");
+    shards.settle();
+    shards.held_files = Some(Vec::new());
+    shards
+}
+
+#[test]
+fn recovered_replica_acknowledges_only_after_its_marker_is_removed() {
+    let mut shards = rejoining();
+    let marker = Path::new("/data/shard-0/lost-log-1");
+    let acknowledged = |shards: &mut Shards| {
+        let (reply, mut progress) = oneshot::channel();
+        shards.handle(0, Input::Progress { group: GROUP, reply });
+        let progress = progress.try_recv().expect("completed").expect("is leader");
+        progress.members.iter().find(|member| member.node == 2).expect("a member").log_end
+    };
+    shards.tick(&[0, 1, 2], 10);
+    assert!(shards.nodes[2].0.env.disk.exists(marker));
+    assert_eq!((shards.offsets(2).log_end, acknowledged(&mut shards)), (1, 0));
+
+    let job = shards.held_files.take().and_then(|mut held| held.pop()).expect("the removal");
+    shards.run_files(2, job);
+    shards.settle();
+    assert!(!shards.nodes[2].0.env.disk.exists(marker));
+    assert_eq!(acknowledged(&mut shards), 1);
+}
+
+#[test]
+fn joining_replica_opens_only_after_its_marker_is_durable() {
+    let mut shards = Shards::new();
+    let replica = Box::new(NewReplica { group: 2, joining: true, ..replica(1) });
+    shards.handle(1, Input::Open { replica, on_open: Box::new(drop) });
+    shards.held_files = Some(Vec::new());
+    shards.tick(&[0, 1, 2], 5);
+    assert!(shards.nodes[1].1.status(2).is_none());
+    let job = shards.held_files.take().and_then(|mut held| held.pop()).expect("the marker");
+    shards.run_files(1, job);
+    assert!(shards.nodes[1].1.status(2).is_some());
+    let sim = &shards.nodes[1].0;
+    sim.disk.crash(sim.random.as_ref());
+    assert!(sim.env.disk.exists(Path::new("/data/shard-0/lost-log-2")));
 }
 
 #[test]
@@ -366,7 +425,7 @@ fn restarts_at_the_same_wall_clock_time_have_different_incarnations() {
         sim.disk.crash(sim.random.as_ref());
         // A host without a real-time clock starts at the same time after every boot.
         sim.clock.set_wall_ms(1_000);
-        shards.nodes[1].1 = open(&sim, 1);
+        shards.nodes[1].1 = open(&sim, 1, replica);
         shards.held.clear();
         shards.tick(&[0], 2);
         shards.held.iter().find_map(|(_, message)| match message.body {
@@ -376,6 +435,70 @@ fn restarts_at_the_same_wall_clock_time_have_different_incarnations() {
     };
     let (first, second) = (incarnation_after_power_loss(), incarnation_after_power_loss());
     assert_ne!(first.expect("in doubt"), second.expect("still in doubt"));
+}
+
+/// A state machine without any state.
+struct Stateless;
+
+impl headrace_cluster::shard::StateMachine for Stateless {
+    fn apply(&mut self, _: u64, _: &Bytes) {}
+
+    fn skip(&mut self, _: u64) {}
+
+    fn snapshot(&self) -> Bytes {
+        Bytes::from_static(b"state")
+    }
+
+    fn restore(&mut self, _: &Bytes) -> Result<(), String> {
+        Ok(())
+    }
+
+    fn lost_leadership(&mut self) {}
+}
+
+#[test]
+fn unreadable_unapplied_entry_is_replaced_by_the_leaders_snapshot() {
+    let mut shards = Shards::with(|node| NewReplica {
+        machine: Some(Box::new(Stateless)),
+        broadcast_commit: true,
+        ..replica(node)
+    });
+    // Node 2 stores an entry, which is corrupted before it learns of the commit.
+    shards.append(0, batch("x"));
+    shards.iterate(0);
+    shards.iterate(2);
+    let (disk, dir) = (&shards.nodes[2].0.env.disk, Path::new("/data/shard-0/groups"));
+    let dir = dir.join(format!("{GROUP:016x}"));
+    let names = disk.list(&dir).expect("exists");
+    let segment = names.iter().find(|name| name.ends_with(".log")).expect("has a segment");
+    let file = disk.open(&dir.join(segment), OpenMode::ReadWrite).expect("opens");
+    file.write_all_at(&[0xff], file.len().expect("known") - 1).expect("overwritten");
+    for _ in 0..1_000 {
+        shards.append(0, batch("y"));
+        shards.tick(&[0, 1, 2], 1);
+    }
+    shards.tick(&[0, 1, 2], 10);
+    let status = |shards: &Shards, node: usize| shards.nodes[node].1.status(GROUP).expect("open");
+    let last_index = status(&shards, 0).last_index;
+    assert_eq!((status(&shards, 2).applied, status(&shards, 2).last_index), (1, last_index));
+
+    for _ in 0..3 {
+        for (sim, shard) in &mut shards.nodes {
+            shard.maintain(sim.env.clock.moment(), true);
+        }
+        shards.tick(&[0, 1, 2], 10);
+        // The other replicas no longer have the entry.
+        let (sim, shard) = &mut shards.nodes[2];
+        shard.handle(Input::Entries { group: GROUP, entries: Vec::new() }, sim.env.clock.moment());
+    }
+    shards.tick(&[0, 1, 2], 10);
+    assert_eq!(shards.nodes[0].1.with_log(GROUP, |log| log.start().index), Some(last_index));
+    assert_eq!(status(&shards, 2).applied, last_index);
+
+    shards.append(0, batch("z"));
+    shards.tick(&[0, 1, 2], 10);
+    assert_eq!(status(&shards, 2).applied, last_index + 1);
+    assert!(!shards.nodes[2].0.env.disk.exists(&dir.join("damage")));
 }
 
 /// Panics at the first entry of a term.

@@ -62,7 +62,7 @@ pub fn open(sim: &SimEnv) -> Result<(Store, RecoveryReport), StoreError> {
 pub fn sync(store: &mut Store) {
     while let Some(round) = store.take_round().expect("the disk works") {
         round.write_and_sync().expect("the disk works");
-        store.round_done(round.seq()).expect("the disk works");
+        store.round_done(round.seq());
         store.run_file_tasks().expect("the disk works");
     }
 }
@@ -155,7 +155,9 @@ impl Writer {
                 self.commit = last + 1 + number;
                 let (index, offset) = (self.commit, log.end_offset() + i64::from(argument));
                 let start = LogStart { index, term: self.term, offset, app: Bytes::new() };
-                self.store.reset_log(LOG, start, self.hard_state()).expect("the disk works");
+                self.sync();
+                self.store.begin_reset(LOG, start, self.hard_state()).expect("the disk works");
+                self.store.run_file_tasks().expect("the disk works");
                 self.sync();
             }
             step::COMPACT => self.compact(),

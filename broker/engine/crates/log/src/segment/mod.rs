@@ -656,27 +656,10 @@ impl Segment {
         write().map_err(StoreError::io("write", &index_file))
     }
 
+    /// Removes the files and stops checkpoints in flight from recreating the index.
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        self.invalidate();
-        self.unlink(disk)
-    }
-
-    /// Removes the files unless `generation` is outdated, in which case their names may have been
-    /// reused.
-    pub(crate) fn remove_if_current(
-        &self,
-        disk: &dyn Disk,
-        generation: u64,
-    ) -> Result<(), StoreError> {
         let _guard = self.index_lock.lock().expect("lock poisoned");
-        if generation != self.generation() {
-            return Ok(());
-        }
         self.generation.fetch_add(1, Ordering::AcqRel);
-        self.unlink(disk)
-    }
-
-    fn unlink(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         for path in [Self::index_path(&self.path), self.path.clone()] {
             match disk.remove_file(&path) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {
