@@ -119,7 +119,7 @@ impl Store {
     /// `UnknownLog` or `Poisoned`.
     ///
     /// # Panics
-    /// If `hard` has a lower term than the log's hard state, or the log is being truncated or reset.
+    /// If `hard` has a lower term than the log, or the log is being truncated or reset.
     pub fn begin_reset(
         &mut self,
         id: LogId,

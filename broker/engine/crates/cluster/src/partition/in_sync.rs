@@ -73,6 +73,13 @@ impl IsrTracker {
         self.followers.entry(peer).or_default().last_contact_ms = Some(now_ms);
     }
 
+    /// Records that `peer` had the whole log, up to `last_index`, when it was last heard from.
+    pub fn record_caught_up(&mut self, peer: PeerId, last_index: u64, at_ms: i64) {
+        let follower = self.followers.entry(peer).or_default();
+        (follower.mark_index, follower.mark_ms) = (last_index, at_ms);
+        (follower.last_contact_ms, follower.caught_up_ms) = (Some(at_ms), Some(at_ms));
+    }
+
     /// Recomputes the ISR. Returns whether its members or its potential size changed.
     pub fn update(
         &mut self,

@@ -122,8 +122,10 @@ impl Shard {
         let ticks_since = |at_ms| usize::try_from(now_ms - at_ms).unwrap_or(0) / tick_ms;
         if let Some(in_sync) = &mut replica.in_sync {
             let mut times: Vec<i64> = state.peers.iter().map(|&node| last_contact(node)).collect();
+            // A quiescent group is fully replicated, so the idle time is not lag.
+            let last_index = replica.raft.status().last_index;
             for (&node, &at_ms) in state.peers.iter().zip(&times) {
-                in_sync.record_contact(peer_of(node), at_ms);
+                in_sync.record_caught_up(peer_of(node), last_index, at_ms);
             }
             // Find the last time at which a majority, including this node, was in contact.
             times.sort_unstable_by(|a, b| b.cmp(a));

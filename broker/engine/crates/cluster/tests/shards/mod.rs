@@ -46,7 +46,7 @@ fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
         max_inflight_appends: 4,
         max_inflight_bytes: 1 << 20,
         machine_log_entries: 1_000,
-        idle_ms: i64::MAX,
+        idle_ms: 100,
         max_quiescence_ms: 300_000,
         states_interval_ms: 10_000,
         throttle: Arc::default(),
@@ -185,6 +185,10 @@ impl Shards {
             job.run();
             self.handle(node, Input::CheckpointDone(job));
         }
+        for to in output.heartbeats {
+            let from = node as NodeId;
+            self.handle(to as usize, Input::ShardHeartbeat { from, shard: 0, shards: 1 });
+        }
         for (to, parts) in output.frames {
             let mut frame = FrameDecoder::new(parts.concat().into());
             while frame.remaining() > 0 {
@@ -320,6 +324,25 @@ fn joining_replica_opens_only_after_its_marker_is_durable() {
     let sim = &shards.nodes[1].0;
     sim.disk.crash(sim.random.as_ref());
     assert!(sim.env.disk.exists(Path::new("/data/shard-0/lost-log-2")));
+}
+
+#[test]
+fn first_write_after_a_long_idle_period_does_not_shrink_the_isr() {
+    let mut shards = Shards::new();
+    shards.tick(&[0, 1, 2], 20);
+    let (sim, leader) = &mut shards.nodes[0];
+    leader.maintain(sim.env.clock.moment(), true);
+    // Twice the time that a follower may lag.
+    shards.tick(&[0, 1, 2], 100);
+    assert!(shards.nodes[0].1.is_quiescent(GROUP));
+
+    shards.append(0, batch("x"));
+    shards.iterate(0);
+    // The leader checks its followers before they have responded.
+    let (sim, leader) = &mut shards.nodes[0];
+    leader.tick(sim.env.clock.moment());
+    shards.iterate(0);
+    assert_eq!(shards.nodes[0].1.published_isr(GROUP).map(|(_, size)| size), Some(3));
 }
 
 #[test]
