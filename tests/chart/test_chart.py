@@ -32,7 +32,7 @@ ALL = (
     *("--set", "links.old.from=kafka:9093,links.old.clientConfigSecret.name=old-kafka"),
 )
 # Supported Kubernetes versions (docs/operate/kubernetes.md).
-OLDEST, NEWEST = "1.32.0", "1.37.3"
+OLDEST, NEWEST = "1.32.13", "1.37.3"
 # API groups of third-party custom resources.
 CRD_GROUPS = {"cert-manager.io", "monitoring.coreos.com"}
 MATRIX = {
