@@ -123,12 +123,24 @@ class Bench:
         rates = self.calibrated
         with cluster.resumed():
             log(f"  warm at {warm_up(cluster, self.plan, log):.0f} records/s")
+            if not self.options.long:
+                self.rehearse(cluster)
             if "ladder" in self.workloads:
                 for side in self.sides_of(cluster.system):
                     rates[side.name] = calibrate(cluster, side, self.plan)
         for ours, theirs in reports.PAIRS:
             if ours in rates and theirs in rates:
                 self.plan.sustained[f"{ours}/{theirs}"] = min(rates[ours], rates[theirs])
+
+    def rehearse(self, cluster: Cluster) -> None:
+        """Run every workload once without recording it, so that the JIT compiles its code."""
+        for name, workload in self.workloads.items():
+            for side in self.sides_of(cluster.system):
+                log(f"  rehearsing {name}: {side.name}")
+                run = Run(cluster, side, self.plan)
+                with self.recording_failure(f"rehearsal of {name}: {side.name}"):
+                    workload(run)
+                    run.clean()
 
     @contextlib.contextmanager
     def recording_failure(self, label: str) -> Iterator[None]:

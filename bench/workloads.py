@@ -28,7 +28,7 @@ IN_FLIGHT = 100
 SMALL = {"bytes": 100, "linger_ms": 0, "producers": 20, "in_flight": IN_FLIGHT}
 # JIT compilation initially takes half of a JVM's CPU time. Three brokers on two cores went from 7
 # MB/s in the first round to 46 MB/s in the ninth, so earlier results would measure the compiler.
-WARM_JIT_FRACTION = 0.1
+WARM_JIT_FRACTION = 0.04
 WARM_GAIN = 1.1
 WARM_WINDOW = 3
 MAX_WARM_ROUNDS = 40
