@@ -102,8 +102,8 @@ class Bench:
                 stack.callback(cluster.thaw)
                 cluster.freeze()
             # The start, restart and failover measurements need no warm-up.
-            for cluster in clusters if self.workloads else []:
-                self.prepare(cluster)
+            if self.workloads:
+                self.prepare(clusters)
             for repetition in range(self.options.repeat):
                 if not self.options.long:
                     self.floors.append(self.floor(base))
@@ -117,20 +117,23 @@ class Bench:
                         measure_startup(system, base / f"{system}-startup")
                 save()
 
-    def prepare(self, cluster: Cluster) -> None:
-        """Warm up a cluster and find the throughput that both sides of each pair sustain."""
-        log(f"warming up: {cluster.system}")
+    def prepare(self, clusters: list[Cluster]) -> None:
+        """Warm up the clusters, find the throughput that each pair sustains, and rehearse."""
         rates = self.calibrated
-        with cluster.resumed():
-            log(f"  warm at {warm_up(cluster, self.plan, log):.0f} records/s")
-            if not self.options.long:
-                self.rehearse(cluster)
-            if "ladder" in self.workloads:
-                for side in self.sides_of(cluster.system):
-                    rates[side.name] = calibrate(cluster, side, self.plan)
+        for cluster in clusters:
+            log(f"warming up: {cluster.system}")
+            with cluster.resumed():
+                log(f"  warm at {warm_up(cluster, self.plan, log):.0f} records/s")
+                if "ladder" in self.workloads:
+                    for side in self.sides_of(cluster.system):
+                        rates[side.name] = calibrate(cluster, side, self.plan)
         for ours, theirs in reports.PAIRS:
             if ours in rates and theirs in rates:
                 self.plan.sustained[f"{ours}/{theirs}"] = min(rates[ours], rates[theirs])
+        # The ladder's rates depend on every system, so rehearsals come last.
+        for cluster in [] if self.options.long else clusters:
+            with cluster.resumed():
+                self.rehearse(cluster)
 
     def rehearse(self, cluster: Cluster) -> None:
         """Run every workload once without recording it, so that the JIT compiles its code."""
