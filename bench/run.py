@@ -130,8 +130,10 @@ class Bench:
         for ours, theirs in reports.PAIRS:
             if ours in rates and theirs in rates:
                 self.plan.sustained[f"{ours}/{theirs}"] = min(rates[ours], rates[theirs])
+        if self.options.long:
+            return
         # The ladder's rates depend on every system, so rehearsals come last.
-        for cluster in [] if self.options.long else clusters:
+        for cluster in clusters:
             with cluster.resumed():
                 self.rehearse(cluster)
 
@@ -259,7 +261,11 @@ def choices(options: argparse.Namespace) -> list[str]:
 
 def int_list(text: str) -> tuple[int, ...]:
     """Parse comma-separated integers."""
-    return tuple(int(part) for part in text.split(","))
+    try:
+        return tuple(int(part) for part in text.split(","))
+    except ValueError:
+        message = f"expected comma-separated integers such as 10,30, but got {text!r}"
+        raise argparse.ArgumentTypeError(message) from None
 
 
 def parse_args() -> argparse.Namespace:
