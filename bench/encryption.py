@@ -12,13 +12,27 @@ from pathlib import Path
 
 # Passes librdkafka properties to the load generator, one per line.
 CLIENT_CONFIG_VARIABLE = "HEADRACE_LOAD_CLIENT"
+TLS_PROPERTIES = ("security.protocol", "ssl.ca.location")
+
+
+def load_properties() -> dict[str, str]:
+    """Return the load generator's extra librdkafka properties.
+
+    Raises:
+        ValueError: If a line is not `name=value`.
+    """
+    properties = {}
+    for line in filter(str.strip, os.environ.get(CLIENT_CONFIG_VARIABLE, "").splitlines()):
+        name, equals, value = line.partition("=")
+        if not equals:
+            raise ValueError(f"{CLIENT_CONFIG_VARIABLE}: expected name=value, got {line!r}")
+        properties[name] = value
+    return properties
 
 
 def client() -> dict[str, str]:
     """Return the librdkafka TLS properties, or {} if TLS is off."""
-    return dict(
-        line.split("=", 1) for line in os.environ.get(CLIENT_CONFIG_VARIABLE, "").splitlines()
-    )
+    return {name: value for name, value in load_properties().items() if name in TLS_PROPERTIES}
 
 
 def java_client() -> dict[str, str]:
@@ -68,7 +82,7 @@ def enable(directory: Path) -> None:
     # Apache Kafka reads both from one file.
     (directory / "node.pem").write_text(key + certificate)
     (directory / "ca.crt").write_text(ca)
-    properties = {"security.protocol": "ssl", "ssl.ca.location": str(directory / "ca.crt")}
+    tls = {"security.protocol": "ssl", "ssl.ca.location": str(directory / "ca.crt")}
     os.environ[CLIENT_CONFIG_VARIABLE] = "\n".join(
-        f"{name}={value}" for name, value in properties.items()
+        f"{name}={value}" for name, value in (load_properties() | tls).items()
     )

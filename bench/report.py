@@ -83,6 +83,7 @@ def markdown(report: dict[str, Any]) -> str:
             f"{report['machine']}; load average at the start {report['load_average']:.2f}; "
             f"{report['repetitions']} alternating repetitions; commit {report['commit']}."
             + (" Clients use TLS." if report["tls"] else "")
+            + "".join(f" The load uses `{k}={v}`." for k, v in report["load_properties"].items())
             + (f" Syncs are delayed by {delay} ms." if (delay := report["sync_delay_ms"]) else "")
             + ("" if report["shared_by_thread"] else f" {AUTOGROUP_WARNING}")
             + ("" if report["memory_kept"] else f" {MEMORY_WARNING}")

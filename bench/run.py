@@ -310,6 +310,14 @@ def parse_args() -> argparse.Namespace:
     ):
         if unknown := [name for name in selected if name not in valid]:
             parser.error(f"unknown {kind}: {', '.join(unknown)}; choose from {', '.join(valid)}")
+    has_pair = any(set(pair) <= set(options.sides) for pair in reports.PAIRS)
+    if "ladder" in (options.only or []) and not has_pair:
+        pairs = "; ".join(",".join(pair) for pair in reports.PAIRS)
+        parser.error(f"the ladder needs two sides to calibrate; include one of: {pairs}")
+    try:
+        options.load_properties = encryption.load_properties()
+    except ValueError as error:
+        parser.error(str(error))
     if any(SIDES[name].system == "before" for name in options.sides):
         checkout = os.environ.get(BEFORE_VARIABLE)
         if not checkout or not list(Path(checkout).glob("broker/headrace/_engine*.so")):
@@ -333,6 +341,7 @@ def report_metadata(bench: Bench) -> dict[str, Any]:
         "repetitions": bench.options.repeat,
         "sync_delay_ms": bench.options.sync_delay_ms,
         "tls": bench.options.tls,
+        "load_properties": bench.options.load_properties,
         "seconds": bench.plan.seconds,
         "loads": bench.plan.loads,
         "sides": [{"name": side.name, "promise": side.durability} for side in bench.sides],

@@ -41,6 +41,7 @@ def make_report(by_side):
         "commit": "c",
         "shared_by_thread": True,
         "tls": False,
+        "load_properties": {"linger.ms": "2"},
         "sync_delay_ms": 4,
         "memory_kept": True,
         "stolen_percent": {"headrace": [0.0, 12.4], "kafka": [0.2, 0.4]},
@@ -77,6 +78,7 @@ def test_markdown_has_ratios_spreads_and_the_baseline():
     assert "0.10 of its throughput (spread 1.2)" in text
     assert "0.40 of its throughput (spread 1.2)" in text
     assert "Syncs are delayed by 4 ms." in text
+    assert "The load uses `linger.ms=2`." in text
     assert "mb_s (" not in text, "absolute values are not reported"
     assert "CPU steal reached 12% for headrace." in text
     assert "- growth: kafka: queue full" in text
