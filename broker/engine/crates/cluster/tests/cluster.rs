@@ -281,6 +281,22 @@ async fn an_announced_leader_has_a_handle() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_scrape_reports_the_current_partition_counts() {
+    let mut cluster = Cluster::started(1).await;
+    for count in 1..=5 {
+        let group = cluster.create_topic(0, &format!("t{count}"), 1, 1, &[]).await[0];
+        cluster
+            .until("a leader", |c| c.node(0).partition(group).and(c.node(0).leader(group)))
+            .await;
+        let metrics = cluster.node(0).metrics_text();
+        for (gauge, value) in [("replicas", count), ("leaderless_partitions", 0)] {
+            assert!(metrics.contains(&format!("headrace_{gauge} {value}\n")), "{metrics}");
+        }
+    }
+    cluster.stop_all().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_node_whose_journal_failed_is_not_ready() {
     // The disk is simulated, because a real one cannot fail an fsync on demand.
     let disk = SimDisk::new();

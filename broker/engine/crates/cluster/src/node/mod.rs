@@ -364,10 +364,12 @@ impl Node {
 
     /// Returns all metrics in the Prometheus text format, without the closing `# EOF`.
     pub fn metrics_text(&self) -> String {
+        // The last periodic sample can predate a restarted node's first gossip from its peers.
+        tasks::update_gauges(&self.inner);
         self.inner.metrics.text() + &topic_metrics::text(&self.inner)
     }
 
-    /// Like [`Node::metrics_text`], but without the per-topic series.
+    /// Like [`Node::metrics_text`], but without the per-topic series. Gauges can be a second old.
     pub fn counters(&self) -> String {
         self.inner.metrics.text()
     }

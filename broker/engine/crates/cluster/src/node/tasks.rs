@@ -150,7 +150,7 @@ fn open_links(inner: &Arc<Inner>, host: &Arc<dyn LinkHost>) {
 }
 
 /// Counts as the health overview does: without the controller, and only live replicas are in sync.
-fn update_gauges(inner: &Inner) {
+pub(super) fn update_gauges(inner: &Inner) {
     let hosted = {
         let hosted = inner.replicas.hosted();
         hosted.len() - usize::from(hosted.contains_key(&CONTROLLER_GROUP))
