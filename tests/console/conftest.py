@@ -53,8 +53,9 @@ def violations(page: Page, axe: str) -> Callable[[], dict[str, list[str]]]:
     return check
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def browser() -> Iterator[Browser]:
+    """Start Chromium per module: `asyncio.run` fails in this thread while Playwright runs."""
     with sync_playwright() as playwright:
         # Chromium only runs as root without its sandbox.
         chromium = playwright.chromium.launch(

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import json
 import os
 import signal
@@ -19,6 +20,7 @@ from devcluster import ROOT, DevCluster
 from freeport import free_port
 from grouplag import begin_transaction, cli, commit, fill, get
 from javatools import cache_dir
+from linking import Link, Side
 from records import WAIT_SECONDS, eventually
 from transforms import Commands
 
@@ -166,18 +168,34 @@ def cluster(tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
+def link(cluster, tmp_path_factory):
+    """Return an idle link from another cluster."""
+    source = DevCluster.up(tmp_path_factory.mktemp("source"), 1)
+    try:
+        link = Link("mirror", Side(source.bootstrap), cluster)
+        topic = link.topic()
+        link.source.send(topic, 5)
+        link.create()
+        link.wait_for_end(topic, 5)
+        yield link
+    finally:
+        source.down()
+
+
+@pytest.fixture(scope="module")
 def delivered():
     """Return the delivery results of each phase."""
     return {"roll": [], "reassignment": [], "loss": []}
 
 
 @pytest.fixture(scope="module")
-def prometheus(cluster, delivered, tmp_path_factory):
+def prometheus(cluster, link, delivered, tmp_path_factory):
     folder, admin = tmp_path_factory.mktemp("prometheus"), ("-a", cluster.node(0)["admin"])
     prepare(cluster, folder)
     with run_prometheus(cluster, folder) as prometheus:
         prometheus.wait_for(f'count({LAG}_records{{topic="old"}}) == 2')
         prometheus.wait_for('ALERTS{group="stalled"}')
+        prometheus.wait_for(f'headrace_link_lag_records{{link="{link.name}"}} == 0')
         with prometheus.phase("roll"), steady_load(cluster.bootstrap, delivered["roll"]):
             for node_id in range(3):
                 restart(cluster, prometheus, node_id)
@@ -200,8 +218,13 @@ def prometheus(cluster, delivered, tmp_path_factory):
 def test_increase_matches_the_records_produced(prometheus, delivered, phase):
     start, end = prometheus.phases[phase]
     counter = 'headrace_topic_records_total{topic="events"}'
-    query = f"sum(increase({counter}[{round(end - start)}s]))"
-    [increase] = prometheus.values(query, time=end)
+    # PromQL's `increase` extrapolates to the ends of the range, which adds up to two scrapes.
+    samples = prometheus.api("query", query=f"{counter}[{round(end - start)}s]", time=end)
+    increase = sum(
+        after - before if after >= before else after
+        for series in samples["result"]
+        for before, after in itertools.pairwise(float(value) for _, value in series["values"])
+    )
     assert set(delivered[phase]) == {None}
     assert increase == pytest.approx(len(delivered[phase]), abs=RECORDS_PER_S * SCRAPE_S)
 
@@ -277,6 +300,7 @@ def test_dashboard_agrees_with_the_health_overview(prometheus, cluster):
     assert prometheus.values(queries["Nodes down"]) == [1]
     assert prometheus.values("sum(headrace_leaders)") == [partitions - offline]
     assert prometheus.seen(queries["Offline partitions"], "roll") == {0}
+    assert prometheus.seen(queries["Link lag (records)"]) == {0}
     lines = prometheus.series(queries["Consumer lag (records)"])
     assert [line["metric"]["group"] for line in lines].count("stalled") == 1
 
