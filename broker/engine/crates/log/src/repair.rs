@@ -80,7 +80,8 @@ impl RepairJob {
         self.log_id
     }
 
-    /// Supplies replacement entries from another replica. `first` is the log's first index.
+    /// Supplies replacement entries from another replica. Those before index `first` become empty
+    /// batches.
     pub fn fill(&mut self, entries: Vec<LogEntry>, first: u64) {
         self.replacement = Replacement::Entries { entries, first };
     }

@@ -484,7 +484,11 @@ impl RaftGroup {
                 self.lost = Some(LogRecovery { reset_term: term, upto: None, ..lost });
                 true
             }
-            Body::Heartbeat { .. } | Body::Quiesce { .. } if !was_reset => {
+            // After a snapshot that reaches the log end, an idle leader sends no append, and so no
+            // commit index. Another reset makes it probe.
+            Body::Heartbeat { commit } | Body::Quiesce { commit }
+                if !was_reset || (commit > 0 && lost.upto.is_none()) =>
+            {
                 let last_index = self.raw.raft.raft_log.last_index();
                 let reply = RaftMessage { term, body: Body::LostLog { last_index } };
                 self.extension_messages.push((from, reply));

@@ -15,7 +15,7 @@ use headrace_cluster::shard::{
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
-use headrace_log::{CleanJob, Compaction, FileJob, Log, LogConfig, Round, StoreConfig};
+use headrace_log::{CleanJob, Compaction, FileJob, Log, LogConfig, LogEntry, Round, StoreConfig};
 use headrace_raft::{decode_message, ConfState, FrameDecoder};
 use headrace_wire::batch::BatchHeader;
 use tokio::sync::oneshot;
@@ -405,6 +405,22 @@ impl SimNode {
         self.corrupt = Some(group);
         self.ever_corrupt.insert(group);
         Ok(())
+    }
+
+    /// Returns the entries in `gaps` from the log start onward. Like a real node, it serves only
+    /// committed entries, since others may differ.
+    pub fn entries_for_repair(
+        &self,
+        group: ReplicaGroupId,
+        gaps: &[Range<u64>],
+    ) -> Option<Vec<LogEntry>> {
+        let shard = self.shard.as_ref()?;
+        let committed = shard.status(group).map(|status| status.commit.min(status.persisted))?;
+        shard.with_log(group, |log| {
+            let indexes = gaps.iter().cloned().flatten().filter(|&i| i >= log.first_index());
+            let read = |index| log.entries(index, index + 1, u64::MAX).ok()?.pop();
+            indexes.map(|index| read(index).filter(|_| index <= committed)).collect()
+        })?
     }
 
     /// Whether all of a log can be read.

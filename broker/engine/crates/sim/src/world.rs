@@ -489,35 +489,15 @@ impl World {
     fn serve_repairs(&mut self) {
         for requester in 0..self.nodes.len() {
             for (group, gaps) in std::mem::take(&mut self.nodes[requester].pending_repairs) {
-                let read = |log: &headrace_log::Log| {
-                    let ranges = gaps.iter().map(|gap| log.entries(gap.start, gap.end, u64::MAX));
-                    ranges.collect::<Result<Vec<_>, _>>().map(|count| count.concat())
-                };
                 let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != requester);
-                let mut shards = others.filter_map(|(_, node)| node.shard.as_ref());
-                let count = gaps.iter().flat_map(|gap| gap.clone()).count();
-                let is_complete = |entries: &Vec<_>| entries.len() == count;
-                let last = gaps.iter().map(|gap| gap.end - 1).max().unwrap_or(0);
-                // Like a real node, serve only committed entries, since others may differ.
-                let fetched = shards.find_map(|shard| {
-                    shard
-                        .status(group)
-                        .filter(|status| status.commit.min(status.persisted) >= last)?;
-                    shard.with_log(group, read)?.ok().filter(is_complete)
-                });
-                let starts_after = |log: &headrace_log::Log| {
-                    gaps.iter().all(|gap| log.first_index() >= gap.end).then_some(())
-                };
-                let has_deleted =
-                    |node: &SimNode| node.shard.as_ref()?.with_log(group, starts_after)?;
-                let mut others =
-                    self.nodes.iter().enumerate().filter(|(other, _)| *other != requester);
-                let fetched = match fetched {
-                    None if others.all(|(_, node)| has_deleted(node).is_some()) => Some(Vec::new()),
-                    fetched => fetched,
-                };
-                if let Some(entries) = fetched {
-                    self.nodes[requester].handle(Input::Entries { group, entries });
+                let responses: Vec<_> =
+                    others.map(|(_, node)| node.entries_for_repair(group, &gaps)).collect();
+                let have_all_responded = responses.iter().all(Option::is_some);
+                let count = gaps.iter().cloned().flatten().count();
+                // The first of the longest responses.
+                let longest = responses.into_iter().flatten().rev().max_by_key(Vec::len);
+                if let Some(entries) = longest.filter(|e| have_all_responded || e.len() == count) {
+                    self.nodes[requester].handle(Input::Entries { group, gaps, entries });
                 }
             }
         }

@@ -39,6 +39,19 @@ fn deleted_records_stay_deleted_after_leader_change() {
     World::new(961, Plan::from_seed(961)).run();
 }
 
+/// A damaged replica that receives a snapshot of the whole log recovers without further writes.
+#[test]
+fn snapshot_completes_recovery_in_an_idle_group() {
+    World::new(449_571_357, Plan::from_seed(449_571_357)).run();
+}
+
+/// The other replicas' logs start in the middle of the unreadable entries.
+#[test]
+fn partly_deleted_entries_are_repaired() {
+    let base = Plan::from_seed(449_572_141);
+    World::new(449_572_141, Plan { damage_interval_ms: 0, bit_rot_interval_ms: 300, ..base }).run();
+}
+
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in [3, 11] {

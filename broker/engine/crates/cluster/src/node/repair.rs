@@ -1,5 +1,6 @@
 //! Repairs unreadable log entries by fetching them from other replicas.
 
+use std::future::Future;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,34 +20,24 @@ const TIMEOUT: Duration = Duration::from_secs(4);
 /// Per-entry header: index, term and length.
 const HEADER_BYTES: usize = 20;
 
-/// Tries each replica in turn for all of `gaps` and passes the entries to the shard.
+type Fetched = Result<Vec<LogEntry>, String>;
+
+/// Fetches `gaps` from the other replicas and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
     let Some(local_id) = inner.node_id() else { return };
     let partition = inner.name_of(group);
-    let mut removed_everywhere = true;
-    for node in replica_nodes(&inner, group).into_iter().filter(|&node| node != local_id) {
-        match fetch_from(&inner, node, group, &gaps).await {
-            Ok(entries) if entries.is_empty() => {}
-            Ok(entries) => return deliver(&inner, group, entries),
-            Err(reason) => {
-                removed_everywhere = false;
-                tracing::debug!(%partition, node, why = reason, "replica cannot supply entries");
-            }
+    let mut peers = replica_nodes(&inner, group);
+    peers.retain(|&node| node != local_id);
+    match fetch_from_any(&peers, &gaps, |node, range| request(&inner, node, group, range)).await {
+        Ok(entries) => {
+            tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
+            // If the queue is full, the shard requests the entries again later.
+            let _ = inner.shards.send(group, Input::Entries { group, gaps, entries });
+        }
+        Err(why) => {
+            tracing::warn!(%partition, ?gaps, why, "cannot repair log: no replica has the entries")
         }
     }
-    match removed_everywhere {
-        true => deliver(&inner, group, Vec::new()),
-        false => {
-            tracing::warn!(%partition, ?gaps, "cannot repair log: no replica has the entries")
-        }
-    }
-}
-
-fn deliver(inner: &Inner, group: ReplicaGroupId, entries: Vec<LogEntry>) {
-    let partition = inner.name_of(group);
-    tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
-    // If the queue is full, the shard requests the entries again later.
-    let _ = inner.shards.send(group, Input::Entries { group, entries });
 }
 
 fn replica_nodes(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
@@ -58,33 +49,52 @@ fn replica_nodes(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
     }
 }
 
-/// Fetches all entries in `gaps`. Returns none if the peer has already deleted them.
-async fn fetch_from(
-    inner: &Inner,
-    node: NodeId,
-    group: ReplicaGroupId,
-    gaps: &[Range<u64>],
-) -> Result<Vec<LogEntry>, String> {
+async fn request(inner: &Inner, node: NodeId, group: ReplicaGroupId, range: Range<u64>) -> Fetched {
     let address = inner.node_address(node).ok_or("unknown node address")?;
-    let mut entries: Vec<LogEntry> = Vec::new();
+    let request = Request::Entries { group, from: range.start, upto: range.end };
+    let hello = inner.hello(Purpose::Requests);
+    let response = inner.client.entries(&address, &hello, &request, TIMEOUT).await;
+    Ok(decode(response.map_err(|e| e.to_string())?).ok_or("malformed response")?)
+}
+
+/// Returns the entries in `gaps`. The oldest are left out only if every peer has deleted them.
+async fn fetch_from_any<F: Future<Output = Fetched>>(
+    peers: &[NodeId],
+    gaps: &[Range<u64>],
+    request: impl Fn(NodeId, Range<u64>) -> F,
+) -> Fetched {
+    let (mut longest, mut failure) = (Vec::new(), None);
+    for &node in peers {
+        match fetch_from(gaps, |range| request(node, range)).await {
+            Ok(entries) if entries.first().map(|e| e.index) == gaps.first().map(|g| g.start) => {
+                return Ok(entries);
+            }
+            Ok(entries) if entries.len() > longest.len() => longest = entries,
+            Ok(_) => {}
+            Err(reason) => failure = Some(format!("node {node}: {reason}")),
+        }
+    }
+    failure.map_or(Ok(longest), Err)
+}
+
+/// Returns the entries in `gaps` from the start of one peer's log onward.
+async fn fetch_from<F: Future<Output = Fetched>>(
+    gaps: &[Range<u64>],
+    request: impl Fn(Range<u64>) -> F,
+) -> Fetched {
+    let mut entries = Vec::new();
     for gap in gaps {
         let mut from = gap.start;
         while from < gap.end {
-            let request = Request::Entries { group, from, upto: gap.end };
-            let hello = inner.hello(Purpose::Requests);
-            let response = inner.client.entries(&address, &hello, &request, TIMEOUT).await;
-            let fetched =
-                decode(response.map_err(|e| e.to_string())?).ok_or("malformed response")?;
-            match fetched.first() {
-                Some(first) if first.index == from => {}
-                // The peer's log starts after the gap.
-                Some(first) if first.index >= gap.end && entries.is_empty() => {
-                    return Ok(Vec::new())
-                }
-                _ => return Err(format!("entry {from} is missing")),
+            let fetched = request(from..gap.end).await?;
+            let first = fetched.first().map(|entry| entry.index).filter(|&first| first >= from);
+            let first = first.ok_or_else(|| format!("entry {from} is missing"))?;
+            if first > from {
+                // The peer's log starts later, and may have done so only since the last request.
+                entries.clear();
             }
-            from += fetched.len() as u64;
-            entries.extend(fetched);
+            from = first.saturating_add(fetched.len() as u64);
+            entries.extend(fetched.into_iter().filter(|entry| gap.contains(&entry.index)));
         }
     }
     Ok(entries)
@@ -126,6 +136,32 @@ fn decode(mut input: Bytes) -> Option<Vec<LogEntry>> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// Fetches from peers whose logs start at `starts`. `None` is a peer that is down.
+    fn fetch_indexes(starts: &[Option<u64>], gaps: &[Range<u64>]) -> Option<Vec<u64>> {
+        let respond = |node: NodeId, range: Range<u64>| async move {
+            let first = starts[node as usize].ok_or("down")?.max(range.start);
+            let entry = |index| LogEntry { index, term: 1, batch: Bytes::new() };
+            Ok((first..range.end.max(first + 1)).take(2).map(entry).collect())
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+        let entries = runtime.block_on(fetch_from_any(&[0, 1], gaps, respond)).ok()?;
+        Some(entries.iter().map(|entry| entry.index).collect())
+    }
+
+    #[test]
+    fn entries_are_left_out_only_if_every_peer_has_deleted_them() {
+        let gaps = [3..8, 10..11, 13..16];
+        let from = |start| gaps.iter().cloned().flatten().filter(|&i| i >= start).collect();
+        for a in 1..18 {
+            for b in 1..18 {
+                assert_eq!(fetch_indexes(&[Some(a), Some(b)], &gaps), Some(from(a.min(b))));
+            }
+            let complete = (a <= 3).then(|| from(a));
+            assert_eq!(fetch_indexes(&[Some(a), None], &gaps), complete);
+            assert_eq!(fetch_indexes(&[None, Some(a)], &gaps), complete);
+        }
+    }
 
     #[test]
     fn entries_round_trip_and_truncation_is_detected() {

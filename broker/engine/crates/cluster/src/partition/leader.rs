@@ -334,6 +334,11 @@ impl Leader {
         }
     }
 
+    /// Returns the producers as of the log end.
+    pub fn producers(&self) -> &Producers {
+        &self.producers
+    }
+
     /// Expires producers inactive since before `before_ms`, and stale verifications.
     pub fn expire(&mut self, before_ms: i64, now_ms: i64) {
         self.producers.expire(before_ms);

@@ -1,6 +1,7 @@
 //! A shard's input queue and its messages.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
 use std::time::Instant;
@@ -180,7 +181,9 @@ pub enum Input {
     /// Entries fetched from another replica for log repair.
     Entries {
         group: ReplicaGroupId,
-        /// In index order. Empty if all other replicas have already deleted them.
+        /// The indexes that were requested.
+        gaps: Vec<Range<u64>>,
+        /// In index order, without the oldest ones if all other replicas have deleted those.
         entries: Vec<LogEntry>,
     },
     /// Prepares a scan for the recoverable part of a log.

@@ -317,7 +317,7 @@ impl Shard {
             Input::CatchUpDone(job) => self.catch_up_done(job),
             Input::CleanDone(job) => self.clean_done(*job),
             Input::RepairDone(job) => self.repair_done(job),
-            Input::Entries { group, entries } => self.receive_entries(group, entries),
+            Input::Entries { group, gaps, entries } => self.receive_entries(group, &gaps, entries),
             Input::InspectLog { group, reply } => {
                 let _ = reply.send(self.store.borrow().inspect(group));
             }
@@ -541,8 +541,10 @@ impl Shard {
         group: ReplicaGroupId,
     ) -> Result<Vec<crate::partition::ProducerInfo>, PartitionError> {
         let replica = self.replicas.get(&group).ok_or_else(|| self.unavailable_error(group))?;
+        // A leader can acknowledge a batch before it applies it.
         let app = replica.app.borrow();
-        Ok(app.producers().map(|p| p.list()).unwrap_or_default())
+        let producers = replica.leader.as_ref().map(|l| l.producers()).or(app.producers());
+        Ok(producers.map(|p| p.list()).unwrap_or_default())
     }
 
     /// Returns whether a journal round, checkpoint or file job is in flight.

@@ -145,31 +145,28 @@ impl Shard {
     }
 
     /// Handles entries fetched from another replica.
-    pub(super) fn receive_entries(&mut self, group: ReplicaGroupId, entries: Vec<LogEntry>) {
-        let Some(mut pending) =
-            self.pending_repair.take_if(|pending| pending.job.log_id() == group)
-        else {
-            return;
-        };
-        if entries.is_empty() && self.has_machine(group) {
+    pub(super) fn receive_entries(
+        &mut self,
+        group: ReplicaGroupId,
+        gaps: &[Range<u64>],
+        entries: Vec<LogEntry>,
+    ) {
+        // A late response for other gaps would pass for a deletion of these.
+        let matches = |p: &mut PendingRepair| p.job.log_id() == group && p.gaps == gaps;
+        let Some(mut pending) = self.pending_repair.take_if(matches) else { return };
+        let first = entries.first().map(|entry| entry.index);
+        if self.has_machine(group) && first != gaps.first().map(|gap| gap.start) {
             self.store.borrow_mut().repair_failed(&pending.job);
             if let Err(reason) = catching_panics(|| self.refetch_unapplied(group)) {
                 self.fence(group, reason);
             }
             return;
         }
-        if entries.is_empty() {
-            // Retention has already deleted them on the other replicas.
-            pending.job.fill_with_empty();
-            self.repair = Some(*pending.job);
-            return;
+        // Retention has already deleted the entries before `first` on the other replicas.
+        match first {
+            Some(first) => pending.job.fill(entries, first),
+            None => pending.job.fill_with_empty(),
         }
-        let contains = |index| entries.binary_search_by_key(&index, |entry| entry.index).is_ok();
-        if pending.gaps.iter().cloned().flatten().all(contains) {
-            pending.job.fill(entries, self.first_index(group));
-            self.repair = Some(*pending.job);
-        } else {
-            self.pending_repair = Some(pending);
-        }
+        self.repair = Some(*pending.job);
     }
 }

@@ -189,7 +189,12 @@ impl Shards {
             let from = node as NodeId;
             self.handle(to as usize, Input::ShardHeartbeat { from, shard: 0, shards: 1 });
         }
-        for (to, parts) in output.frames {
+        self.send(node, output.frames);
+        busy
+    }
+
+    fn send(&mut self, node: usize, frames: impl IntoIterator<Item = (NodeId, Vec<Bytes>)>) {
+        for (to, parts) in frames {
             let mut frame = FrameDecoder::new(parts.concat().into());
             while frame.remaining() > 0 {
                 let (_, message) = decode_message(&mut frame).expect("valid");
@@ -199,7 +204,6 @@ impl Shards {
                 }
             }
         }
-        busy
     }
 }
 
@@ -225,6 +229,25 @@ fn responses_queued_during_a_pause_do_not_confirm_a_deposed_leader() {
     shards.tick(&[0, 1, 2], 5);
     let response = third.try_recv();
     assert!(matches!(response, Ok(Err(PartitionError::NotLeader { .. }))), "{response:?}");
+}
+
+#[test]
+fn leader_lists_a_producer_as_soon_as_its_batch_is_acknowledged() {
+    let mut shards = Shards::new();
+    let mut response = shards.append(0, idempotent_batch(7, 0, 0));
+    // With write caching, the acknowledgment does not wait for the commit.
+    for node in [0, 1, 2, 0] {
+        let output = shards.nodes[node].1.run_iteration();
+        shards.send(node, output.frames);
+    }
+    response.try_recv().expect("completed").expect("appended");
+    let status = shards.nodes[0].1.status(GROUP).expect("open");
+    assert!(status.applied < status.last_index, "{status:?}");
+
+    let (reply, mut producers) = oneshot::channel();
+    shards.handle(0, Input::Producers { group: GROUP, reply });
+    let producers = producers.try_recv().expect("completed").expect("open");
+    assert_eq!(producers.iter().map(|p| p.producer_id).collect::<Vec<_>>(), [7]);
 }
 
 /// Leaves node 0 with a batch that the new leader has replaced, and holds its truncation.
@@ -512,16 +535,18 @@ fn unreadable_unapplied_entry_is_replaced_by_the_leaders_snapshot() {
         shards.tick(&[0, 1, 2], 10);
         // The other replicas no longer have the entry.
         let (sim, shard) = &mut shards.nodes[2];
-        shard.handle(Input::Entries { group: GROUP, entries: Vec::new() }, sim.env.clock.moment());
+        let gaps = std::iter::once(2..3).collect();
+        let response = Input::Entries { group: GROUP, gaps, entries: Vec::new() };
+        shard.handle(response, sim.env.clock.moment());
     }
     shards.tick(&[0, 1, 2], 10);
     assert_eq!(shards.nodes[0].1.with_log(GROUP, |log| log.start().index), Some(last_index));
     assert_eq!(status(&shards, 2).applied, last_index);
+    assert!(!shards.nodes[2].0.env.disk.exists(&dir.join("damage")), "recovery needs no write");
 
     shards.append(0, batch("z"));
     shards.tick(&[0, 1, 2], 10);
     assert_eq!(status(&shards, 2).applied, last_index + 1);
-    assert!(!shards.nodes[2].0.env.disk.exists(&dir.join("damage")));
 }
 
 /// Panics at the first entry of a term.
