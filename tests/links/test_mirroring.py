@@ -6,7 +6,7 @@ import json
 
 import httpx
 import pytest
-from confluent_kafka import KafkaError, KafkaException, TopicPartition
+from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
 from devcluster import headrace
 from linking import run, wait
@@ -60,6 +60,43 @@ def test_compaction_gaps_are_kept(link):
     link.create()
     link.wait_for_end(topic, link.source.bounds(topic)[1])
     assert (0, 0) not in link.wait_until_equal(topic)
+    assert "records_skipped" not in link.problems()
+
+
+def test_tombstone_that_expires_during_a_pause_is_reported(link):
+    compaction = {"segment_ms": "100", "min_cleanable_dirty_ratio": "0"}
+    topic = link.topic(cleanup_policy="compact", delete_retention_ms="100", **compaction)
+    producer = Producer(link.source.config)
+
+    def write(value):
+        producer.produce(topic, value, "deleted")
+        assert producer.flush(WAIT_SECONDS) == 0
+
+    def has_key(side):
+        return any(key == b"deleted" for _, key, *_ in side.records(topic).values())
+
+    def is_compacted_away():
+        link.source.send(topic, 3)
+        return not has_key(link.source)
+
+    def catch_up():
+        link.wait_for_end(topic, link.source.bounds(topic)[1])
+
+    write("value")
+    link.create()
+    catch_up()
+    link.run("pause")
+    write(None)
+    eventually(is_compacted_away, "the source has removed the tombstone")
+    link.run("resume")
+    catch_up()
+    assert link.problems()["records_skipped"] == [f"{topic}-0"]
+    assert has_key(link.target)
+
+    link.target.delete(topic)
+    eventually(lambda: link.sync() or topic in link.states(), "the topic is mirrored again")
+    catch_up()
+    assert not has_key(link.target)
 
 
 def test_new_topics_partitions_and_settings_follow(link):

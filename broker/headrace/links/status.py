@@ -87,7 +87,10 @@ def _check(link: LinkView, topic: LinkTopic, problems: Problems) -> None:
         problems.warning("switch_rolled_back", topic.notice, topic.name)
     for partition in topic.partitions:
         if partition.skipped:
-            message = "the source deleted records before they were mirrored"
+            message = (
+                "the source deleted records before they were mirrored; a compacted topic may lack "
+                "tombstones until you delete the local topic to mirror it again"
+            )
             problems.warning("records_skipped", message, f"{topic.name}-{partition.partition}")
     if topic.error or link["paused"] or topic.state not in COPYING:
         return

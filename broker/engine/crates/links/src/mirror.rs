@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 use headrace_cluster::{Acks, AppendOptions};
-use headrace_coordinators::DiskReads;
+use headrace_coordinators::ServiceDeps;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::messages::fetch::PartitionData;
 use headrace_wire::ErrorCode;
@@ -24,16 +24,19 @@ const APPENDS_IN_FLIGHT: usize = 128;
 /// restart or election at the source is checked for truncation.
 pub(crate) async fn run(
     partition: &LinkedPartition,
-    disk: &DiskReads,
+    deps: &ServiceDeps,
     mirrored_from: i64,
 ) -> Result<Infallible> {
     let LinkedPartition { client, remote, handle, .. } = partition;
+    let (disk, clock) = (&*deps.disk, &deps.env.clock);
     let leader = client.source.leader(remote).await?;
     let end = local::committed_end(handle, 0).await;
     let last_batch = match end > handle.offsets().log_start {
         true => local::read(handle, disk, end - 1, 1).await?.first().map(|(header, _)| *header),
         false => None,
     };
+    let written_ms = last_batch.map_or(i64::MAX, |header| header.max_timestamp_ms);
+    partition.state().complete_ms.get_or_insert(written_ms.min(clock.now_ms()));
     let mut cursor = Cursor::new(end, last_batch, mirrored_from);
     let (mut previous_turn, mut log_start) = (None, handle.offsets().log_start);
     loop {
@@ -51,7 +54,11 @@ pub(crate) async fn run(
         let PartitionData { high_watermark, log_start_offset, records, .. } = data;
         let batches = cursor.advance(records.unwrap_or_default().into_bytes(), high_watermark)?;
         observe(partition, &batches, high_watermark);
+        report_late_compaction(partition, deps, &batches, log_start_offset);
         append(partition, batches).await?;
+        if cursor.is_verified() && cursor.end >= high_watermark {
+            partition.state().complete_ms = Some(clock.now_ms());
+        }
         if cursor.is_verified() {
             partition.record_progress(cursor.end, high_watermark, cursor.end >= high_watermark);
         } else if client.source.offset(remote, leader, Bound::LogEnd).await? < cursor.end {
@@ -85,6 +92,41 @@ async fn reposition(
     match source.offset(remote, leader, Bound::LogEnd).await? {
         end if end < cursor.end => Err(partition.suspect(diverged(end))),
         _ => Err(LinkError::Rejected(ErrorCode::OffsetOutOfRange)),
+    }
+}
+
+/// Reports records that the source compacted away while the mirror was behind for longer than
+/// `delete.retention.ms`. They may include tombstones for keys that the mirror still has.
+fn report_late_compaction(
+    partition: &LinkedPartition,
+    deps: &ServiceDeps,
+    batches: &[(BatchHeader, Bytes)],
+    source_start: i64,
+) {
+    let removed: i64 = (batches.iter().map(|(header, _)| header))
+        .filter(|header| header.base_offset >= source_start)
+        .map(|header| i64::from(header.last_offset_delta) + 1 - i64::from(header.record_count))
+        .sum();
+    if removed <= 0 {
+        return;
+    }
+    let (image, remote) = (deps.node.image(), &partition.remote);
+    let Some(config) = image.topic(&remote.topic).map(|topic| &topic.config) else { return };
+    let (mut state, delete_retention_ms) =
+        (partition.state(), config.compaction.delete_retention_ms);
+    let behind_ms = state.complete_ms.map_or(0, |ms| deps.env.clock.now_ms().saturating_sub(ms));
+    if !config.cleanup_policy.compact || behind_ms <= delete_retention_ms {
+        return;
+    }
+    state.skipped += removed;
+    if !std::mem::replace(&mut state.may_lack_tombstones, true) {
+        tracing::warn!(
+            link = partition.client.name,
+            partition = %remote,
+            behind_ms,
+            delete_retention_ms,
+            "the mirror may have missed tombstones; delete the local topic to mirror it again"
+        );
     }
 }
 

@@ -74,6 +74,10 @@ pub(crate) struct State {
     suspected_since: Option<Instant>,
     /// Offsets that the source deleted before they were mirrored.
     pub skipped: i64,
+    /// The wall-clock time up to which the mirror has all of the source's records. A new leader
+    /// estimates it from the last batch.
+    pub complete_ms: Option<i64>,
+    pub may_lack_tombstones: bool,
     pub direct_writers: DirectWriters,
     /// Since when, and from which offset, direct writers have been observed.
     pub observed: Option<(Instant, i64)>,
@@ -122,6 +126,8 @@ impl LinkedPartition {
             error: None,
             suspected_since: None,
             skipped: 0,
+            complete_ms: None,
+            may_lack_tombstones: false,
             direct_writers: DirectWriters::default(),
             observed: None,
         };

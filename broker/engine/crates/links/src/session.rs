@@ -108,7 +108,7 @@ impl Session {
 
     async fn follow(&self, plan: &Plan) -> Infallible {
         let (partition, disk) = (&self.partition, &*self.deps.disk);
-        let mirror = self.repeat(plan, || mirror::run(partition, disk, plan.changed_at));
+        let mirror = self.repeat(plan, || mirror::run(partition, &self.deps, plan.changed_at));
         let reverse = self.repeat(plan, || reverse::run(partition, disk, plan.changed_at));
         match plan.state {
             MirrorState::Mirroring => {
@@ -266,7 +266,8 @@ impl Session {
         // Orders this after the mirror's last appends.
         handle.confirm_leadership(*epoch).await?;
         let end = local::committed_end(handle, 0).await;
-        // The list of producers can lag behind the log, so only the last stable offset is proof.
+        // The list of producers reflects uncommitted markers, so only the last stable offset is
+        // proof.
         let stable = || local::wait(handle, |offsets| offsets.last_stable == offsets.log_end);
         while tokio::time::timeout(MIN_BACKOFF, stable()).await.is_err() {
             let producers = handle.producers().await?;

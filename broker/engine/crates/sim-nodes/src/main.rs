@@ -11,16 +11,24 @@ mod system;
 mod world;
 
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-use headrace_history::{check, summarize, Outcome};
+use headrace_history::{check, summarize, Anomaly, Outcome};
+use tracing::{Event, Subscriber};
+use tracing_subscriber::filter::filter_fn;
 use tracing_subscriber::fmt::format::Writer;
-use tracing_subscriber::EnvFilter;
+use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::util::SubscriberInitExt;
+use tracing_subscriber::{fmt, EnvFilter, Layer};
 
 use recorder::Recorder;
 use world::World;
 
 /// Ends a run in which a task spins or blocks, since simulated time then stands still.
 const REAL_TIME_LIMIT_S: u32 = 600;
+
+/// Whether a link has warned that it may have missed tombstones.
+static MISSED_TOMBSTONES: AtomicBool = AtomicBool::new(false);
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
@@ -48,7 +56,13 @@ fn main() -> ExitCode {
     if let Some(path) = arguments.next() {
         std::fs::write(path, &text).expect("the history file is writable");
     }
-    let violations = check(&history);
+    let mut violations = check(&history);
+    // Like any consumer, a link misses the tombstones that expire while it lags. It must say so.
+    let (found, is_reported) = (violations.len(), MISSED_TOMBSTONES.load(Ordering::Relaxed));
+    violations.retain(|v| !(is_reported && v.anomaly == Anomaly::ResurrectedKey));
+    if violations.len() < found {
+        println!("the link missed tombstones and reported it");
+    }
     let (Ok(description) | Err(description)) = &outcome;
     let succeeded = history.iter().filter(|op| op.outcome == Outcome::Ok).count();
     println!(
@@ -75,10 +89,21 @@ fn log_with_simulated_time() {
     let timer: fn(&mut Writer<'_>) -> std::fmt::Result =
         |out| write!(out, "{:6}", system::now_ms());
     let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("off"));
-    tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_timer(timer)
-        .with_target(false)
-        .with_writer(std::io::stderr)
+    let log = fmt::layer().with_timer(timer).with_target(false).with_writer(std::io::stderr);
+    let is_tombstone_warning = filter_fn(|metadata| {
+        metadata.target() == "headrace_links::mirror"
+            && metadata.fields().field("delete_retention_ms").is_some()
+    });
+    tracing_subscriber::registry()
+        .with(log.with_filter(filter))
+        .with(TombstoneWarnings.with_filter(is_tombstone_warning))
         .init();
+}
+
+struct TombstoneWarnings;
+
+impl<S: Subscriber> Layer<S> for TombstoneWarnings {
+    fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {
+        MISSED_TOMBSTONES.store(true, Ordering::Relaxed);
+    }
 }
