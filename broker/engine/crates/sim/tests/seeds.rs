@@ -45,11 +45,13 @@ fn snapshot_completes_recovery_in_an_idle_group() {
     World::new(449_571_357, Plan::from_seed(449_571_357)).run();
 }
 
-/// The other replicas' logs start in the middle of the unreadable entries.
+/// The other replicas' logs start in the middle of the unreadable entries, or of their transaction.
 #[test]
 fn partly_deleted_entries_are_repaired() {
-    let base = Plan::from_seed(449_572_141);
-    World::new(449_572_141, Plan { damage_interval_ms: 0, bit_rot_interval_ms: 300, ..base }).run();
+    for seed in [449_572_141, 449_572_430] {
+        let base = Plan::from_seed(seed);
+        World::new(seed, Plan { damage_interval_ms: 0, bit_rot_interval_ms: 300, ..base }).run();
+    }
 }
 
 #[test]

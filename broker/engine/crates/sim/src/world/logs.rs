@@ -75,7 +75,7 @@ pub(super) fn check_log(
     if !(markers..=client.markers_sent).contains(&(end - produced)) {
         return Err(format!("{produced} records, {markers} markers, but the log ends at {end}"));
     }
-    check_transactions(shard, group)
+    check_transactions(shard, group, start)
 }
 
 fn sequence_of(text: &str) -> Option<i32> {
@@ -83,9 +83,10 @@ fn sequence_of(text: &str) -> Option<i32> {
 }
 
 /// Checks the replica's transaction state against its log. Ignores transactions that began before
-/// the first marker, since the log start may have split them.
-fn check_transactions(shard: &Shard, group: ReplicaGroupId) -> Result<(), String> {
-    let from_log = shard.with_log(group, transactions_of).ok_or("no log")??;
+/// the first marker, since the log start may have split them. Repair may have emptied the batches
+/// below `start`.
+fn check_transactions(shard: &Shard, group: ReplicaGroupId, start: i64) -> Result<(), String> {
+    let from_log = shard.with_log(group, |log| transactions_of(log, start)).ok_or("no log")??;
     let shared = shard.shared(group).ok_or("no replica")?;
     let offsets = shared.offsets();
     // Transactions below the log start may already have been pruned.
@@ -113,13 +114,13 @@ struct LogTransactions {
     first_marker: i64,
 }
 
-fn transactions_of(log: &headrace_log::Log) -> Result<LogTransactions, String> {
+fn transactions_of(log: &headrace_log::Log, start: i64) -> Result<LogTransactions, String> {
     let entries = log.entries(log.first_index(), log.last_index() + 1, u64::MAX);
-    let first_marker = if log.start_offset() == 0 { -1 } else { i64::MAX };
+    let first_marker = if start == 0 { -1 } else { i64::MAX };
     let mut from_log = LogTransactions { aborted: Vec::new(), open: None, first_marker };
     for entry in entries.map_err(|e| e.to_string())? {
         let header = BatchHeader::parse(&entry.batch).map_err(|e| e.to_string())?;
-        if header.is_raft_only() || !header.is_transactional() {
+        if header.base_offset < start || header.is_raft_only() || !header.is_transactional() {
             continue;
         }
         if !header.is_control() {
