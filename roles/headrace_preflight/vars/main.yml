@@ -93,7 +93,7 @@ __headrace_preflight_checks:
          or (headrace_package_version | default('', true) is match('^[0-9][0-9A-Za-z.+~]*$')
              and headrace_package_key | default('', true) != '') }}
     message: >-
-      headrace_package_repository requires headrace_package_version (for example 0.3.0) and
+      headrace_package_repository requires headrace_package_version (for example 0.4.0) and
       headrace_package_key (a local copy of the repository's headrace.asc)
   - name: port numbers
     ok: >-
