@@ -58,8 +58,20 @@ async def _refreshed(
 async def tail(
     kafka: Kafka, decoder: RecordDecoder, partitions: list[TopicPartition], *, as_html: bool
 ) -> AsyncIterator[str]:
-    """Yield an event per new record, as a table row for htmx or as JSON, for 15 minutes."""
+    """Return the events of all records that are produced after this call returns."""
     _, positions = await kafka.available_bounds(partitions)
+    return _events(kafka, decoder, partitions, positions, as_html=as_html)
+
+
+async def _events(
+    kafka: Kafka,
+    decoder: RecordDecoder,
+    partitions: list[TopicPartition],
+    positions: Positions,
+    *,
+    as_html: bool,
+) -> AsyncIterator[str]:
+    """Yield an event per new record, as a table row for htmx or as JSON, for 15 minutes."""
     deadline = time.monotonic() + DURATION_MAX_S
     refreshed_at = time.monotonic()
     second, shown, skipped = 0, 0, 0

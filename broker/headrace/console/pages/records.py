@@ -237,7 +237,7 @@ async def _tail(context: RequestContext) -> Response:
     _check_records_enabled(context)
     partitions = partitions_in(await context.kafka.topic(context.params["topic"]))
     decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
-    stream = tail(
+    stream = await tail(
         context.kafka, decoder, partitions, as_html="hx-request" in context.request.headers
     )
     return StreamingResponse(stream, media_type="text/event-stream")
