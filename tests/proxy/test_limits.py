@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import json
-from concurrent.futures import ThreadPoolExecutor
+from types import SimpleNamespace
 from typing import TYPE_CHECKING
 
 import httpx
@@ -11,6 +11,8 @@ import pytest
 from devcluster import DevCluster, headrace
 from proxyclient import ProxyClient, media
 from records import eventually
+
+from headrace.proxy import protocol
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,7 +40,7 @@ def limited(tmp_path_factory: pytest.TempPathFactory) -> Iterator[ProxyClient]:
 
 
 def metric(client: ProxyClient, name: str) -> float:
-    lines = httpx.get(client.metrics).text.splitlines()
+    lines = httpx.get(client.metrics, timeout=60).text.splitlines()
     return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
 
@@ -53,27 +55,14 @@ def test_consumer_limit_is_enforced(limited):
     assert metric(limited, "headrace_http_proxy_consumers") == 0
 
 
-def test_idle_consumers_expire_and_leave_their_group(tmp_path):
-    """A consumer with a poll in flight is not idle, however long the poll takes."""
-    cluster = DevCluster.up(tmp_path / "c", 1, "headrace.http_proxy.consumer_idle_s=5")
-    headrace("topic", "create", "t", "--brokers", cluster.bootstrap)
-    with ProxyClient([cluster.node(0)["proxy"]]) as client:
-        client.metrics = f"http://{cluster.node(0)['admin']}/metrics"
-        slow = client.consumer("g", "t", **{"consumer.request.timeout.ms": "30000"})
-        with ThreadPoolExecutor(1) as pool:
-            poll = pool.submit(client.get, f"{slow}/records")
-            # These are younger than the polling consumer, and yet they expire first.
-            for _ in range(3):
-                client.consumer("g", "t")
-            eventually(lambda: metric(client, "headrace_http_proxy_consumers") == 1, "one is left")
-            assert not poll.done()
-            client.request("POST", "/topics/t", {"records": [{}]}).raise_for_status()
-            assert len(poll.result()) == 1
+def test_a_node_expires_idle_consumers(start_cluster):
+    """tests/cluster/test_consumer_expiry.py checks the rules with a manual clock."""
+    node = start_cluster(1, "headrace.http_proxy.consumer_idle_s=1").node(0)
+    with ProxyClient([node["proxy"]]) as client:
+        client.metrics = f"http://{node['admin']}/metrics"
+        consumer = client.consumer("g")
         eventually(lambda: metric(client, "headrace_http_proxy_consumers") == 0, "none is left")
-        cluster_url = client.get("/v3/clusters")["data"][0]["metadata"]["self"]
-        members = f"{cluster_url}/consumer-groups/g/consumers"
-        eventually(lambda: client.get(members)["data"] == [], "the group is empty")
-    cluster.down()
+        assert client.expect_error("GET", f"{consumer}/subscription")[0] == 40403
 
 
 def test_cors_allows_only_configured_origins(limited):
@@ -90,7 +79,7 @@ def test_cors_allows_only_configured_origins(limited):
 
 def test_stream_limit_is_enforced(limited):
     url = f"{limited.urls[0]}/events?topic=t"
-    with httpx.stream("GET", url), httpx.stream("GET", url):
+    with httpx.stream("GET", url, timeout=60), httpx.stream("GET", url, timeout=60):
         eventually(lambda: metric(limited, "headrace_http_proxy_streams") == 2, "both are open")
         code, message = limited.expect_error("GET", "/events?topic=t")
         assert (code, "2 event streams" in message) == (429, True)
@@ -111,13 +100,23 @@ def test_a_body_without_records_has_a_bounded_number_of_values(limited):
     assert (code, "524288 JSON values" in message) == (413, True)
 
 
-def test_rate_limit_is_enforced(tmp_path):
-    cluster = DevCluster.up(tmp_path / "c", 1, "headrace.http_proxy.requests_per_s=1")
+def test_rate_limit_is_enforced(start_cluster):
+    cluster = start_cluster(1, "headrace.http_proxy.requests_per_s=1")
     with ProxyClient([cluster.node(0)["proxy"]]) as client:
-        responses = [client.request("GET", "/") for _ in range(100)]
-        rejected = [response for response in responses if response.status_code == 429]
-        assert rejected
-        assert rejected[0].headers["retry-after"] == "1"
-        assert "requests per second" in rejected[0].json()["message"]
+
+        def rejection() -> httpx.Response | None:
+            response = client.request("GET", "/")
+            return response if response.status_code == 429 else None
+
+        rejected = eventually(rejection, "two requests arrive within a second", interval=0)
+        assert rejected.headers["retry-after"] == "1"
+        assert "requests per second" in rejected.json()["message"]
         eventually(lambda: client.request("GET", "/").status_code == 200, "the bucket refills")
-    cluster.down()
+
+
+def test_each_caller_has_a_bucket_of_one_second(monkeypatch):
+    limiter = protocol.RateLimiter(2)
+    for now, waits in ((0, [0, 0, 0.5]), (0.25, [0.25]), (0.5, [0, 0.5]), (60, [0, 0, 0.5])):
+        monkeypatch.setattr(protocol, "time", SimpleNamespace(monotonic=lambda now=now: now))
+        for caller in ("ann", "bob"):
+            assert [limiter.wait_s(caller) for _ in waits] == waits

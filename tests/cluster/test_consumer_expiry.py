@@ -1,0 +1,58 @@
+"""Expiry of the HTTP proxy's consumers, with a real node and a manual clock."""
+
+import asyncio
+from types import SimpleNamespace
+
+from headrace.bridge.peers import Peers
+from headrace.cluster.topic_spec import TopicSpec
+from headrace.proxy import consumer, consumers
+from headrace.proxy.credentials import Credentials
+from headrace.proxy.service import Proxy
+from headrace.settings.addresses import ProxyListener
+
+IDLE_S = 300
+
+
+def test_idle_consumers_expire_and_leave_their_group(run, engine, kafka, admin, monkeypatch):
+    """A consumer with a poll in flight is not idle, however long the poll takes."""
+    clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)
+    for module in (consumer, consumers):
+        monkeypatch.setattr(module, "time", clock)
+    monkeypatch.setattr(consumers, "EXPIRY_INTERVAL_S", 0.01)
+    proxy = Proxy(engine, Peers(engine), None, ProxyListener())
+    credentials = Credentials(kafka.user, None, engine, proxy.credential_checks)
+    config = consumer.ConsumerConfig(reset="earliest", timeout_ms=10 * IDLE_S * 1000)
+
+    async def call(name, action, **arguments):
+        return await proxy.consumers.dispatch(credentials, "g", name, action, **arguments)
+
+    async def wait_for_members(count):
+        async with asyncio.timeout(60):
+            while True:
+                response = await kafka.call(
+                    "ConsumerGroupDescribe", {"group_ids": ["g"]}, group="g"
+                )
+                if len(response["groups"][0]["members"]) == len(proxy.consumers) == count:
+                    return
+                await asyncio.sleep(0.05)
+
+    async def scenario():
+        await admin.topics.create(TopicSpec("t"))
+        expiry = asyncio.create_task(proxy.consumers.expire(IDLE_S))
+        for name in ("polling", "idle"):
+            await proxy.consumers.create(credentials, "g", name, config)
+            await call(name, "subscribe", topics=["t"], pattern=None)
+        poll = asyncio.create_task(call("polling", "records", timeout_ms=None, max_bytes=1000))
+        clock.now = IDLE_S - 1
+        await wait_for_members(2)
+
+        clock.now = 2 * IDLE_S
+        await wait_for_members(1)
+        await kafka.produce("t", [(0, None, "eA==", [], None)])
+        assert len(await poll) == 1
+
+        clock.now = 3 * IDLE_S
+        await wait_for_members(0)
+        expiry.cancel()
+
+    run(scenario())
