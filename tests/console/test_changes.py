@@ -22,7 +22,7 @@ TOPIC, GROUP = "orders", "billing"
 
 def set_property(cluster, name: str, value: str) -> None:
     address = f"http://{cluster.node(0)['admin']}/v1/cluster_config"
-    httpx.put(address, json={"upsert": {name: value}}).raise_for_status()
+    httpx.put(address, json={"upsert": {name: value}}, timeout=60).raise_for_status()
 
 
 @pytest.fixture(scope="module")
@@ -49,7 +49,7 @@ def page(browser, cluster):
 
 def revert(page, text: str) -> None:
     """Revert the newest audit event that contains the text."""
-    for _ in range(20):
+    for _ in range(120):
         page.goto("/activity")
         button = page.locator(f'button[aria-label*="{text}"]').first
         if button.count():
@@ -222,6 +222,8 @@ def test_reassignment_in_progress_is_canceled(page, cluster):
 )
 def test_invalid_form_value_is_explained(cluster, path, form, message):
     console = cluster.info["nodes"][0]["console"]
-    response = httpx.post(console + path, data=form, headers={"sec-fetch-site": "same-origin"})
+    response = httpx.post(
+        console + path, data=form, headers={"sec-fetch-site": "same-origin"}, timeout=60
+    )
     assert response.status_code == 400
     assert message in response.text

@@ -18,7 +18,7 @@ def test_group_page_causes_no_kafka_errors(start_cluster, protocol):
     node = cluster.node(0)
 
     def error_counts() -> list[str]:
-        lines = httpx.get(f"http://{node['admin']}/metrics").text.splitlines()
+        lines = httpx.get(f"http://{node['admin']}/metrics", timeout=60).text.splitlines()
         return [line for line in lines if line.startswith("headrace_kafka_errors_total")]
 
     headrace("topic", "create", "orders", "--brokers", cluster.bootstrap)

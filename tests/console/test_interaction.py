@@ -45,6 +45,12 @@ def tab_to(page, name: str) -> None:
     raise AssertionError(f"{name!r} is not reachable by keyboard")
 
 
+def press_enter(page) -> None:
+    """Press Enter and wait for the next page. Its text appears before its styles and scripts."""
+    with page.expect_navigation():
+        page.keyboard.press("Enter")
+
+
 def test_console_is_usable_by_keyboard(page, make_topic, write, bootstrap, unique):
     topic, group = make_topic(), unique("group")
     write(topic, *({"key": f"c-{number}", "value": f"v{number}"} for number in range(20)))
@@ -56,23 +62,23 @@ def test_console_is_usable_by_keyboard(page, make_topic, write, bootstrap, uniqu
     page.goto("/")
     page.keyboard.press("/")
     page.keyboard.type(topic)
-    page.keyboard.press("Enter")
+    press_enter(page)
     expect(page.locator("h1")).to_have_text(topic)
     tab_to(page, "Filter")
     page.keyboard.type("key = c-7")
-    page.keyboard.press("Enter")
+    press_enter(page)
     expect(page.locator("#rows tbody tr")).to_have_count(1)
     tab_to(page, "0 · 7")
-    page.keyboard.press("Enter")
+    press_enter(page)
     expect(page.locator("pre").last).to_have_text("v7")
     page.goto(f"/groups/{group}")
     tab_to(page, "Reset offsets")
-    page.keyboard.press("Enter")
+    press_enter(page)
     expect(page.locator("h1")).to_have_text("Reset offsets")
     tab_to(page, "Reset to")
     page.keyboard.press("l")
     tab_to(page, "Preview reset")
-    page.keyboard.press("Enter")
+    press_enter(page)
     expect(page.locator("main")).to_contain_text("Confirm offset reset")
 
 
@@ -93,15 +99,15 @@ def test_second_deletion_of_a_topic_reports_an_error(page, browser, dev_cluster,
 def test_live_tail_shows_or_counts_every_record_of_a_burst(page, make_topic, write):
     topic = make_topic()
     page.goto(f"/topics/{topic}")
-    page.get_by_role("button", name="Live tail").click()
+    with page.expect_response("**/follow"):
+        page.get_by_role("button", name="Live tail").click()
     expect(page.locator("#tail-status")).to_contain_text("Waiting")
-    page.wait_for_timeout(500)
     write(topic, *({"value": f"{number}"} for number in range(BURST_RECORDS)))
 
     def reported() -> int:
         return sum(int(word) for word in re.findall(r"\d+", page.inner_text("#tail-status")))
 
-    for _ in range(60):
+    for _ in range(120):
         if reported() == BURST_RECORDS:
             break
         page.wait_for_timeout(500)

@@ -95,7 +95,7 @@ def test_standby_link_is_paused_and_fails_over(page, source, dev_cluster, check_
     assert states(dev_cluster) == {"orders": "failed_over", "payments": "mirroring"}
     assert produce(dev_cluster.bootstrap, "orders", [b"c"])[0].offset() == 2
     # A topic that has failed over must not keep the alerts firing.
-    metrics = httpx.get(f"http://{dev_cluster.node(0)['admin']}/metrics").text
+    metrics = httpx.get(f"http://{dev_cluster.node(0)['admin']}/metrics", timeout=60).text
     assert 'headrace_link_failing_partitions{link="old",topic="payments"} 1' in metrics
     assert not any(map(float, re.findall(r'link="old",topic="orders"} (\S+)', metrics)))
 

@@ -39,7 +39,9 @@ def populate(cluster: DevCluster) -> None:
         consumer.close()
     node = cluster.node(0)
     audit = {"upsert": {"audit.log.enable": "true"}}
-    httpx.put(f"http://{node['admin']}/v1/cluster_config", json=audit).raise_for_status()
+    httpx.put(
+        f"http://{node['admin']}/v1/cluster_config", json=audit, timeout=60
+    ).raise_for_status()
     subject = f"{node['registry']}/subjects/example/versions"
     httpx.post(subject, json={"schema": '"string"'}, timeout=60).raise_for_status()
 

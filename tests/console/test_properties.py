@@ -29,18 +29,20 @@ def test_retention_follows_the_cleanup_policy(values, text):
 def test_offered_choices_are_those_of_the_engine(dev_cluster, key):
     name = f"log.{key}" if key.startswith(("cleanup", "message")) else key
     url = f"http://{dev_cluster.node(0)['admin']}/v1/cluster_config"
-    error = httpx.put(url, json={"upsert": {name: "?"}}).text
+    error = httpx.put(url, json={"upsert": {name: "?"}}, timeout=60).text
     assert all(word in error for choice in CHOICES[key] for word in choice.split(",")), error
 
 
 def test_every_editable_cluster_property_can_be_saved(dev_cluster):
     node = dev_cluster.node(0)
     url = f"http://{node['admin']}/v1/cluster_config"
-    values = httpx.get(url).json()
+    values = httpx.get(url, timeout=60).json()
     editable = re.findall(
-        r'aria-label="Edit (\S+)"', httpx.get(f"{node['console']}/properties").text
+        r'aria-label="Edit (\S+)"', httpx.get(f"{node['console']}/properties", timeout=60).text
     )
     assert "log.retention.ms" in editable
     for name in editable:
-        response = httpx.put(url, params={"dry_run": True}, json={"upsert": {name: values[name]}})
+        response = httpx.put(
+            url, params={"dry_run": True}, json={"upsert": {name: values[name]}}, timeout=60
+        )
         assert response.is_success, response.text

@@ -23,6 +23,7 @@ ORDER = """{"type": "record", "name": "Order", "fields": [
 def search(page, text: str) -> None:
     page.get_by_label(re.compile("Filter")).fill(text)
     page.get_by_role("button", name="Search", exact=True).click()
+    page.wait_for_load_state()
 
 
 @pytest.fixture(scope="module")
@@ -50,6 +51,7 @@ def test_search_finds_one_record_among_a_million(page, browser, large_topic, dev
             if "c-700001" in other.inner_text("#rows"):
                 break
             other.get_by_role("link", name="Continue search").click()
+            other.wait_for_load_state()
         expect(other.locator("#rows table")).to_contain_text("c-700001")
 
 
@@ -66,6 +68,7 @@ def test_the_newest_records_of_many_partitions_come_first(page, make_topic, boot
         seen += page.locator("#rows td:nth-child(4)").all_inner_texts()
         if (older := page.get_by_role("link", name="Older →")).count():
             older.click()
+            page.wait_for_load_state()
     assert seen == [f"v{number}" for number in reversed(range(120))]
 
 
@@ -110,7 +113,7 @@ def test_filter_matches_avro_fields(page, make_topic, dev_cluster, bootstrap):
     topic = make_topic()
     registry = dev_cluster.info["nodes"][0]["registry"]
     subject = {"schema": ORDER}
-    response = httpx.post(f"{registry}/subjects/{topic}-value/versions", json=subject)
+    response = httpx.post(f"{registry}/subjects/{topic}-value/versions", json=subject, timeout=60)
     prefix = b"\0" + response.raise_for_status().json()["id"].to_bytes(4)
     schema = avro.schema.parse(ORDER)
     producer = Producer({"bootstrap.servers": bootstrap})

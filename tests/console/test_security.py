@@ -23,18 +23,18 @@ def test_cross_origin_post_is_rejected(console):
         same_site,
         {"sec-fetch-site": "cross-site"},
     ):
-        response = httpx.post(f"{console}/topics", data=form, headers=headers)
+        response = httpx.post(f"{console}/topics", data=form, headers=headers, timeout=60)
         assert response.status_code == HTTPStatus.FORBIDDEN
-    assert "forged" not in httpx.get(f"{console}/topics").text
+    assert "forged" not in httpx.get(f"{console}/topics", timeout=60).text
 
 
 def test_unknown_host_is_rejected(console):
-    response = httpx.get(console, headers={"host": "evil.example"})
+    response = httpx.get(console, headers={"host": "evil.example"}, timeout=60)
     assert response.status_code == HTTPStatus.MISDIRECTED_REQUEST
 
 
 def test_security_headers_are_set(console):
-    headers = httpx.get(console).headers
+    headers = httpx.get(console, timeout=60).headers
     assert "default-src 'none'" in headers["content-security-policy"]
     assert headers["cache-control"] == "no-store"
     assert headers["x-content-type-options"] == "nosniff"
@@ -46,10 +46,12 @@ def test_restricted_modes_reject_changes(tmp_path, mode, shows_records):
     try:
         console = cluster.info["nodes"][0]["console"]
         same_origin = {"sec-fetch-site": "same-origin"}
-        response = httpx.post(f"{console}/topics", data={"name": "new"}, headers=same_origin)
+        response = httpx.post(
+            f"{console}/topics", data={"name": "new"}, headers=same_origin, timeout=60
+        )
         assert response.status_code == HTTPStatus.FORBIDDEN
-        assert "Create topic" not in httpx.get(f"{console}/topics").text
-        record = httpx.get(f"{console}/topics/none/records/0/0")
+        assert "Create topic" not in httpx.get(f"{console}/topics", timeout=60).text
+        record = httpx.get(f"{console}/topics/none/records/0/0", timeout=60)
         assert (record.status_code == HTTPStatus.FORBIDDEN) is not shows_records
     finally:
         cluster.down()

@@ -7,6 +7,7 @@ import contextlib
 import pytest
 from devcluster import DevCluster, headrace
 from playwright.sync_api import expect
+from records import eventually
 from securedcluster import PASSWORD, TOPIC, secured_cluster
 
 
@@ -33,6 +34,11 @@ def sign_in(page, password: str = PASSWORD) -> None:
     page.get_by_label("User").fill("ann")
     page.get_by_label("Password").fill(password)
     page.get_by_role("button", name="Sign in").click()
+
+
+def wait_until_signed_out(page, url: str) -> None:
+    button = page.get_by_role("button", name="Sign in")
+    eventually(lambda: page.goto(url) and button.is_visible(), f"{url} requires a sign-in")
 
 
 def test_sign_in_is_required(visit):
@@ -73,9 +79,7 @@ def test_sign_out_and_user_deletion_end_the_session(visit, secured):
     page.goto("/groups")
     expect(page.get_by_role("button", name="Sign in")).to_be_visible()
     headrace("user", "delete", "ann", "--admin", secured.node(0)["admin"])
-    other.wait_for_timeout(5000)
-    other.goto("/groups")
-    expect(other.get_by_role("button", name="Sign in")).to_be_visible()
+    wait_until_signed_out(other, "/groups")
 
 
 def test_session_is_valid_on_all_nodes_until_password_change(browser, tmp_path, monkeypatch):
@@ -99,14 +103,12 @@ def test_session_is_valid_on_all_nodes_until_password_change(browser, tmp_path, 
             page.get_by_role("button", name="Sign out").click()
             context.add_cookies(cookies)
             for console in consoles:
-                page.goto(f"{console}/groups")
-                expect(page.get_by_role("button", name="Sign in")).to_be_visible()
+                wait_until_signed_out(page, f"{console}/groups")
             sign_in(page)
             expect(page.locator("h1")).to_have_text("Consumer groups")
             password_file.write_text("another one")
             headrace("user", "password", "ann", *options)
             for console in consoles:
-                page.goto(f"{console}/groups")
-                expect(page.get_by_role("button", name="Sign in")).to_be_visible()
+                wait_until_signed_out(page, f"{console}/groups")
     finally:
         cluster.down()

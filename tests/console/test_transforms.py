@@ -61,8 +61,10 @@ def test_failed_record_is_reported_and_skipped(page, stopped, violations):
     expect(page.locator(".facts")).to_contain_text("paused")
     page.get_by_role("button", name="Resume").click()
     expect(page.locator(".facts")).to_contain_text("running", timeout=60_000)
-    page.goto(f"/topics/{target}")
-    expect(page.locator("main")).to_contain_text('{"total":3}')
+    eventually(
+        lambda: page.goto(f"/topics/{target}") and '{"total":3}' in page.inner_text("main"),
+        "the next record is transformed",
+    )
     page.goto("/topics?only=internal")
     expect(page.get_by_role("region", name="Topics")).to_contain_text("_headrace_transforms")
     page.goto("/topics")

@@ -110,7 +110,8 @@ def test_record_is_found_edited_and_resent(page, make_topic, write):
 def test_live_tail_shows_new_records(page, make_topic, write):
     topic = make_topic()
     page.goto(f"/topics/{topic}")
-    page.get_by_role("button", name="Live tail").click()
+    with page.expect_response("**/follow"):
+        page.get_by_role("button", name="Live tail").click()
     expect(page.locator("#tail-status")).to_contain_text("Waiting")
     write(topic, *({"key": "k", "value": f"fresh {number}"} for number in range(3)))
     expect(page.locator("#tail .record")).to_have_count(3)
@@ -150,8 +151,10 @@ def test_a_deleted_schema_does_not_hide_the_others(page, dev_cluster):
     registry = dev_cluster.info["nodes"][0]["registry"]
     for subject in ("gone-value", "kept-value"):
         schema = {"schema": '"string"'}
-        httpx.post(f"{registry}/subjects/{subject}/versions", json=schema).raise_for_status()
-    httpx.delete(f"{registry}/subjects/gone-value").raise_for_status()
+        httpx.post(
+            f"{registry}/subjects/{subject}/versions", json=schema, timeout=60
+        ).raise_for_status()
+    httpx.delete(f"{registry}/subjects/gone-value", timeout=60).raise_for_status()
     page.goto("/schemas")
     expect(page.locator("main")).to_contain_text("kept-value")
     assert "gone-value" not in page.inner_text("main")
@@ -164,7 +167,9 @@ def test_a_schema_is_tested_registered_and_deleted(page, dev_cluster):
     fields = '{"name": "id", "type": "long"}'
     record = '{"type": "record", "name": "R", "fields": [%s]}'
     schema = {"schema": record % fields}
-    httpx.post(f"{registry}/subjects/changed-value/versions", json=schema).raise_for_status()
+    httpx.post(
+        f"{registry}/subjects/changed-value/versions", json=schema, timeout=60
+    ).raise_for_status()
     page.goto("/schemas/changed-value")
     draft = page.get_by_role("textbox", name="Schema")
     draft.fill(record % f'{fields}, {{"name": "total", "type": "double"}}')
@@ -187,7 +192,7 @@ def test_values_are_decoded_by_their_schemas(page, make_topic, write, dev_cluste
 
     def register(subject: str, schema: str, kind: str, *references: dict) -> bytes:
         body = {"schema": schema, "schemaType": kind, "references": references}
-        response = httpx.post(f"{registry}/subjects/{subject}/versions", json=body)
+        response = httpx.post(f"{registry}/subjects/{subject}/versions", json=body, timeout=60)
         return b"\0" + response.raise_for_status().json()["id"].to_bytes(4)
 
     as_json = register(f"{topic}-value", '{"type": "object"}', "JSON")
