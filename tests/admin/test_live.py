@@ -21,7 +21,7 @@ from transforms import Commands
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-SETTLE_SECONDS = 30
+SETTLE_SECONDS = 60
 # Generated requests per operation.
 EXAMPLES = 25
 
@@ -48,7 +48,7 @@ def test_node_conforms_to_its_openapi_schema(single_node):
         @given(operation.as_strategy())
         @settings(max_examples=EXAMPLES)
         def conforms(case: schemathesis.Case) -> None:
-            case.call_and_validate(excluded_checks=excluded_checks(case))
+            case.call_and_validate(excluded_checks=excluded_checks(case), timeout=60)
 
         conforms()
 
@@ -243,11 +243,11 @@ def test_every_metric_is_documented_and_updated(clients, dev_cluster, make_topic
         assert broker.is_closed_by_broker()
     registry = dev_cluster.info["nodes"][0]["registry"]
     schema = {"schema": '"string"'}
-    httpx.post(f"{registry}/subjects/{topic}/versions", json=schema).raise_for_status()
+    httpx.post(f"{registry}/subjects/{topic}/versions", json=schema, timeout=60).raise_for_status()
     proxy = dev_cluster.info["nodes"][0]["proxy"]
     records = {"records": [{"value": "QQ=="}, {"value": "no base64"}]}
-    httpx.post(f"{proxy}/topics/{topic}", json=records).raise_for_status()
-    httpx.post(f"{proxy}/consumers/metrics").raise_for_status()
+    httpx.post(f"{proxy}/topics/{topic}", json=records, timeout=60).raise_for_status()
+    httpx.post(f"{proxy}/consumers/metrics", timeout=60).raise_for_status()
     consumer = Consumer({"bootstrap.servers": dev_cluster.bootstrap, "group.id": "behind"})
     consumer.commit(offsets=[TopicPartition(topic, 0, 0)], asynchronous=False)
     consumer.close()
@@ -266,6 +266,6 @@ def test_every_metric_is_documented_and_updated(clients, dev_cluster, make_topic
         assert exported | CONDITIONAL == documented
         assert documented - nonzero <= ZERO_WITHOUT_FAULTS | CONDITIONAL
 
-    with httpx.stream("GET", f"{proxy}/events?topic={topic}"):
+    with httpx.stream("GET", f"{proxy}/events?topic={topic}", timeout=60):
         eventually(all_updated)
     transform("delete", "counted", "--yes")

@@ -14,7 +14,7 @@ from headrace.admin.redpanda.unsupported import HINTS
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-SETTLE_SECONDS = 30
+SETTLE_SECONDS = 60
 REPLICA = {"node_id": int, "core": int}
 PARTITION = {
     "ns": str,

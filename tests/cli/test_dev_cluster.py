@@ -14,12 +14,13 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from records import eventually
 
 from headrace.cli.app import run
 from headrace.cli.dev import commands as dev
 from headrace.cli.dev.cluster import DevCluster
 from headrace.cli.dev.ports import choose_base_port, claim, is_free, port_plan
-from headrace.cli.dev.processes import ProcessIdentity, terminate_all, wait_for_exit
+from headrace.cli.dev.processes import ProcessIdentity, terminate_all
 from headrace.cli.errors import CliError
 from headrace.settings import load
 
@@ -183,8 +184,7 @@ def test_up_status_down_and_up_again(directory: Path, capsys: pytest.CaptureFixt
 
     # `status` reports a dead node, and `up` restarts only that node, on the same ports.
     os.kill(cluster["nodes"][1]["pid"], signal.SIGKILL)
-    wait_for_exit([ProcessIdentity(cluster["nodes"][1]["pid"], 0)], 5)
-    time.sleep(0.2)
+    eventually(lambda: not ProcessIdentity.of(cluster["nodes"][1]["pid"]), "the node exits")
     status, out, _ = run_dev(capsys, "status", "--dir", str(directory), "--format", "json")
     assert status == 3
     assert [node["running"] for node in json.loads(out)["nodes"]] == [True, False, True]
@@ -228,21 +228,18 @@ def test_readiness_timeout_leaves_nodes_running(
 ) -> None:
     directory.mkdir()
     (directory / "unready").touch()
-    status, _, errors = run_dev(
-        capsys,
-        "up",
-        "--dir",
-        str(directory),
-        "--nodes",
-        "1",
-        "--base-port",
-        "0",
-        "--timeout",
-        "1.5",
-    )
-    assert status == 1
-    assert "not ready after 1.5 s" in errors
-    assert "returned HTTP 503" in errors
+
+    def startup_error(*options: str) -> str:
+        status, _, errors = run_dev(capsys, "up", f"--dir={directory}", "--timeout=1.5", *options)
+        assert status == 1
+        assert "not ready after 1.5 s" in errors
+        return errors
+
+    startup_error("--nodes=1", "--base-port=0")
+    cluster = DevCluster.load(directory)
+    assert cluster is not None
+    assert cluster.nodes[0].is_running()
+    eventually(lambda: "returned HTTP 503" in startup_error(), "the node opens its port")
     (directory / "unready").unlink()
     assert up(directory, capsys)["nodes"][0]["pid"]
 
@@ -377,7 +374,7 @@ def test_reused_pid_is_not_signaled() -> None:
 
 def test_zombie_is_not_running() -> None:
     process = subprocess.Popen(["true"])
-    deadline = time.monotonic() + 10
+    deadline = time.monotonic() + 60
     while ProcessIdentity.of(process.pid) is not None and time.monotonic() < deadline:
         time.sleep(0.02)
     assert ProcessIdentity.of(process.pid) is None

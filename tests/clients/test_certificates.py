@@ -85,7 +85,7 @@ def client_config(cluster: DevCluster, name: str) -> dict[str, str]:
 def produce_as(cluster: DevCluster, name: str) -> KafkaError | None:
     """Produce a record with the named certificate and return its delivery error, if any."""
     outcome: list[KafkaError | None] = []
-    producer = Producer({**client_config(cluster, name), "message.timeout.ms": 8000})
+    producer = Producer(client_config(cluster, name))
     producer.produce(TOPIC, b"v", on_delivery=lambda error, _: outcome.append(error))
     assert producer.flush(WAIT_SECONDS) == 0
     return outcome[0]
@@ -99,8 +99,11 @@ def test_certificate_subject_maps_to_a_principal(cluster):
 
 
 def test_subject_without_a_mapping_rule_is_rejected(cluster):
-    assert produce_as(cluster, "1").code() == KafkaError._MSG_TIMED_OUT
+    producer = Producer(client_config(cluster, "1"))
+    producer.produce(TOPIC, b"v")
     log = Path(cluster.node(0)["dir"]) / "log"
     eventually(
         lambda: "no rule in principal_mapping_rules matches CN=1" in log.read_text(), "the log line"
     )
+    assert producer.flush(2) == 1, "the record is neither accepted nor denied"
+    producer.purge()

@@ -60,7 +60,9 @@ def wait_for_state(address, transactional_id, state):
 
 
 def init_producer(bootstrap, transactional_id):
-    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": transactional_id})
+    # An open transaction must outlast the restart of two nodes.
+    config = {"transactional.id": transactional_id, "transaction.timeout.ms": 600_000}
+    producer = Producer({"bootstrap.servers": bootstrap, **config})
     producer.init_transactions(WAIT_SECONDS)
     return producer
 

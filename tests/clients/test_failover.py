@@ -9,6 +9,7 @@ import time
 from pathlib import Path
 
 import pytest
+import steadyload
 from anyrequest import fetch, only_partition, send_request
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from kafka.protocol.admin import DeleteRecordsRequest
@@ -172,11 +173,13 @@ def test_new_leader_reports_end_offsets_of_older_epochs(failover_cluster, make_t
         consumer.close()
 
 
-def test_unreplicated_records_are_not_visible(failover_cluster, make_topic):
+def test_unreplicated_records_are_not_visible(start_cluster):
     """The high watermark requires a majority, regardless of the producer's acks."""
-    topic = make_topic()
-    address = leader_address(failover_cluster.bootstrap, topic)
-    followers = [node["pid"] for node in failover_cluster.info["nodes"] if node["kafka"] != address]
+    # A leader without followers steps down after the election timeout.
+    cluster, topic = start_cluster(3, "headrace.raft_election_timeout_ms=10000"), "t"
+    steadyload.make_topic(cluster.bootstrap, topic, 1)
+    address = leader_address(cluster.bootstrap, topic)
+    followers = [node["pid"] for node in cluster.info["nodes"] if node["kafka"] != address]
     with RawConnection(address) as broker:
         assert broker.produce(topic, batch([b"everywhere"])).error == 0
         try:
@@ -192,8 +195,8 @@ def test_unreplicated_records_are_not_visible(failover_cluster, make_topic):
         finally:
             for pid in followers:
                 os.kill(pid, signal.SIGCONT)
-    produce(failover_cluster.bootstrap, topic, [b"everywhere again"])
-    assert read_partition(failover_cluster.bootstrap, topic, 1)[0].value() == b"everywhere"
+    produce(cluster.bootstrap, topic, [b"everywhere again"])
+    assert read_partition(cluster.bootstrap, topic, 1)[0].value() == b"everywhere"
 
 
 def test_group_survives_coordinator_failover(failover_cluster, make_topic, unique):

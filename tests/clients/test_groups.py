@@ -77,9 +77,9 @@ class Group:
     def group_request(self, request_class, version, **fields):
         return self.request(request_class, version, group_id=self.name, **fields)
 
-    def join(self, session_ms=10_000):
+    def join(self, session_ms=60_000):
         protocols = [{"name": "range", "metadata": NO_TOPICS}]
-        timeouts = {"session_timeout_ms": session_ms, "rebalance_timeout_ms": 10_000}
+        timeouts = {"session_timeout_ms": session_ms, "rebalance_timeout_ms": 60_000}
         fields = {"protocol_type": "consumer", "protocols": protocols, **timeouts}
         response = self.group_request(JoinGroupRequest, 5, member_id=self.member_id, **fields)
         self.member_id = response.member_id

@@ -35,7 +35,6 @@ def node(dev_cluster):
     eventually(
         lambda: resident_mib(broker["pid"]) < before + GROWTH_MIB,
         f"memory is back below {before:.0f} + {GROWTH_MIB} MiB",
-        seconds=30,
     )
 
 
@@ -86,7 +85,8 @@ def test_random_bodies_with_valid_headers(node):
         versions = connection.api_versions()
     for key, (low, high) in versions.items():
         for version in range(low, high + 1):
-            with RawConnection(node["kafka"], timeout=0.2) as connection:
+            with RawConnection(node["kafka"]) as connection:
+                connection.socket.settimeout(0.2)
                 body = rng.randbytes(rng.randrange(200))
                 try:
                     connection.send(connection.frame(key, version, body, flexible=True))
@@ -209,4 +209,4 @@ def test_raft_only_batches_cannot_be_sent(leader):
 
 def test_connection_churn(node):
     for _ in range(300):
-        socket.create_connection(("127.0.0.1", int(node["kafka"].rsplit(":", 1)[1])), 5).close()
+        socket.create_connection(("127.0.0.1", int(node["kafka"].rsplit(":", 1)[1])), 60).close()

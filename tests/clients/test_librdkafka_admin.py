@@ -43,8 +43,13 @@ def test_topic_lifecycle(admin, unique):
     topic = unique("topic")
     create(admin, topic, 3, 3, operation_timeout=WAIT_SECONDS).result(WAIT_SECONDS)
 
+    def describe():
+        return admin.describe_topics(TopicCollection([topic]))[topic]
+
     def described():
-        info = admin.describe_topics(TopicCollection([topic]))[topic].result(WAIT_SECONDS)
+        if code_of(future := describe()) == KafkaError.UNKNOWN_TOPIC_OR_PART:
+            return None
+        info = future.result()
         in_sync = all(p.leader is not None and len(p.isr) == 3 for p in info.partitions)
         return info if in_sync else None
 
@@ -59,8 +64,7 @@ def test_topic_lifecycle(admin, unique):
     eventually(
         lambda: topic not in admin.list_topics(timeout=WAIT_SECONDS).topics, "the topic is gone"
     )
-    again = admin.describe_topics(TopicCollection([topic]))[topic]
-    assert code_of(again) == KafkaError.UNKNOWN_TOPIC_OR_PART
+    eventually(lambda: code_of(describe()) == KafkaError.UNKNOWN_TOPIC_OR_PART, "it is unknown")
 
 
 def test_recreated_topic_starts_empty(admin, bootstrap, make_topic):
@@ -135,7 +139,7 @@ def test_partitions_grow_and_never_shrink(admin, bootstrap, make_topic):
     produce(bootstrap, topic, [b"before"])
     admin.create_partitions([NewPartitions(topic, 5)])[topic].result(WAIT_SECONDS)
     eventually(
-        lambda: len(admin.list_topics(topic, timeout=10).topics[topic].partitions) == 5,
+        lambda: len(admin.list_topics(topic, timeout=WAIT_SECONDS).topics[topic].partitions) == 5,
         "five partitions",
     )
     for count in (5, 3):
@@ -287,7 +291,8 @@ def test_groups_are_listed_described_and_deleted(admin, bootstrap, make_topic, u
         consumer.close()
 
     def empty():
-        return admin.describe_consumer_groups([group])[group].result(10).state.name == "EMPTY"
+        future = admin.describe_consumer_groups([group])[group]
+        return future.result(WAIT_SECONDS).state.name == "EMPTY"
 
     eventually(empty, "the group is empty")
     future = admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group]

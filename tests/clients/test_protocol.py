@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import struct
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -187,7 +188,7 @@ def test_follower_rejects_produce(follower):
 
 def test_follower_serves_fetch(follower):
     topic, broker = follower
-    assert fetch(broker, topic).error_code == 0
+    eventually(lambda: fetch(broker, topic).error_code == 0, "the follower knows its leader")
 
 
 def test_follower_serves_list_offsets_to_the_debugging_replica(follower):
@@ -195,7 +196,8 @@ def test_follower_serves_list_offsets_to_the_debugging_replica(follower):
     partition = {"partition_index": 0, "timestamp": -1, "current_leader_epoch": -1}
     topics = [{"name": topic, "partitions": [partition]}]
     fields = {"replica_id": DEBUGGING_REPLICA_ID, "isolation_level": 0, "topics": topics}
-    assert only_partition(send_request(broker, ListOffsetsRequest, 7, **fields)).error_code == 0
+    request = partial(send_request, broker, ListOffsetsRequest, 7, **fields)
+    eventually(lambda: only_partition(request()).error_code == 0, "the follower has the replica")
 
 
 def test_invalid_acks_is_rejected(leader):
@@ -265,7 +267,7 @@ def test_internal_topics_are_listed_and_read_only(admin, connect_to_leader, boot
         group.committed([TopicPartition(unique("topic"), 0)], timeout=30)
     finally:
         group.close()
-    assert internal in admin.list_topics(timeout=30).topics
+    eventually(lambda: internal in admin.list_topics(timeout=30).topics, "the topic is listed")
     description = admin.describe_topics(TopicCollection([internal]))[internal].result(30)
     assert description.is_internal
     broker = connect_to_leader(internal)

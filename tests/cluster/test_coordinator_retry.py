@@ -31,9 +31,7 @@ class Engine:
 
 
 @pytest.fixture
-def commit_and_fetch(monkeypatch):
-    monkeypatch.setattr(kafka, "COORDINATOR_TIMEOUT_S", 0.3)
-
+def commit_and_fetch():
     def requests(failures):
         cluster = Kafka(Engine(failures), User(("User:ann",), "127.0.0.1"))
         partition = TopicPartition("orders", 0)
@@ -54,7 +52,9 @@ def test_request_is_retried_during_failover(commit_and_fetch):
     assert offsets[TopicPartition("orders", 0)]["committed_offset"] == 7
 
 
-def test_error_is_raised_after_the_timeout(commit_and_fetch):
+def test_error_is_raised_after_the_timeout(commit_and_fetch, monkeypatch):
+    monkeypatch.setattr(kafka, "COORDINATOR_TIMEOUT_S", 0.3)
+
     async def both():
         return await asyncio.gather(*commit_and_fetch(10**6), return_exceptions=True)
 

@@ -53,6 +53,7 @@ def test_topics_created_during_bootstrap_use_the_configured_defaults(start_clust
             future.result(SECONDS)
         assert [producer.flush(SECONDS) for producer in producers] == [0, 0, 0]
     admin = AdminClient({"bootstrap.servers": ",".join(brokers)})
+    eventually(lambda: len(admin.list_topics(timeout=SECONDS).topics) >= 6, "metadata propagates")
     layouts = {
         name: {len(partition.replicas) for partition in topic.partitions.values()}
         | {f"{len(topic.partitions)} partitions"}

@@ -73,8 +73,8 @@ def test_cluster_serves_clients_over_ipv6(nodes):
     read = {message.value() for message in consumer.consume(3, 60)}
     consumer.close()
     assert read == {b"0", b"1", b"2"}
-    assert httpx.get(f"http://{url(nodes[1], 'schema_registry')}/subjects").json() == []
-    assert "six" in httpx.get(f"http://{url(nodes[2], 'http_proxy')}/topics").json()
+    assert httpx.get(f"http://{url(nodes[1], 'schema_registry')}/subjects", timeout=60).json() == []
+    assert "six" in httpx.get(f"http://{url(nodes[2], 'http_proxy')}/topics", timeout=60).json()
 
 
 def test_dual_stack_listener_reports_ipv4_client_addresses(tmp_path):

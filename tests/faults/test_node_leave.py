@@ -62,10 +62,15 @@ def test_one_node_at_a_time_may_stop(start_cluster):
             if partition["replicas"] == [1]
         ]
         assert ("kafka/single/" in stdout) == bool(unreplicated)
-        second = leave(cluster, 2, timeout=8)
-        _, stderr = second.communicate(timeout=SECONDS)
-        assert second.returncode == 3, stderr
-        assert "node at 127.0.0.1:" in stderr, stderr
+
+        def refusal() -> str:
+            second = leave(cluster, 2, timeout=8)
+            _, stderr = second.communicate(timeout=SECONDS)
+            assert second.returncode == 3, stderr
+            return stderr
+
+        # Followers that lag after the leadership transfers are reported first.
+        eventually(lambda: "node at 127.0.0.1:" in refusal(), "the permit's holder is named")
         stop(cluster, 1)
         second = leave(cluster, 2)
         time.sleep(3)

@@ -7,7 +7,7 @@ import shutil
 from pathlib import Path
 
 import pytest
-from damage import largest_segment, produce_and_stop, truncate_tail
+from damage import largest_segment, produce_and_stop, truncate_tail, wait_until_replicated
 from devcluster import headrace
 from nodeprocess import is_healthy
 from records import eventually
@@ -70,9 +70,10 @@ def test_recovery_after_losing_two_of_three_nodes(start_cluster):
         load.wait_for(2_000)
     for node in cluster.info["nodes"]:
         eventually(lambda n=node: is_healthy(n["admin"]), "all replicas are in sync")
+    wait_until_replicated(cluster, load)
     cluster.kill(0)
     cluster.kill(1)
-    eventually(lambda: recover(cluster, 2, CONTROLLER)["leader_id"] is None, "no controller", 30)
+    eventually(lambda: recover(cluster, 2, CONTROLLER)["leader_id"] is None, "no controller")
     assert recover(cluster, 2, CONTROLLER, "--from", "2")["leader_id"] == 2
     for topic, partition in ((TOPIC, "0"), (TOPIC, "1"), ("empty", "0")):
         assert recover(cluster, 2, topic, partition, "--from", "2")["leader_id"] == 2

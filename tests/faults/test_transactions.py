@@ -10,6 +10,7 @@ import random
 import time
 
 import pytest
+from records import eventually
 from seed import SEED
 from steadyload import make_topic
 from transactionload import TransactionLoad
@@ -35,6 +36,9 @@ def torture(cluster, seconds: float) -> None:
         time.sleep(rng.uniform(0, 3))
         cluster.restart_stopped()
         broker = (broker + 1) % 3
+    eventually(
+        lambda: sum(len(worker.committed) for worker in load.workers) > WORKERS, "enough commits"
+    )
     load.stop()
     committed = load.check()
     assert committed > WORKERS, "too few transactions were committed"

@@ -121,14 +121,14 @@ def test_new_topics_partitions_and_settings_follow(link):
 
 def test_inherited_retention_is_copied(link, source_cluster):
     url = f"http://{source_cluster.node(0)['admin']}/v1/cluster_config"
-    httpx.put(url, json={"upsert": {"log.retention.ms": "-1"}}).raise_for_status()
+    httpx.put(url, json={"upsert": {"log.retention.ms": "-1"}}, timeout=60).raise_for_status()
     try:
         topic = link.topic()
         assert link.plan()["topics"][0]["configs"] == {"retention.ms": "-1"}
         link.create()
         assert link.target.settings(topic)["retention.ms"] == "-1"
     finally:
-        httpx.put(url, json={"remove": ["log.retention.ms"]}).raise_for_status()
+        httpx.put(url, json={"remove": ["log.retention.ms"]}, timeout=60).raise_for_status()
 
 
 def test_local_topic_of_the_same_name_is_never_touched(link):

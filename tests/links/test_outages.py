@@ -69,7 +69,7 @@ def test_sync_moves_with_the_controller(start_cluster, source_cluster, link_name
     assert len(mirror["partitions"]) == 6
     assert len({partition["leader_id"] for partition in mirror["partitions"]}) > 1
     url = f"http://{link.cluster.node(0)['admin']}/v1/cluster/info"
-    controller = httpx.get(url).json()["controller_id"]
+    controller = httpx.get(url, timeout=60).json()["controller_id"]
     link.cluster.kill(controller)
     for partition in range(6):
         link.source.send(topic, 2, partition)

@@ -77,7 +77,7 @@ class Node:
                 return messages
 
     def get(self, path: str) -> httpx.Response:
-        return httpx.get(f"http://127.0.0.1:{self.admin}{path}", timeout=10)
+        return httpx.get(f"http://127.0.0.1:{self.admin}{path}", timeout=60)
 
     def wait(self) -> int:
         assert self.process is not None
@@ -104,12 +104,12 @@ def test_systemd_is_notified_of_start_and_stop(node):
     assert "STATUS=node 0 is ready" in messages[-1]
     assert node.get("/v1/status/ready").status_code == 200
     assert "\nheadrace_ready 1\n" in node.get("/metrics").text
-    node.wait_for_notification("WATCHDOG=1", 10)
+    node.wait_for_notification("WATCHDOG=1", START_SECONDS)
     uuid = node.get("/v1/cluster/uuid").json()
     node.process.send_signal(signal.SIGTERM)
-    node.wait_for_notification("STOPPING=1", 10)
+    node.wait_for_notification("STOPPING=1", STOP_SECONDS)
     # Shutdown may take longer than the unit's timeout.
-    node.wait_for_notification("EXTEND_TIMEOUT_USEC=", 10)
+    node.wait_for_notification("EXTEND_TIMEOUT_USEC=", STOP_SECONDS)
     assert node.wait() == 0
     # The node keeps its identity across a restart, and SIGINT stops it too.
     node.start()

@@ -99,14 +99,16 @@ def test_produce_quota_throttles_http_clients(secured, as_user):
         tls_context = ssl.create_default_context(cafile=secured.folder / "secured/ca.crt")
         name = "headrace_kafka_throttled_seconds_total "
         nodes = [node["admin"] for node in secured.info["nodes"]]
-        texts = [httpx.get(f"{node}/metrics", verify=tls_context).text for node in nodes]
+        texts = [
+            httpx.get(f"{node}/metrics", verify=tls_context, timeout=60).text for node in nodes
+        ]
         lines = [line for text in texts for line in text.splitlines() if line.startswith(name)]
         return sum(float(line.split()[1]) for line in lines)
 
     before = throttled()
-    # Exceed the ten-second burst allowance by half.
-    for _ in range(6):
-        ann.write(TOPIC, {"value": "x" * 50_000})
+    # Exceed the ten-second burst allowance in one request, so that it cannot refill in between.
+    for size in (220_000, 1):
+        ann.write(TOPIC, {"value": "x" * size})
     assert throttled() > before
     headrace("quota", "delete", "user:ann", "--admin", admin)
 

@@ -47,7 +47,7 @@ def test_no_request_causes_a_server_error(case, url):
     if wait_ms.isdecimal() and int(wait_ms) > 1000:
         # A fetch without records waits for the whole timeout.
         case.query["timeout"] = 1000
-    response = case.call(base_url=url)
+    response = case.call(base_url=url, timeout=60)
     assert response.status_code < 500, response.text
     if response.status_code >= 400:
         assert response.json().keys() == {"error_code", "message"}

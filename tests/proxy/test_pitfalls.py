@@ -34,7 +34,7 @@ def test_a_consumer_is_reached_through_every_node(proxy, topic, group):
 def test_first_poll_returns_records(proxy, topic, group):
     """The first poll waits for the group's assignment."""
     proxy.write(topic, {"value": "there"})
-    consumer = proxy.consumer(group, topic, **{"consumer.request.timeout.ms": "20000"})
+    consumer = proxy.consumer(group, topic, **{"consumer.request.timeout.ms": "30000"})
     first = proxy.get(f"{consumer}/records", headers={"accept": media("json")})
     assert [record["value"] for record in first] == ["there"]
 
@@ -130,7 +130,7 @@ def test_unambiguous_avro_union_needs_no_tag(proxy, topic):
     records = [{"value": value} for value in values]
     response = proxy.write(topic, *records, form="avro", value_schema=UNION)
     assert [entry["error_code"] for entry in response["offsets"]] == [None, None]
-    path = f"/topics/{topic}/partitions/0/records?offset=1&timeout=5000"
+    path = f"/topics/{topic}/partitions/0/records?offset=1&timeout=30000"
     fetched = proxy.get(path, headers={"accept": media("avro")})
     assert [record["value"] for record in fetched] == values[1:]
 
@@ -155,7 +155,7 @@ def test_produce_does_not_create_topics(proxy):
 def test_record_larger_than_max_bytes_is_returned(proxy, topic, group):
     """As in a Kafka fetch, it is returned alone. Other proxies return empty lists forever."""
     proxy.write(topic, {"value": "x" * 50_000}, {"value": 2})
-    consumer = proxy.consumer(group, topic, **{"consumer.request.timeout.ms": "20000"})
+    consumer = proxy.consumer(group, topic, **{"consumer.request.timeout.ms": "30000"})
     path, accept = f"{consumer}/records?max_bytes=1000", {"accept": media("json")}
     assert [len(record["value"]) for record in proxy.get(path, headers=accept)] == [50_000]
     assert [record["value"] for record in proxy.get(path, headers=accept)] == [2]

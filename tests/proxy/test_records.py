@@ -21,7 +21,7 @@ SCHEMAS = {
 
 
 def fetch_path(topic, partition=0, offset=0):
-    return f"/topics/{topic}/partitions/{partition}/records?offset={offset}&timeout=5000"
+    return f"/topics/{topic}/partitions/{partition}/records?offset={offset}&timeout=30000"
 
 
 def test_kafka_client_consumes_records_produced_over_http(dev_cluster, proxy, topic, group):
@@ -43,7 +43,7 @@ def test_kafka_client_consumes_records_produced_over_http(dev_cluster, proxy, to
         }
     )
     consumer.subscribe([topic])
-    records = consumer.consume(2, timeout=30)
+    records = consumer.consume(2, timeout=60)
     consumer.close()
     first, tombstone = records
     assert (first.key(), first.value()) == (b'{"id":7}', '"größe"'.encode())

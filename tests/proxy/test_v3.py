@@ -62,24 +62,32 @@ def test_topic_lifecycle(proxy, cluster, unique):
     created = proxy.request("POST", f"{cluster}/topics", body)
     assert (created.status_code, created.json()["replication_factor"]) == (201, 3)
     url = created.headers["location"]
-    eventually(lambda: proxy.request("GET", url).status_code == 200, "the topic exists")
+    proxy.wait_for_all_nodes(
+        lambda: proxy.request("GET", url).status_code == 200, "the topic exists"
+    )
     assert proxy.expect_error("POST", f"{cluster}/topics", body)[0] == 40002
     config_url = f"{url}/configs/retention.ms"
     assert proxy.get(config_url)["value"] == "60000"
     proxy.expect_no_content("PUT", config_url, {"value": "70000"})
-    eventually(lambda: proxy.get(config_url)["value"] == "70000", "the config is updated")
+    proxy.wait_for_all_nodes(
+        lambda: proxy.get(config_url)["value"] == "70000", "the config is updated"
+    )
     changes = [{"name": "retention.ms", "operation": "DELETE"}, {"name": "nonsense", "value": 1}]
     assert proxy.expect_error("POST", f"{url}/configs:alter", {"data": changes})[0] == 40002
     assert proxy.get(config_url)["value"] == "70000", "the alteration is atomic"
     proxy.expect_no_content("POST", f"{url}/configs:alter", {"data": changes[:1]})
-    eventually(lambda: proxy.get(config_url)["is_default"], "the config is reset")
+    proxy.wait_for_all_nodes(lambda: proxy.get(config_url)["is_default"], "the config is reset")
     grown = proxy.request("PATCH", url, {"partitions_count": 4})
     assert grown.status_code == 200
-    eventually(lambda: len(proxy.get(f"{url}/partitions")["data"]) == 4, "partitions are added")
+    proxy.wait_for_all_nodes(
+        lambda: len(proxy.get(f"{url}/partitions")["data"]) == 4, "partitions are added"
+    )
     replicas = proxy.get(f"{url}/partitions/3/replicas")["data"]
     assert sorted(replica["broker_id"] for replica in replicas) == [0, 1, 2]
     proxy.expect_no_content("DELETE", url)
-    eventually(lambda: proxy.request("GET", url).status_code == 404, "the deletion is visible")
+    proxy.wait_for_all_nodes(
+        lambda: proxy.request("GET", url).status_code == 404, "the deletion is visible"
+    )
 
 
 def test_lag(proxy, cluster, topic, group):
@@ -114,7 +122,7 @@ def test_acl_lifecycle(proxy, cluster, unique):
     }
     assert proxy.request("POST", f"{cluster}/acls", acl).status_code == 201
     search_url = f"{cluster}/acls?resource_type=TOPIC&resource_name={name}"
-    eventually(lambda: len(proxy.get(search_url)["data"]) == 1, "the ACL exists")
+    proxy.wait_for_all_nodes(lambda: len(proxy.get(search_url)["data"]) == 1, "the ACL exists")
     listed = proxy.get(search_url)["data"][0]
     assert {key: listed[key] for key in acl} == {**acl, "resource_type": "TOPIC"}
     code, message = proxy.expect_error("DELETE", f"{cluster}/acls?resource_name={name}")
@@ -122,7 +130,7 @@ def test_acl_lifecycle(proxy, cluster, unique):
     filters = f"&pattern_type=ANY&operation=ANY&permission=ANY&resource_name={name}"
     deleted = proxy.request("DELETE", f"{cluster}/acls?resource_type=ANY{filters}")
     assert [entry["resource_name"] for entry in deleted.json()["data"]] == [name]
-    eventually(lambda: proxy.get(search_url)["data"] == [], "the deletion is visible")
+    proxy.wait_for_all_nodes(lambda: proxy.get(search_url)["data"] == [], "the deletion is visible")
 
 
 def test_records_are_reported_while_the_connection_stays_open(cluster, topic):

@@ -37,7 +37,7 @@ def allow(client: httpx.Client, *acl: str) -> None:
 
 def test_missing_or_wrong_credentials_are_rejected(ann):
     for auth in (None, ("ann", "wrong")):
-        with httpx.Client(base_url=ann.base_url, verify=ann.tls_context) as client:
+        with httpx.Client(base_url=ann.base_url, verify=ann.tls_context, timeout=60) as client:
             response = client.get("/subjects", auth=auth)
             assert (response.status_code, response.json()["error_code"]) == (401, 401)
             assert "Basic" in response.headers["www-authenticate"]

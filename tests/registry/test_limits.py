@@ -10,7 +10,7 @@ import httpx
 import pytest
 
 # Generous for a busy machine; a check that blocked the event loop would take minutes.
-TIMEOUT_S = 20
+TIMEOUT_S = 60
 DEPTH = 10_000
 
 

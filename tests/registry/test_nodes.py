@@ -56,7 +56,7 @@ def test_concurrent_versions_are_all_stored(registry, subject):
 
 def is_ready(url: str) -> bool:
     try:
-        return httpx.get(f"{url}/status/ready").status_code == 200
+        return httpx.get(f"{url}/status/ready", timeout=60).status_code == 200
     except httpx.TransportError:
         return False
 

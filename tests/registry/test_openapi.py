@@ -34,7 +34,7 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
 @schema.parametrize()
 @settings(max_examples=40)
 def test_no_request_causes_a_server_error(case, url):
-    response = case.call(base_url=url)
+    response = case.call(base_url=url, timeout=60)
     assert response.status_code < 500, response.text
     if response.status_code >= 400:
         assert response.json().keys() == {"error_code", "message"}

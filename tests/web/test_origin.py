@@ -24,7 +24,7 @@ def urls(request, dev_cluster) -> list[str]:
 
 
 def test_cross_origin_writes_are_rejected(urls):
-    with httpx.Client() as client:
+    with httpx.Client(timeout=60) as client:
         for headers in (
             {"origin": "http://foreign.example"},
             {"origin": "null"},
@@ -41,12 +41,15 @@ def test_cross_origin_writes_are_rejected(urls):
 def test_same_origin_and_non_browser_requests_pass(urls):
     same_origin = {"origin": f"http://{httpx.URL(urls[1]).netloc.decode()}", **BROWSER}
     for headers in (same_origin, {"host": "service.example"}):
-        assert httpx.get(urls[0], headers=headers).status_code == 200
-        assert httpx.post(urls[1], content=b"{", headers=headers).status_code in {400, 422}
+        assert httpx.get(urls[0], headers=headers, timeout=60).status_code == 200
+        assert httpx.post(urls[1], content=b"{", headers=headers, timeout=60).status_code in {
+            400,
+            422,
+        }
 
 
 def test_dns_rebinding_is_rejected(urls):
-    response = httpx.get(urls[0], headers={"host": "rebound.example", **BROWSER})
+    response = httpx.get(urls[0], headers={"host": "rebound.example", **BROWSER}, timeout=60)
     assert response.status_code == 403
     assert "allowed_hosts" in response.text
 
