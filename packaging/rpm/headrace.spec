@@ -11,7 +11,7 @@ Name:           headrace
 Version:        %{headrace_version}
 Release:        1
 Summary:        Kafka-API-compatible event streaming platform
-# The console bundles uPlot (MIT) and htmx (0BSD), next to their license texts.
+# The console bundles uPlot (MIT) and htmx (0BSD). THIRD-PARTY-LICENSES.txt covers all bundled code.
 License:        Apache-2.0 AND MIT AND 0BSD
 Group:          System Environment/Daemons
 %{?headrace_homepage:URL: %{headrace_homepage}}
@@ -64,6 +64,7 @@ if [ -d /run/systemd/system ]; then systemctl daemon-reload || :; fi
 %doc /usr/share/doc/headrace/html
 %doc /usr/share/doc/headrace/parts.cdx.json
 %license /usr/share/doc/headrace/LICENSE
+%license /usr/share/doc/headrace/THIRD-PARTY-LICENSES.txt
 /opt/headrace
 /usr/bin/headrace
 /usr/lib/systemd/system/headrace.service

@@ -24,6 +24,14 @@ def archive() -> Path:
     return ROOT / process.stdout.removeprefix("wrote ").strip()
 
 
+def test_archive_contains_third_party_licenses(archive):
+    top = archive.name.removesuffix(".tar.gz")
+    members = (f"{top}/THIRD-PARTY-LICENSES.txt", f"{top}/python/licenses/python")
+    texts = subprocess.check_output(["tar", "-xOf", archive, *members], text=True)
+    for expected in ("pkg:pypi/ansible-core@", "pkg:cargo/pyo3@", "PYTHON SOFTWARE FOUNDATION"):
+        assert expected in texts
+
+
 def test_a_cluster_is_installed_without_any_network(archive, tmp_path):
     inventory = tmp_path / "hosts.yml"
     host_vars = {

@@ -20,6 +20,7 @@ REQUIRED = (
     NEEDRESTART,
     "/usr/bin/headrace",
     "/opt/headrace/bin/headrace",
+    "/usr/share/doc/headrace/THIRD-PARTY-LICENSES.txt",
     "/usr/share/man/man1/headrace.1.gz",
     "/usr/lib/sysusers.d/headrace.conf",
 )
@@ -122,6 +123,15 @@ def test_sbom_lists_packages_crates_and_linked_libraries():
     libraries = {re.split(r"[-.]", path.name)[0] for path in HOME.rglob("lib*.so*")}
     assert "libffi" in libraries
     assert {packages.get(library, library) for library in libraries} <= names
+
+
+def test_every_component_has_a_license_and_its_text():
+    docs = ROOT / "build/stage/usr/share/doc/headrace"
+    texts = (docs / "THIRD-PARTY-LICENSES.txt").read_text()
+    for part in json.loads((docs / "parts.cdx.json").read_text())["components"]:
+        assert part["licenses"], part
+        assert f"\n{part['purl']} (" in texts
+    assert "pkg:generic/lunr" in (docs / "html/THIRD-PARTY-LICENSES.txt").read_text()
 
 
 def test_binaries_need_only_the_c_and_cpp_runtimes_from_the_host():

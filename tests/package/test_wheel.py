@@ -4,10 +4,14 @@ import os
 import shutil
 import subprocess
 import sys
+import zipfile
+from importlib.metadata import PathDistribution
 
 import pytest
 from devcluster import ROOT
 from javatools import cache_dir
+
+from headrace import __version__
 
 ROUND_TRIP = """
 headrace topic create flights -r 3 >&2
@@ -65,6 +69,19 @@ def test_pip_installs_the_wheel(wheel, tmp_path):
     run(sys.executable, "-m", "venv", "venv")
     run("venv/bin/pip", "install", wheel, "pytest")
     assert_installation_works(tmp_path)
+
+
+def test_wheel_contains_third_party_licenses(wheel):
+    with zipfile.ZipFile(wheel) as archive:
+        package = PathDistribution(zipfile.Path(archive, f"headrace-{__version__}.dist-info/"))
+        files = package.metadata.get_all("License-File")
+        texts = {file: package.read_text(f"licenses/{file}") for file in files}
+    assert "Apache License" in texts["LICENSE"]
+    assert "pkg:cargo/tokio@" in texts["THIRD-PARTY-LICENSES.txt"]
+
+
+def test_release_smoke_test_passes(wheel):
+    assert run(ROOT / "packaging/smoke-test", wheel).endswith("EWR to IAH\n")
 
 
 def test_uvx_runs_the_wheel(wheel):
