@@ -27,6 +27,7 @@ jobs:
       image: debian:12
       options: --init
     env:
+      LANG: C.UTF-8
       URL: ${{ vars.REPOSITORY_URL }}
       HEADRACE_SIGNING_KEY: ${{ vars.SIGNING_KEY_ID }}
       HEADRACE_MAINTAINER: ${{ vars.MAINTAINER }}
@@ -37,10 +38,14 @@ jobs:
           apt-get update -qq
           apt-get install -y -qq ca-certificates gh git gnupg make python3-pip
           git config --global --add safe.directory "$GITHUB_WORKSPACE"
-      - uses: actions/checkout@v4
+          # The runner overrides HOME, which Maven ignores.
+          mkdir -p ~/.m2 && ln -s ~/.m2 ~root/.m2
+      - uses: actions/checkout@v6
         with:
           fetch-depth: 0
           persist-credentials: false
+      - name: Pin the Rust version
+        run: echo "RUSTUP_TOOLCHAIN=$(cat tools/rust-version.txt)" >>"$GITHUB_ENV"
       - name: Check the version and the settings
         env:
           OCI_REPOSITORY: ${{ vars.OCI_REPOSITORY }}
@@ -48,7 +53,7 @@ jobs:
         run: |
           : "${OCI_REPOSITORY:?set this variable}" "${HAS_SIGNING_KEY:?set the secret SIGNING_KEY}"
           packaging/release check "$VERSION"
-      - run: make test
+      - run: .ci/run
       - name: Download earlier packages, so that the repositories keep them
         env:
           GH_TOKEN: ${{ github.token }}
@@ -61,13 +66,31 @@ jobs:
           SIGNING_KEY: ${{ secrets.SIGNING_KEY }}
         run: gpg --batch --import <<<"$SIGNING_KEY"
       - run: make release
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: dist
           path: dist
 
-  publish:
+  # A separate job, because it runs unpinned dependencies, which must not see the signing key.
+  smoke-test:
     needs: build
+    strategy:
+      matrix:
+        runner: [ubuntu-24.04, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v6
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@v8
+        with:
+          name: dist
+          path: dist
+      - run: packaging/smoke-test dist/headrace-"$VERSION"-*_"$(uname -m)".whl
+
+  publish:
+    needs: smoke-test
     runs-on: ubuntu-24.04
     environment: github-pages
     permissions:
@@ -76,7 +99,7 @@ jobs:
       packages: write
       pages: write
     steps:
-      - uses: actions/download-artifact@v4
+      - uses: actions/download-artifact@v8
         with:
           name: dist
       - run: sha256sum --check SHA256SUMS
@@ -97,11 +120,11 @@ jobs:
           done
           podman manifest push --all --format v2s2 dev "docker://$TARGET/headrace-dev:$VERSION"
           helm push "headrace-$VERSION.tgz" "oci://$TARGET/charts"
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: repo
       - name: Publish the apt and yum repositories
-        uses: actions/deploy-pages@v4
+        uses: actions/deploy-pages@v5
       - name: Tag the commit and publish the files
         env:
           GH_TOKEN: ${{ github.token }}
