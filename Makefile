@@ -22,16 +22,25 @@ RPM := dist/headrace-$(VERSION)-1.$(shell uname -m).rpm
 # The packages are rebuilt only when one of these files changes.
 PACKAGED := $(shell git ls-files -co --exclude-standard broker packaging requirements/runtime.txt \
 	tools/conda-packages docs mkdocs.yml pyproject.toml CHANGELOG.md LICENSE README.md 2>/dev/null)
-# Compile at low priority so that nodes under test are not starved of CPU.
+# Without it, every process would compile its imports again.
+unexport PYTHONDONTWRITEBYTECODE
 CARGO := nice cargo
+# Selects the development build instead of the optimized one: docs/decisions/0001.
+DEVELOPMENT := --config .cargo/development.toml
 # Without MAKEFLAGS, rustdoc does not warn about a jobserver that it cannot reach.
-CARGO_TEST := MAKEFLAGS= RUSTC_WRAPPER=$(CURDIR)/tools/rustc-for-tests \
-	cargo test --release --locked --workspace
+CARGO_TEST := MAKEFLAGS= RUSTC_WRAPPER="$(CURDIR)/tools/rustc-for-tests" cargo test --release --locked
+# pybridge has no tests. It selects the features with which the dependencies are already compiled.
+CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
+# Tests of live clusters mostly wait, so there are more workers than cores.
+WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 2 * cores : 8)))
+PYTEST := $(PY) -m pytest -n $(WORKERS) --dist loadfile
+LOOPBACK_TESTS := tests $(addprefix --ignore tests/,package e2e kube)
 heading = @printf '\n== %s\n' "$(1)"
 
 ##@ Local cluster
 .PHONY: up down setup-up machines
 up: ## create three Linux hosts with Pulumi and install a cluster on them with Ansible
+	@[ "$$(id -u)" = 0 ] || { echo "make up needs root; make dev starts brokers without it" >&2; exit 1; }
 	@tools/setup build
 	@# Plain `make`, because `make -n` would execute a line that uses the MAKE variable.
 	@make --no-print-directory -j2 $(DEB) $(if $(wildcard $(DEB)),setup-up,machines)
@@ -51,19 +60,26 @@ down: ## remove the hosts of `make up`, their network and their state
 	@$(PY) -m headrace_infra.down
 
 ##@ Development
-.PHONY: setup build dev docs fmt lock clean
+.PHONY: setup build build-dev dev docs fmt lock clean
 setup: ## install the build dependencies
 	@tools/setup build
 
-build: setup ## compile the engine into the Python package
-	$(call heading,engine (the first build takes 10 to 16 minutes on two cores))
-	cd $(ENGINE) && $(CARGO) build --release --locked --package headrace-pybridge
-	@cmp -s $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so || \
-		install -m 0755 $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so
-	@# Otherwise, every process compiles its imports again where PYTHONDONTWRITEBYTECODE is set.
-	@$(PY) -m compileall -q broker/headrace
+define build_engine
+cd $(ENGINE) && $(CARGO) build $(1) --release --locked --package headrace-pybridge
+@cmp -s $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so || \
+	install -m 0755 $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so
+@$(PY) -m compileall -q broker/headrace
+endef
 
-dev: build ## start three local broker processes in build/dev (stop with: headrace dev down)
+build: setup ## compile the optimized engine into the Python package
+	$(call heading,optimized engine (the first build takes 10 to 16 minutes on two cores))
+	$(call build_engine)
+
+build-dev: setup ## compile the development engine instead: quick to rebuild, slower to run
+	$(call heading,development engine (the first build takes about 10 minutes on two cores))
+	$(call build_engine,$(DEVELOPMENT))
+
+dev: build-dev ## start three local broker processes in build/dev (stop with: tools/headrace dev down)
 	$(PY) -m headrace dev up --nodes 3 --dir build/dev
 
 docs: ## build the documentation site that the console serves, and check its links
@@ -89,55 +105,84 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 		.mypy_cache .ruff_cache .pytest_cache
 
 ##@ Tests and benchmarks
-.PHONY: test test-long test-tools tidy test-rust test-python test-hosts test-kube compat sim fuzz flames
+.PHONY: test test-integration test-tools setup-checks build-tests test-rust test-python
+.PHONY: check tidy lint-rust lint-python lint-infra lint-clients instructions
+.PHONY: test-long test-hosts test-kube compat sim fuzz flames
 .PHONY: bench bench-proxy bench-console bench-transforms bench-mirror
-# The first parts of test-python leave a core idle, so the other checks run in parallel with it.
-test: build test-tools docs ## run the checks required before merging (see also test-hosts)
-	@$(MAKE) --no-print-directory -j2 --output-sync=line -o docs test-python test-rust tidy
+# Each line is a phase, so that nothing compiles or downloads beside live clusters.
+PHASE := --no-print-directory --output-sync=line -o setup -o setup-checks -o test-tools
+test: setup-checks ## run lints, the Rust tests and every service on real nodes; needs no root
+	@$(MAKE) $(PHASE) -j1 lint-rust build-dev build-tests
+	@$(MAKE) $(PHASE) -j2 test-rust lint-python lint-infra docs
+	@$(MAKE) $(PHASE) -o build-dev -o docs test-python
 
-test-tools: setup
+test-integration: test-tools ## run the tests that need Java, Chromium, Node.js, Go, Helm or Valgrind
+	@$(MAKE) $(PHASE) -j1 docs instructions build-dev
+	$(call heading,clients and tools)
+	$(PY) tests/prepare.py
+	@$(MAKE) $(PHASE) lint-clients
+	$(call heading,pytest: integration)
+	$(PYTEST) $(or $(TESTS),$(LOOPBACK_TESTS)) -m 'integration and not long and not hosts'
+
+setup-checks:
+	@tools/setup checks
+
+test-tools:
 	@tools/setup test
 
-tidy: build test-tools ## check formatting, lints, types and repository conventions
-	$(call heading,tidy)
+check: lint-python lint-rust ## check the formatting, lints and types of Rust and Python
+
+tidy: check lint-infra build-dev ## also check Ansible, shell scripts and repository conventions
+	$(PY) -m pytest tests/tidy
+
+lint-rust: setup-checks
+	$(call heading,Rust lints)
 	cd $(ENGINE) && cargo fmt --all --check
 	cargo fmt --check --manifest-path tests/clients/rdkafka/Cargo.toml
 	cargo fmt --check --manifest-path bench/load/Cargo.toml
+	cd $(ENGINE) && $(CARGO) clippy $(DEVELOPMENT) --release --locked --all-targets \
+		--features headrace-fuzz/libfuzzer -- -D warnings
+
+lint-python: setup-checks
+	$(call heading,Python lints and types)
 	ruff format --check -q . && ruff check -q .
 	mypy broker/headrace pulumi/headrace_infra plugins bench roles/*/files/*.py
 	PYTHONPATH=broker lint-imports --no-cache
+
+lint-infra: setup-checks
+	$(call heading,Ansible and shell lints)
 	yamllint --strict .
 	ANSIBLE_CONFIG=ansible/ansible.cfg ansible-lint --offline -q --profile production
-	shellcheck $$(git ls-files -co --exclude-standard | xargs -r -d '\n' grep -lsE \
-		'^#!.*\b(ba)?sh\b' -- | grep -v '\.j2$$')
-	$(PY) -m pytest tests/tidy
-	cd $(ENGINE) && $(CARGO) clippy --release --locked --all-targets \
-		--features headrace-fuzz/libfuzzer -- -D warnings
-	CARGO_TARGET_DIR=$(HEADRACE_CACHE)/rdkafka $(CARGO) clippy --release --locked \
-		--manifest-path tests/clients/rdkafka/Cargo.toml -- -D warnings
-	CARGO_TARGET_DIR=$(HEADRACE_CACHE)/rdkafka $(CARGO) clippy --release --locked \
-		--manifest-path bench/load/Cargo.toml -- -D warnings
+	$$(tools/conda shellcheck)/bin/shellcheck $$(git ls-files -co --exclude-standard | \
+		xargs -r -d '\n' grep -lsE '^#!.*\b(ba)?sh\b' -- | grep -v '\.j2$$')
 
-test-rust: build test-tools ## run cargo tests, the default simulation seeds and instruction counts
+# Clippy has to compile librdkafka for these.
+lint-clients: test-tools
+	for crate in tests/clients/rdkafka bench/load; do CARGO_TARGET_DIR=$(HEADRACE_CACHE)/rdkafka \
+		$(CARGO) clippy --release --locked --manifest-path $$crate/Cargo.toml -- -D warnings; done
+
+build-tests: setup
+	$(call heading,Rust test programs)
+	cd $(ENGINE) && $(CARGO_TEST) $(DEVELOPMENT) $(CRATES) --no-run
+
+test-rust: setup ## run the Rust tests and the simulation; CRATE=cluster and FILTER=NAME select some
 	$(call heading,cargo test)
-	cd $(ENGINE) && $(CARGO_TEST)
-	$(call heading,instructions)
+	cd $(ENGINE) && $(CARGO_TEST) $(DEVELOPMENT) $(CRATES) $(FILTER)
+
+test-python: setup-checks build-dev docs ## run the Python tests of `make test`; TESTS=PATH selects some
+	$(call heading,pytest)
+	$(PYTEST) $(or $(TESTS),$(LOOPBACK_TESTS)) -m 'not integration and not long and not hosts'
+
+instructions: test-tools ## compare the optimized engine's instruction counts with their baseline
+	$(call heading,instruction counts)
 	$(PY) bench/instructions.py
 
-test-python: build test-tools docs ## run unit, HTTP, client and cluster tests on loopback processes
-	$(call heading,pytest)
-	$(PY) -m pytest tests/infra -m 'not long and not hosts'
-	@# Run separately, because Playwright keeps an event loop running.
-	$(PY) -m pytest tests/console -m 'not long'
-	$(PY) -m pytest tests $(addprefix --ignore tests/,infra console tidy package e2e kube) \
-		-m 'not long' -n 3 --maxschedchunk 1
-
-test-hosts: deb rpm ## test packages, Pulumi and Ansible on systemd hosts (needs podman and root)
+test-hosts: build deb rpm ## test packages, Pulumi and Ansible on systemd hosts (needs podman and root)
 	@tools/setup extras
 	@tools/setup hosts
 	@tools/setup repo
 	$(call heading,pytest: hosts)
-	$(PY) -m pytest tests/package tests/infra tests/e2e -m 'not long'
+	$(PY) -m pytest tests/package tests/infra tests/e2e -m 'not long and not integration'
 
 test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster (root, 20 minutes)
 	@tools/setup kube
@@ -153,7 +198,7 @@ test-long: build ## run long fault tests, randomized tests with a fresh seed and
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
 	printf '\n== %s\n' "$$rerun"; \
 	{ $(PY) -m pytest tests -m 'long or random' && cd $(ENGINE) && \
-		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 $(CARGO_TEST); } || \
+		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 $(CARGO_TEST) --workspace; } || \
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
 	@$(MAKE) --no-print-directory fuzz
 
@@ -166,7 +211,7 @@ compat: build ## download third-party client test suites and run them against He
 	$(PY) tests/clients/compat/run.py --oracle
 
 sim: setup ## run the deterministic simulation; HEADRACE_SIM_SEEDS=N for more seeds
-	cd $(ENGINE) && $(CARGO_TEST) --test seeds
+	cd $(ENGINE) && $(CARGO_TEST) --workspace --test seeds
 
 bench: build ## compare Headrace with Apache Kafka under the same load
 	@tools/setup test
@@ -258,4 +303,4 @@ build/stage.done: $(PACKAGED)
 .PHONY: help
 help: ## list the targets
 	@awk 'BEGIN {FS = ":.*## "} /^##@/ {printf "\n%s\n", substr($$0, 5)} \
-		/^[a-zA-Z_-]+:.*## / {printf "  make %-12s %s\n", $$1, $$2}' $(MAKEFILE_LIST)
+		/^[a-zA-Z_-]+:.*## / {printf "  make %-17s %s\n", $$1, $$2}' $(MAKEFILE_LIST)

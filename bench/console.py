@@ -23,6 +23,8 @@ from typing import TYPE_CHECKING
 import httpx
 from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-defined]
 
+from engine_build import require_optimized
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -38,6 +40,7 @@ SETTLE_S = 30
 @contextmanager
 def cluster(directory: str, nodes: int) -> Iterator[dict[str, str]]:
     """Run a dev cluster; yield its bootstrap servers and first console and admin addresses."""
+    require_optimized()
     command = [sys.executable, "-m", "headrace", "dev"]
     options = ("--nodes", str(nodes), "--dir", directory, "--base-port", "0", "--format", "json")
     up = subprocess.run([*command, "up", *options], check=True, capture_output=True, text=True)

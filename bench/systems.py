@@ -22,6 +22,7 @@ from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-def
 
 import encryption
 import peer
+from engine_build import require_optimized
 from headrace.cli.dev.ports import port_plan
 from machine import client_cpu_seconds
 
@@ -333,6 +334,7 @@ def _headrace(
     if system == "before":
         checkout = Path(os.environ[BEFORE_VARIABLE]).resolve()
         base_port = BEFORE_BASE_PORT + port_offset
+    require_optimized(checkout)
     command = [sys.executable, "-m", "headrace", "dev"]
     env = os.environ | {"PYTHONPATH": str(checkout / "broker")}
     up = ["up", "--dir", str(directory)]

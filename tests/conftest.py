@@ -12,6 +12,7 @@ import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from devcluster import DevCluster
 from hypothesis import HealthCheck, settings
+from javatools import SHARED_JVMS
 from rawkafka import RawConnection
 from records import eventually
 from seed import SEED
@@ -47,10 +48,14 @@ def pytest_configure(config: pytest.Config) -> None:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def pytest_sessionfinish() -> None:
+    SHARED_JVMS.close()
+
+
 @pytest.fixture(scope="session")
 def dev_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
     """Run a three-node cluster for the session; fail if a node logs an error."""
-    cluster = DevCluster.up(tmp_path_factory.mktemp("cluster"), 3)
+    cluster = DevCluster.up(tmp_path_factory.mktemp("cluster"), 3, forked=False)
     try:
         yield cluster
     finally:
@@ -63,8 +68,10 @@ def start_cluster(tmp_path: Path) -> Iterator[Callable[..., DevCluster]]:
     """Yield a cluster factory: `start_cluster(nodes, "headrace.KEY=VALUE", …)`."""
     started = []
 
-    def start(nodes: int = 3, *settings: str, within: Path = tmp_path) -> DevCluster:
-        cluster = DevCluster.up(within / f"cluster-{len(started)}", nodes, *settings)
+    def start(nodes: int = 3, *settings: str, forked: bool = True) -> DevCluster:
+        cluster = DevCluster.up(
+            tmp_path / f"cluster-{len(started)}", nodes, *settings, forked=forked
+        )
         started.append(cluster)
         return cluster
 

@@ -13,6 +13,9 @@ TrialResult: TypeAlias = tuple[list[OutputRecord], str | None, list[tuple[bool, 
 
 __version__: str
 
+# False for the engine of `make build-dev`, which must not be packaged or benchmarked.
+OPTIMIZED: bool
+
 # Every code that an EngineError may carry; headrace.errors.TABLE has a row for each.
 ERROR_CODES: tuple[str, ...]
 WITHOUT_EFFECT: tuple[str, ...]

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 from kubecluster import CHART, ROOT, programs
-from kubeschema import problems
+from kubeschema import NEWEST, OLDEST, problems
 
 from headrace import __version__
 from headrace.cli.cluster.apply import ClusterManifest
@@ -31,8 +31,6 @@ ALL = (
     *("--set", "topics.orders.partitions=3,external.sourceRanges={10.0.0.0/8}"),
     *("--set", "links.old.from=kafka:9093,links.old.clientConfigSecret.name=old-kafka"),
 )
-# Supported Kubernetes versions (docs/operate/kubernetes.md).
-OLDEST, NEWEST = "1.32.13", "1.37.3"
 # API groups of third-party custom resources.
 CRD_GROUPS = {"cert-manager.io", "monitoring.coreos.com"}
 MATRIX = {

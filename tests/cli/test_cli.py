@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from forkedcli import run_cli
 from typer.testing import CliRunner
 
 from headrace import __version__
@@ -36,6 +37,9 @@ def run(
     *arguments: str, text: str = "", wrapper: tuple[str, ...] = (), **environment: str
 ) -> subprocess.CompletedProcess[str]:
     """Run `headrace` in a clean environment, optionally through a `wrapper` command."""
+    env = {"PATH": os.environ["PATH"], "HOME": "/nonexistent", "COLUMNS": "100", **environment}
+    if not wrapper and all(name.startswith("HEADRACE_") for name in environment):
+        return run_cli(*arguments, stdin=text, env=env, cwd=Path.cwd())
     return subprocess.run(
         [*wrapper, sys.executable, "-m", "headrace", *arguments],
         input=text,
@@ -43,13 +47,7 @@ def run(
         text=True,
         timeout=60,
         check=False,
-        env={
-            "PATH": os.environ["PATH"],
-            "HOME": "/nonexistent",
-            "PYTHONPATH": str(ROOT / "broker"),
-            "COLUMNS": "100",
-            **environment,
-        },
+        env={"PYTHONPATH": str(ROOT / "broker"), **env},
     )
 
 

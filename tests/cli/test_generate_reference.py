@@ -16,6 +16,7 @@ def test_man_page_is_current():
     assert text == reference.man_page(), "run `python -m headrace.cli.generate_reference`"
 
 
+@pytest.mark.integration
 def test_man_page_passes_the_checks_that_lintian_runs():
     subprocess.run(["lexgrog", reference.MAN_PAGE], check=True, capture_output=True)
     process = subprocess.run(

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from forkedcli import run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -25,19 +26,9 @@ def run(bootstrap: str) -> Run:
     """Return a function that runs `headrace` against the cluster and checks the exit status."""
 
     def call(*arguments: str, data: bytes = b"", status: int = 0, **environment: str) -> Any:
-        process = subprocess.run(
-            [sys.executable, "-m", "headrace", *arguments],
-            input=data,
-            capture_output=True,
-            timeout=120,
-            check=False,
-            env={
-                **os.environ,
-                "PYTHONPATH": str(ROOT / "broker"),
-                "HEADRACE_BROKERS": bootstrap,
-                **environment,
-            },
-        )
+        env = {**os.environ, "HEADRACE_BROKERS": bootstrap, **environment}
+        # The interpreter reads variables such as the locale only when it starts.
+        process = run_cli(*arguments, stdin=data, env=env, forked=not environment)
         assert process.returncode == status, process.stderr.decode()
         assert b"Traceback" not in process.stderr
         return process

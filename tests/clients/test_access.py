@@ -177,6 +177,7 @@ def test_security_apply_reconciles_roles(secured, tmp_path):
     assert "readers" not in headrace("role", "list", *flags), "no partial changes"
 
 
+@pytest.mark.integration
 def test_delegation_token_authenticates_as_its_owner(secured, tmp_path):
     tools = JavaTools.assemble("4.4.0")
     headrace(
@@ -192,8 +193,7 @@ def test_delegation_token_authenticates_as_its_owner(secured, tmp_path):
 
     def run_tool(tool: str, config: str, *args: str, status: int | None = 0) -> str:
         connection = ("--bootstrap-server", secured.bootstrap, "--command-config", config)
-        completed = tools.run(f"org.apache.kafka.tools.{tool}", *connection, *args, status=status)
-        return completed.stdout + completed.stderr
+        return tools.output(f"org.apache.kafka.tools.{tool}", *connection, *args, status=status)
 
     ann = login("ann", PASSWORD)
     created = run_tool("DelegationTokenCommand", ann, "--create", "--max-life-time-period", "-1",

@@ -135,20 +135,21 @@ async def aio_read(bootstrap: str, topic: str) -> dict[bytes, bytes | None]:
     return state
 
 
-def java_read(version: str, bootstrap: str, topic: str) -> dict[bytes, bytes | None]:
-    """Read with the console consumer, which exits after an idle timeout."""
+def java_read(version: str, bootstrap: str, topic: str, last: bytes) -> dict[bytes, bytes | None]:
+    """Read with the console consumer until it prints the value `last`."""
     formatting = ("--property", "print.key=true", "--property", "null.literal=NULL")
-    completed = JavaTools.assemble(version).run(
+    output = JavaTools.assemble(version).output(
         "org.apache.kafka.tools.consumer.ConsoleConsumer",
         *("--bootstrap-server", bootstrap, "--topic", topic, "--partition", "0"),
-        *("--offset", "earliest", "--timeout-ms", "15000", *formatting),
-        status=None,
+        *("--offset", "earliest", *formatting),
+        until=f"{last.decode()}\n",
     )
-    pairs = [line.split("\t") for line in completed.stdout.splitlines() if "\t" in line]
+    pairs = [line.split("\t") for line in output.splitlines() if "\t" in line]
     return {key.encode(): None if v == "NULL" else v.encode() for key, v in pairs}
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.integration
 def test_every_client_reads_a_compacted_topic(bootstrap, make_topic):
     topic = make_topic(**COMPACTED)
     producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True})
@@ -183,8 +184,9 @@ def test_every_client_reads_a_compacted_topic(bootstrap, make_topic):
         tombstones_removed, "deleted keys have no record left", 2 * COMPACTION_SECONDS, interval=5
     )
     expected = {key: value for key, value in newest.items() if value is not None}
-    assert {m.key(): m.value() for m in read_to_end(bootstrap, topic)} == expected
+    messages = read_to_end(bootstrap, topic)
+    assert {m.key(): m.value() for m in messages} == expected
     assert kp_read(bootstrap, topic) == expected
     assert asyncio.run(aio_read(bootstrap, topic)) == expected
     for version in ("3.9.1", "4.4.0"):
-        assert java_read(version, bootstrap, topic) == expected
+        assert java_read(version, bootstrap, topic, messages[-1].value()) == expected

@@ -152,6 +152,7 @@ def is_stable_with_two_members(group) -> bool:
     return len(group.members) == 2 and group.state == ConsumerGroupState.STABLE
 
 
+@pytest.mark.integration
 def test_java_and_librdkafka_share_a_group(names, bootstrap, join, described):
     tools = JavaTools.assemble("4.4.0")
     topic, group = names

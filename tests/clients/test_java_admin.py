@@ -20,6 +20,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.integration
 def test_every_method(dev_cluster: DevCluster, unique: Callable[[str], str]) -> None:
     output = run_admin_check(JavaTools.assemble(VERSION), dev_cluster.bootstrap, unique("java"))
     ours, theirs = read_admin(output), read_admin(ADMIN.read_text(encoding="utf-8"))

@@ -27,7 +27,7 @@ CONSUMER = f"{TOOLS}.consumer.ConsoleConsumer"
 PRODUCER = {"3.9.1": "kafka.tools.ConsoleProducer", "4.4.0": f"{TOOLS}.ConsoleProducer"}
 # Codec framing is the same in both releases, so two codecs suffice for the older one.
 CODECS = {"3.9.1": ["snappy", "lz4"], "4.4.0": ["none", "gzip", "snappy", "lz4", "zstd"]}
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module", params=["3.9.1", "4.4.0"])
@@ -40,10 +40,10 @@ def run_tool(tools, bootstrap):
     """Return a function that runs a tool against the cluster and returns its output."""
 
     def run(tool: str, *args: str, stdin: str = "", status: int | None = 0) -> str:
-        completed = tools.run(
-            tool, "--bootstrap-server", bootstrap, *args, stdin=stdin, status=status
-        )
-        return completed.stdout + completed.stderr
+        # In 3.9, this tool gives up after five seconds, including the time to load its classes.
+        timeout = ("--timeout", "60000") if tool == GROUPS else ()
+        options = ("--bootstrap-server", bootstrap, *timeout, *args)
+        return tools.output(tool, *options, stdin=stdin, status=status)
 
     return run
 
@@ -104,18 +104,18 @@ def test_console_producer_and_consumer(tools, run_tool, make_topic, unique):
     assert read == lines.splitlines()
 
 
-def test_consumer_groups_command(run_tool, make_topic, unique):
+def test_consumer_groups_command(tools, run_tool, make_topic, unique):
     topic, group = make_topic(), unique("group")
-    run_tool(f"{TOOLS}.consumer.ConsoleConsumer", "--topic", topic, "--group", group,
-        "--timeout-ms", "8000", status=None)  # fmt: skip
+    args = ("--group", group, "--topic", topic)
+    run_tool(PRODUCER[tools.version], "--topic", topic, stdin="a\n")
+    run_tool(CONSUMER, *args, "--from-beginning", "--max-messages", "1")
     assert group in run_tool(GROUPS, "--list").split()
     state = run_tool(GROUPS, "--describe", "--group", group, "--state")
     assert re.search(rf"{re.escape(group)}\s.*\bEmpty\b", state)
-    args = ("--group", group, "--topic", topic)
     reset = run_tool(GROUPS, "--reset-offsets", *args, "--to-offset", "0", "--execute")
     assert re.search(rf"{re.escape(group)}\s+{re.escape(topic)}\s+0\s+0", reset)
     offsets = run_tool(GROUPS, "--describe", "--group", group)
-    assert re.search(rf"{re.escape(group)}\s+{re.escape(topic)}\s+0\s+0\s+0\s+0", offsets)
+    assert re.search(rf"{re.escape(group)}\s+{re.escape(topic)}\s+0\s+0\s+1\s+1", offsets)
     deleted = run_tool(GROUPS, "--delete", "--group", group)
     assert "successful" in deleted
     assert group not in run_tool(GROUPS, "--list").split()
@@ -128,19 +128,19 @@ def test_performance_tools(tools, bootstrap, make_topic):
     properties = ("--producer-props", f"bootstrap.servers={bootstrap}", "acks=all")
     codecs = CODECS[tools.version]
     for codec in codecs:
-        completed = tools.run(
+        output = tools.output(
             f"{TOOLS}.ProducerPerformance",
             *("--topic", topic, *load, *properties, f"compression.type={codec}"),
         )
-        assert f"{records} records sent" in completed.stdout
+        assert f"{records} records sent" in output
     count = "--messages" if tools.version.startswith("3.") else "--num-records"
     total = records * len(codecs)
-    read = tools.run(
+    read = tools.output(
         f"{TOOLS}.ConsumerPerformance",
         *("--bootstrap-server", bootstrap, "--topic", topic, count, str(total)),
         *("--timeout", "60000", "--hide-header"),
     )
-    last = [line for line in read.stdout.splitlines() if re.match(r"\d{4}-", line)][-1]
+    last = [line for line in read.splitlines() if re.match(r"\d{4}-", line)][-1]
     assert int(last.split(",")[4]) == total
 
 

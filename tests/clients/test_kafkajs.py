@@ -11,6 +11,7 @@ from nodetools import node_modules
 
 PROJECT_DIR = Path(__file__).parent / "kafkajs"
 RUN_SECONDS = 200
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")

@@ -9,6 +9,7 @@ import pytest
 from records import eventually
 
 RUN_SECONDS = 60
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture

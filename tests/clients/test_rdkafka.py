@@ -2,41 +2,22 @@
 
 from __future__ import annotations
 
-import os
 import subprocess
-from pathlib import Path
 
 import pytest
-from javatools import cache_dir
+from rustclient import PROGRAM
 
-PROJECT_DIR = Path(__file__).parent / "rdkafka"
-BUILD_SECONDS = 600
 RUN_SECONDS = 200
-pytestmark = pytest.mark.timeout(BUILD_SECONDS + RUN_SECONDS)
-
-
-@pytest.fixture(scope="module")
-def program() -> Path:
-    """Build the test program with the crate's bundled librdkafka."""
-    target = cache_dir() / "rdkafka"
-    build = ["cargo", "build", "-q", "--release", "--locked"]
-    subprocess.run(
-        build,
-        check=True,
-        cwd=PROJECT_DIR,
-        env={**os.environ, "CARGO_TARGET_DIR": str(target)},
-        timeout=BUILD_SECONDS,
-    )
-    return target / "release/rdkafka-check"
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture
-def check(program, bootstrap):
+def check(bootstrap):
     """Return a function that runs a scenario and asserts that it passes."""
 
     def run(scenario: str, *names: str) -> None:
         completed = subprocess.run(
-            [str(program), bootstrap, scenario, *names],
+            [PROGRAM, bootstrap, scenario, *names],
             check=False,
             capture_output=True,
             text=True,

@@ -129,6 +129,7 @@ def test_deleted_user_is_disconnected_immediately(secured):
     assert outcome[1] is not None
 
 
+@pytest.mark.integration
 def test_other_clients(secured, tmp_path):
     ca = str(Path(secured.info["client"]).with_name("ca.crt"))
     for mechanism in ("SCRAM-SHA-512", "PLAIN"):

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 import re
 import subprocess
-from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from javatools import JVM, JavaTools
-from records import WAIT_SECONDS, produce
+from records import WAIT_SECONDS, eventually, produce
 
 TOOLS = "org.apache.kafka.tools"
 GROUPS = f"{TOOLS}.consumer.group.ShareGroupCommand"
 CONSUMER = f"{TOOLS}.consumer.ConsoleShareConsumer"
 CONFIGS = f"{TOOLS}.ConfigCommand"
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 
 @pytest.fixture(scope="module")
@@ -25,11 +24,8 @@ def tools() -> JavaTools:
 
 @pytest.fixture
 def run_tool(tools, dev_cluster):
-    def run(tool: str, *args: str, status: int | None = 0) -> str:
-        completed = tools.run(
-            tool, "--bootstrap-server", dev_cluster.bootstrap, *args, status=status
-        )
-        return completed.stdout
+    def run(tool: str, *args: str) -> str:
+        return tools.output(tool, "--bootstrap-server", dev_cluster.bootstrap, *args)
 
     return run
 
@@ -54,13 +50,25 @@ def offsets(run_tool, group: str) -> dict[int, tuple[str, str]]:
     return {int(partition): (start, lag) for partition, start, lag in rows}
 
 
-def test_members_share_a_topic(run_tool, dev_cluster, make_topic, group):
+def test_members_share_a_topic(tools, run_tool, dev_cluster, make_topic, group):
     topic = make_topic(partitions=2)
+    command = ["java", *JVM, "-cp", f"{tools.libs}/*", CONSUMER, "--topic", topic]
+    command += ["--bootstrap-server", dev_cluster.bootstrap, "--group", group]
+    members = [subprocess.Popen(command, stdout=subprocess.PIPE, text=True) for _ in range(2)]
+    describe = (GROUPS, "--bootstrap-server", dev_cluster.bootstrap, "--describe", "--group", group)
     sent = [f"v{n}" for n in range(300)]
-    produce(dev_cluster.bootstrap, topic, [value.encode() for value in sent])
-    consume_args = ("--topic", topic, "--group", group, "--timeout-ms", "15000")
-    with ThreadPoolExecutor(2) as pool:
-        printed = list(pool.map(lambda _: run_tool(CONSUMER, *consume_args, status=None), range(2)))
+    try:
+        eventually(
+            lambda: tools.output(*describe, "--members", status=None).count(f"{topic}:") == 2,
+            "both members have partitions",
+            interval=1,
+        )
+        produce(dev_cluster.bootstrap, topic, [value.encode() for value in sent])
+        eventually(lambda: offsets(run_tool, group).get(0) == ("300", "0"), "all are acknowledged")
+    finally:
+        for member in members:
+            member.terminate()
+        printed = [member.communicate()[0] for member in members]
     assert sorted(value for output in printed for value in values(output)) == sorted(sent)
 
 

@@ -21,7 +21,7 @@ PROGRAM = JAVA / "WordCount.java"
 GROUPS = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 SETTLE_SECONDS = 120
-pytestmark = pytest.mark.timeout(600)
+pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
 
 
 class Instance:
@@ -107,7 +107,7 @@ def tools() -> JavaTools:
 @pytest.fixture
 def run_tool(tools, bootstrap):
     def run(*arguments: str, tool: str = GROUPS) -> str:
-        return tools.run(tool, "--bootstrap-server", bootstrap, *arguments).stdout
+        return tools.output(tool, "--bootstrap-server", bootstrap, *arguments)
 
     return run
 

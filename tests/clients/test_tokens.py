@@ -199,6 +199,7 @@ def test_other_clients_and_the_admin_api(cluster, provider):
     assert status(provider.token()) == 200
 
 
+@pytest.mark.integration
 def test_java_client_reads_its_token_from_a_file(cluster, provider, tmp_path, monkeypatch):
     token = tmp_path / "token"
     security = "org.apache.kafka.common.security.oauthbearer"

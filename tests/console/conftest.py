@@ -3,20 +3,17 @@
 from __future__ import annotations
 
 import shutil
-import subprocess
 from typing import TYPE_CHECKING
 
 import pytest
-from javatools import cache_dir, locked_cache_entry
+from nodetools import axe_source
 from playwright.sync_api import expect, sync_playwright
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
-    from pathlib import Path
 
     from playwright.sync_api import Browser, Page
 
-AXE = "4.14.1"
 TAGS = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa"]
 # Assertions wait as long as Playwright's actions do, so that a busy machine fails no test.
 expect.set_options(timeout=30_000)
@@ -24,18 +21,7 @@ expect.set_options(timeout=30_000)
 
 @pytest.fixture(scope="session")
 def axe() -> str:
-    """Return the source of axe-core, which checks pages against WCAG."""
-    home: Path = cache_dir() / f"axe-core-{AXE}"
-    with locked_cache_entry(home) as done:
-        if not done.exists():
-            shutil.rmtree(home, ignore_errors=True)
-            home.mkdir(parents=True)
-            command = ["npm", "pack", "--silent", f"axe-core@{AXE}"]
-            subprocess.run(command, check=True, cwd=home, timeout=120)
-            archive = next(home.glob("*.tgz"))
-            subprocess.run(["tar", "-xzf", archive, "--strip-components=1"], check=True, cwd=home)
-            done.touch()
-    return (home / "axe.min.js").read_text()
+    return axe_source()
 
 
 @pytest.fixture

@@ -35,9 +35,9 @@ KUBERNETES = "needs Kubernetes"
 # Maps "page: start of the block" to the reason for skipping it and the test that covers it.
 TESTED_ELSEWHERE = {
     "README.md: make up": (HOSTS, "e2e/test_cluster.py::test_readme_commands_work"),
-    "README.md: pip install": (
-        "needs the wheel",
-        "package/test_wheel.py::test_pip_installs_the_wheel",
+    "README.md: make dev": (
+        "compiles the engine",
+        "docs/test_commands.py::test_clone_has_a_headrace_command",
     ),
     "aws.md: cd pulumi": (
         "needs AWS",
@@ -354,6 +354,12 @@ def test_commands_work_as_documented(page: str, request: pytest.FixtureRequest) 
     for block, output in zip(page_blocks, outputs, strict=True):
         if block.output is not None:
             assert TIME.sub("TIME", output) == TIME.sub("TIME", block.output), block.commands
+
+
+def test_clone_has_a_headrace_command(whole_cluster: Path) -> None:
+    command = [ROOT / "tools/headrace", "topic", "create", "cloned"]
+    env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
+    assert subprocess.check_output(command, cwd=whole_cluster, env=env) == b"created cloned\n"
 
 
 def test_skipped_blocks_are_tested_elsewhere() -> None:

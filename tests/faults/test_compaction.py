@@ -128,6 +128,7 @@ def transact(producer: Producer) -> None:
 
 
 @pytest.mark.timeout(600)
+@pytest.mark.integration
 def test_offsets_and_transactions_survive_compaction(start_cluster):
     cluster = start_cluster(3)
     configure(cluster.bootstrap)

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+import json
+import os
 import subprocess
+import sys
 import urllib.error
 import urllib.request
 from typing import TYPE_CHECKING
@@ -10,6 +13,7 @@ from typing import TYPE_CHECKING
 import pytest
 from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
+from devcluster import ROOT, DevCluster
 from nodeprocess import admin_get, is_healthy
 from records import eventually, read_partition
 from steadyload import make_topic
@@ -27,14 +31,29 @@ RECORDS_MAX = 3_000
 
 
 @pytest.fixture
-def volume(tmp_path: Path) -> Iterator[Path]:
-    """Mount a small tmpfs."""
-    directory = tmp_path / "volume"
-    directory.mkdir()
-    mount = ("mount", "-t", "tmpfs", "-o", f"size={VOLUME_MIB}m", "headrace-test", str(directory))
-    subprocess.run(mount, check=True)
-    yield directory
-    subprocess.run(("umount", "--lazy", str(directory)), check=True)
+def cluster(tmp_path: Path) -> Iterator[DevCluster]:
+    """Run three nodes on a small tmpfs, which only their namespace sees and which needs no root."""
+    volume, directory = tmp_path / "volume", tmp_path / "cluster"
+    volume.mkdir()
+    mount = f'mount -t tmpfs -o size={VOLUME_MIB}m headrace-test "$0" && exec "$@"'
+    unshare = ["unshare", "--mount", *(["--map-root-user"] if os.geteuid() else [])]
+    on_volume = [*unshare, "sh", "-c", mount, volume]
+    probe = subprocess.run([*on_volume, "true"], check=False, capture_output=True, text=True)
+    if probe.returncode:
+        pytest.skip(f"this system does not allow a private mount: {probe.stderr.strip()}")
+    settings = (
+        f"data_directory={volume}/{{id}}",
+        f"disk_reserve_bytes={RESERVE_MIB << 20}",
+        "journal_bytes=1048576",
+        "shards=1",
+    )
+    up = [sys.executable, "-m", "headrace", "dev", "up", "--base-port=0", f"--dir={directory}"]
+    up += ["--format=json", *(f"--set=headrace.{setting}" for setting in settings)]
+    # The user has ID 0 in the namespace, but cannot write to root's port claims in /tmp.
+    env = {**os.environ, "PYTHONPATH": str(ROOT / "broker"), "TMPDIR": str(tmp_path)}
+    running = DevCluster(directory, json.loads(subprocess.check_output([*on_volume, *up], env=env)))
+    yield running
+    running.down()
 
 
 def readiness(admin: str) -> tuple[int, str]:
@@ -46,9 +65,7 @@ def readiness(admin: str) -> tuple[int, str]:
         return error.code, error.read().decode()
 
 
-def test_producers_block_until_space_is_freed(volume, start_cluster):
-    settings = ("journal_bytes=1048576", "shards=1", f"disk_reserve_bytes={RESERVE_MIB << 20}")
-    cluster = start_cluster(3, *(f"headrace.{setting}" for setting in settings), within=volume)
+def test_producers_block_until_space_is_freed(cluster):
     make_topic(cluster.bootstrap, TOPIC, 1)
     admins = [node["admin"] for node in cluster.info["nodes"]]
     deliveries: list[KafkaError | None] = []

@@ -15,14 +15,14 @@ DECLARED_BYTES = 100 * 1024 * 1024
 
 
 def test_idle_nodes_stay_small(start_cluster):
-    cluster = start_cluster(3)
+    cluster = start_cluster(3, forked=False)
     time.sleep(SETTLE_SECONDS)
     sizes = {node["id"]: resident_mib(node["pid"]) for node in cluster.info["nodes"]}
     assert max(sizes.values()) < IDLE_MIB, sizes
 
 
 def test_declared_frame_length_is_not_preallocated(start_cluster):
-    cluster = start_cluster(1)
+    cluster = start_cluster(1, forked=False)
     node = cluster.node(0)
     before = resident_mib(node["pid"])
     open_connections = []

@@ -8,6 +8,7 @@ import re
 import subprocess
 from pathlib import Path
 
+import pytest
 import yaml
 
 ROOT = Path(__file__).parents[2]
@@ -28,6 +29,7 @@ def expressions() -> list[str]:
     return [target["expr"] for panel in panels for target in panel.get("targets", ())]
 
 
+@pytest.mark.integration
 def test_every_alert_fires(tmp_path):
     text = (ROOT / "tests/infra/alerts.yml").read_text()
     tests = tmp_path / "alerts.yml"
@@ -40,6 +42,7 @@ def test_every_alert_fires(tmp_path):
     assert [alert for alert in alerts if f'alertname="{alert}"' not in text] == []
 
 
+@pytest.mark.integration
 def test_dashboard_queries_are_valid(tmp_path):
     queries = [
         {"record": f"panel:{index}", "expr": text} for index, text in enumerate(expressions())

@@ -116,6 +116,7 @@ def test_a_ca_can_be_rotated_but_no_step_can_be_skipped(secrets, tmp_path):
     assert "is not the key of" in problems(secrets, ca_key=new_key)
 
 
+@pytest.mark.integration
 def test_an_encrypted_password_and_ipv6_addresses_reach_every_client_file(tmp_path, monkeypatch):
     private = tmp_path / "private"
     create_ca(private)

@@ -31,6 +31,7 @@ LOG4J_1 = """log4j.rootLogger=INFO,f
 log4j.appender.f=org.apache.log4j.ConsoleAppender
 log4j.appender.f.layout=org.apache.log4j.SimpleLayout
 """
+pytestmark = pytest.mark.integration
 
 
 def broker_properties(addresses: dict[str, str], directory) -> dict[str, str]:

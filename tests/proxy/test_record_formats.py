@@ -2,9 +2,6 @@
 
 import html
 import json
-import os
-import subprocess
-import sys
 import uuid
 from base64 import b64decode
 from decimal import Decimal
@@ -15,7 +12,7 @@ from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
-from devcluster import ROOT
+from forkedcli import run_cli
 from proxyclient import media
 from records import eventually
 
@@ -61,11 +58,7 @@ def produce(dev_cluster, topic):
 def cli(dev_cluster, node):
     def call(*arguments, lines=""):
         addresses = ["--brokers", dev_cluster.bootstrap, "--registry", node["registry"]]
-        command = [sys.executable, "-m", "headrace", "topic", *arguments, *addresses]
-        environment = {**os.environ, "PYTHONPATH": str(ROOT / "broker")}
-        return subprocess.run(
-            command, env=environment, input=lines, capture_output=True, text=True, check=False
-        )
+        return run_cli("topic", *arguments, *addresses, stdin=lines)
 
     return call
 

@@ -88,6 +88,7 @@ def test_client_survives_node_failures(tmp_path):
 
 
 @pytest.mark.timeout(900)
+@pytest.mark.integration
 def test_flink_uses_the_registry_during_node_failures(tmp_path):
     tools = JavaTools.assemble(FLINK, JAVA / "flink.xml", "flink-registry")
     cluster = DevCluster.up(tmp_path / "cluster", 3)

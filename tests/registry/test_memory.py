@@ -27,7 +27,7 @@ def schema(number):
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_memory_stays_bounded_with_twenty_thousand_subjects(tmp_path):
-    cluster = DevCluster.up(tmp_path / "cluster", 1)
+    cluster = DevCluster.up(tmp_path / "cluster", 1, forked=False)
     try:
         url = cluster.info["nodes"][0]["registry"]
         with RegistryClient([url]) as client, ThreadPoolExecutor(THREADS) as threads:

@@ -45,6 +45,7 @@ TOPICS = {
     "unclean": {"unclean.leader.election.enable": "true"},
 }
 RECORDS, RECORD_BYTES = 100, 1000
+pytestmark = pytest.mark.integration
 
 
 def broker_properties(addresses: dict[str, str], directory: Path) -> dict[str, str]:

@@ -1,6 +1,7 @@
 """`make build` and `make test` must be able to share their compiled crates."""
 
 import subprocess
+import tomllib
 from pathlib import Path
 
 ENGINE = Path(__file__).parents[2] / "broker/engine"
@@ -16,3 +17,11 @@ def test_test_dependencies_enable_no_further_features():
     """Otherwise the engine compiles twice. Enable the features in crates/pybridge/Cargo.toml."""
     built = crates_with_features("--package", "headrace-pybridge", "--edges", "no-dev")
     assert built - crates_with_features("--workspace") == set()
+
+
+def test_development_build_overrides_the_workspace_crates_only():
+    config = tomllib.loads((ENGINE / ".cargo/development.toml").read_text())
+    crates = {f"headrace-{path.name}" for path in (ENGINE / "crates").iterdir()}
+    shared = {"headrace-env", "headrace-wire"}
+    assert config["profile"]["release"].keys() == {"package"}
+    assert config["profile"]["release"]["package"].keys() == crates - shared

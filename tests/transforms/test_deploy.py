@@ -187,6 +187,7 @@ def test_invalid_deployment_is_rejected_with_a_reason(transform, make_topic):
     assert "transform 'gone' not found" in transform("resume", "gone", status=3)
 
 
+@pytest.mark.integration
 def test_redpanda_admin_routes(dev_cluster, make_topic, write, bootstrap):
     source, target = make_topic(), make_topic()
     base = f"http://{dev_cluster.info['nodes'][1]['admin']}/v1/transform"
@@ -219,6 +220,7 @@ def test_redpanda_admin_routes(dev_cluster, make_topic, write, bootstrap):
     assert not [entry for entry in request("GET") if entry["name"] == "as-rpk"]
 
 
+@pytest.mark.integration
 def test_modules_look_up_schemas(transform, dev_cluster, make_topic, write, bootstrap):
     source, target = make_topic(), make_topic()
     registry = dev_cluster.info["nodes"][0]["registry"]
@@ -249,6 +251,7 @@ def post_module(cluster, module: str, **definition) -> httpx.Response:
 
 
 @pytest.mark.parametrize("module", ["workload", "workload_go"])
+@pytest.mark.integration
 def test_module_handles_output_limits_and_failures_inside_a_batch(
     dev_cluster, transform, make_topic, bootstrap, module
 ):
@@ -280,6 +283,7 @@ def test_module_handles_output_limits_and_failures_inside_a_batch(
     transform("delete", module, "--yes")
 
 
+@pytest.mark.integration
 def test_internal_topics_are_rejected_as_outputs(dev_cluster, transform, make_topic):
     definition = {"name": "forger", "input_topic": make_topic(), "output_topics": [make_topic()]}
     # A first deployment creates the internal topics.

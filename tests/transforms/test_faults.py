@@ -84,6 +84,7 @@ def run_with_crashes(cluster: DevCluster, directory: Path, records: int) -> None
     assert not cluster.unexpected_log_lines()
 
 
+@pytest.mark.integration
 def test_exactly_once_under_crashes(start_cluster, tmp_path):
     run_with_crashes(start_cluster(3), tmp_path, 6_000)
 

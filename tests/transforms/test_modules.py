@@ -19,6 +19,7 @@ UNCHANGED = [[value] for value in SAMPLES]
         ("transcoder", [[], [], [], [b'{"a":"x","b":1}', b'{"a":"y","b":2}'], [], []]),
     ],
 )
+@pytest.mark.integration
 def test_examples_run_unchanged(run, module, expected):
     outcomes = run(GUESTS / f"{module}.wasm", *SAMPLES)
     assert not any(outcome.error for outcome in outcomes)
@@ -31,6 +32,7 @@ def test_examples_run_unchanged(run, module, expected):
 
 @pytest.mark.parametrize("module", ["workload", "workload_go"])
 @pytest.mark.parametrize(("limit_mib", "fits_mib"), [(16, 6), (70, 60), (128, 116)])
+@pytest.mark.integration
 def test_a_module_gets_its_memory_limit_and_no_more(run, module, limit_mib, fits_mib):
     def hold(mib: int) -> list:
         setup = {"memory_bytes": limit_mib << 20, "environment": {"MIB": str(mib)}}

@@ -12,7 +12,6 @@ from guests import GUESTS
 from records import eventually
 from securedcluster import PASSWORD, secured_cluster
 
-CODE = (GUESTS / "identity.wasm").read_bytes()
 DEFINITION = {"name": "anns", "input_topic": "orders", "output_topics": ["clean"]}
 
 
@@ -22,6 +21,7 @@ def cluster(tmp_path):
         yield cluster
 
 
+@pytest.mark.integration
 def test_permissions_are_checked_at_deployment_and_at_run_time(cluster):
     admin = ("--admin", cluster.node(0)["admin"])
     tls_context = ssl.create_default_context(cafile=cluster.folder / "secured/ca.crt")
@@ -33,7 +33,7 @@ def test_permissions_are_checked_at_deployment_and_at_run_time(cluster):
 
     body = (
         json.dumps(DEFINITION | {"environment": [{"key": "KEY", "value": "secret"}]}).encode()
-        + CODE
+        + (GUESTS / "identity.wasm").read_bytes()
     )
 
     def deploy() -> str:

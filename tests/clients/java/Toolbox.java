@@ -7,11 +7,13 @@ import java.io.ByteArrayInputStream;
 import java.io.ByteArrayOutputStream;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.lang.reflect.InvocationHandler;
 import java.lang.reflect.InvocationTargetException;
+import java.lang.reflect.Method;
+import java.lang.reflect.Proxy;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
-import org.apache.kafka.common.utils.internals.Exit;
 
 /**
  * Runs Kafka's tools sequentially in one JVM. Each input line is a JSON request with the class, its
@@ -37,13 +39,13 @@ public class Toolbox {
         PrintStream capture = new PrintStream(output, true);
         System.setOut(capture);
         System.setErr(capture);
-        Exit.Procedure end = (code, message) -> {
-            recordExit(code);
+        InvocationHandler end = (proxy, method, values) -> {
+            recordExit((Integer) values[0]);
             throw new Exited();
         };
-        Exit.setExitProcedure(end);
-        Exit.setHaltProcedure(end);
-        Exit.setShutdownHookAdder((name, hook) -> atExit.add(hook));
+        intercept("setExitProcedure", end);
+        intercept("setHaltProcedure", end);
+        intercept("setShutdownHookAdder", (proxy, method, values) -> atExit.add((Runnable) values[1]));
         ObjectMapper json = new ObjectMapper();
         BufferedReader requests = new BufferedReader(new InputStreamReader(System.in));
         for (String line; (line = requests.readLine()) != null; ) {
@@ -57,6 +59,22 @@ public class Toolbox {
             responses.println(json.writeValueAsString(Map.of("status", status, "text", text)));
         }
         Runtime.getRuntime().halt(0);
+    }
+
+    /** Calls a setter of Kafka's Exit class, whose package depends on the release. */
+    static void intercept(String setter, InvocationHandler handler) throws Exception {
+        Class<?> exit;
+        try {
+            exit = Class.forName("org.apache.kafka.common.utils.internals.Exit");
+        } catch (ClassNotFoundException olderRelease) {
+            exit = Class.forName("org.apache.kafka.common.utils.Exit");
+        }
+        for (Method method : exit.getMethods()) {
+            if (method.getName().equals(setter)) {
+                Class<?>[] types = method.getParameterTypes();
+                method.invoke(null, Proxy.newProxyInstance(exit.getClassLoader(), types, handler));
+            }
+        }
     }
 
     /** Records only the first exit: a tool that catches Throwable continues and may exit again. */

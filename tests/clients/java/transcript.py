@@ -41,7 +41,7 @@ AUTHORIZER = {
 }
 # Time for metadata to propagate between Apache Kafka brokers.
 SETTLING_SECONDS = 0.5
-RETRY_SECONDS = 10
+RETRY_SECONDS = 60
 REASSIGNMENT_PENDING = re.compile("is still in progress|but replica set is")
 READ_ONLY = re.compile(r" (--list|--describe|--verify|list|describe)\b")
 

@@ -244,6 +244,12 @@ class DevCluster:
 
     def start(self, node: Node) -> None:
         """Start a node as a detached process in its own session."""
+        node.process = ProcessIdentity.of(self._spawn(node))
+        self.save()
+        if node.process is None:
+            raise node_exit_error(node)
+
+    def _spawn(self, node: Node) -> int:
         config = str(node.dir / "headrace.yaml")
         with (node.dir / "log").open("ab") as log:
             process = subprocess.Popen(
@@ -256,12 +262,9 @@ class DevCluster:
                 preexec_fn=exit_with_parent() if self.is_temporary else None,  # noqa: PLW1509
                 start_new_session=True,
             )
-        node.process = ProcessIdentity.of(process.pid)
         # The node outlives this command, so Popen must not expect to reap it.
         process.returncode = 0
-        self.save()
-        if node.process is None:
-            raise node_exit_error(node)
+        return process.pid
 
     def wait_ready(self, timeout_s: float) -> None:
         """Wait until all nodes are ready and the cluster is healthy, or raise CliError."""

@@ -153,6 +153,7 @@ fn without_effect() -> Vec<&'static str> {
 fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     let py = module.py();
     module.add("__version__", env!("CARGO_PKG_VERSION"))?;
+    module.add("OPTIMIZED", option_env!("HEADRACE_DEVELOPMENT_BUILD").is_none())?;
     let codes: Vec<&str> = Code::ALL.iter().map(|c| c.name()).collect();
     module.add("ERROR_CODES", pyo3::types::PyTuple::new(py, codes)?)?;
     let ops = pyo3::types::PyTuple::new(py, ops::NAMES)?;

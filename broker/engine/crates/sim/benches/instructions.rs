@@ -299,7 +299,12 @@ library_benchmark_group!(
     name = codec;
     benchmarks = read_a_produce_request, write_a_fetch_response, check_a_batch
 );
-main!(library_benchmark_groups = produce, fetch, codec);
+main!(setup = require_optimized(); library_benchmark_groups = produce, fetch, codec);
+
+fn require_optimized() {
+    let development = option_env!("HEADRACE_DEVELOPMENT_BUILD");
+    assert!(development.is_none(), "this is a development build; run `make instructions`");
+}
 
 fn moment(ms: i64) -> Moment {
     Moment { wall_ms: ms, monotonic_ms: ms }

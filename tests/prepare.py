@@ -1,0 +1,39 @@
+"""Download and compile what the tests of `make test-integration` need, before any cluster runs."""
+
+import sys
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+
+TESTS = Path(__file__).resolve().parent
+SOURCES = ("tests/fixtures", "bench", "broker/engine/crates/wire")
+sys.path[:0] = [str(TESTS.parent / directory) for directory in SOURCES]
+
+import generate  # noqa: E402
+import kubeschema  # noqa: E402
+import rustclient  # noqa: E402
+from javatools import JavaTools  # noqa: E402
+from nodetools import axe_source, node_modules  # noqa: E402
+
+import peer  # noqa: E402
+
+
+def download() -> None:
+    peer.assemble(peer.cache_dir())
+    for artifact in generate.ARTIFACTS:
+        generate.find_jar(artifact)
+    for version in ("3.9.1", "4.4.0"):
+        JavaTools.assemble(version)
+    JavaTools.assemble("4.4.0", TESTS / "clients/java/streams.xml", "kafka-streams")
+    JavaTools.assemble("1.20.0", TESTS / "clients/java/flink.xml", "flink-registry")
+    for project in ("clients/kafkajs", "console/openid-provider"):
+        node_modules(TESTS / project)
+    axe_source()
+    for version in (kubeschema.OLDEST, kubeschema.NEWEST):
+        kubeschema.definitions(f"v{version}")
+
+
+if __name__ == "__main__":
+    with ThreadPoolExecutor(1) as pool:
+        compiling = pool.submit(rustclient.build)
+        download()
+        compiling.result()
