@@ -1,4 +1,4 @@
-"""A cluster of release 0.2.0 is upgraded node by node under transactional load."""
+"""A cluster of an earlier release is upgraded node by node under transactional load."""
 
 import json
 import os
@@ -20,9 +20,9 @@ COMMITS_PER_STEP = 30
 
 
 @pytest.fixture
-def cluster(tmp_path):
+def cluster(tmp_path, commit):
     up = ["dev", "up", "--nodes=3", f"--dir={tmp_path}", "--base-port=0", "--format=json"]
-    output = subprocess.check_output([*released_command("ea5c173"), *up])
+    output = subprocess.check_output([*released_command(commit), *up])
     cluster = DevCluster(tmp_path, json.loads(output))
     yield cluster
     cluster.down()
@@ -48,7 +48,8 @@ def upgrade(cluster, node_id):
     cluster.restart_stopped()
 
 
-def test_no_record_is_lost_or_duplicated(cluster):
+@pytest.mark.parametrize(("commit", "old_level"), [("ea5c173", 2), ("66cce3b3", 3)])
+def test_no_record_is_lost_or_duplicated(cluster, old_level):
     for topic in ("transactional", "plain"):
         make_topic(cluster.bootstrap, topic, PARTITIONS)
     transactions = TransactionLoad(cluster.bootstrap, "transactional", PARTITIONS, WORKERS)
@@ -57,9 +58,9 @@ def test_no_record_is_lost_or_duplicated(cluster):
         try:
             for node_id in range(3):
                 wait_for_commits(transactions)
-                assert feature_level(cluster) == 2
+                assert feature_level(cluster) == old_level
                 upgrade(cluster, node_id)
-            eventually(lambda: feature_level(cluster) > 2, "the new feature level", SECONDS)
+            eventually(lambda: feature_level(cluster) >= 3, "the new feature level", SECONDS)
             wait_for_commits(transactions)
         finally:
             transactions.stop()

@@ -58,7 +58,13 @@ def run_in_process(_module, argv, data, environ_update, **_options):
 
 
 @pytest.fixture(
-    params=["current", pytest.param("ea5c173", marks=[pytest.mark.long, pytest.mark.timeout(3600)])]
+    params=[
+        "current",
+        *(
+            pytest.param(commit, marks=[pytest.mark.long, pytest.mark.timeout(3600)])
+            for commit in ("ea5c173", "66cce3b3")
+        ),
+    ]
 )
 def task(request, cluster, load, monkeypatch, tmp_path):
     """Return a function that runs a module with the current or a released CLI."""
