@@ -32,11 +32,15 @@ class Readers:
         self.members = members
         self.records: dict[tuple[int, int], bytes] = {}
         self.next_offsets: Counter[int] = Counter()
+        self.errors: Counter[str] = Counter()
 
     def read_until(self, done: Callable[[], bool]) -> None:
         deadline = time.monotonic() + SECONDS
         while not done():
-            assert time.monotonic() < deadline, f"stalled after {len(self.records)} records"
+            assert time.monotonic() < deadline, (
+                f"stalled at offsets {dict(self.next_offsets)} with assignments "
+                f"{list(map(assigned_partitions, self.members))} and errors {dict(self.errors)}"
+            )
             for consumer in self.members:
                 self._poll(consumer)
 
@@ -48,6 +52,7 @@ class Readers:
         """Poll one member. Uncommitted records may repeat after a rebalance; gaps are errors."""
         for message in reader.consume(500, 0.05):
             if message.error() is not None:
+                self.errors[message.error().str()] += 1
                 continue
             partition, offset = message.partition(), message.offset()
             assert offset <= self.next_offsets[partition], (

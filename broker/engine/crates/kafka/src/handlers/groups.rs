@@ -19,7 +19,7 @@ use headrace_wire::messages::{
 };
 use headrace_wire::{ErrorCode, Str};
 
-use super::{linked_groups, share_groups};
+use super::{librdkafka, linked_groups, share_groups};
 use crate::context::RequestContext;
 use crate::error::ApiError;
 
@@ -241,9 +241,14 @@ pub(crate) async fn offset_fetch(
     };
     let authorize = AuthorizeDescribe { group: &group, topic: &topic };
     let shared = linked_groups::applies(&cx, &image).then(|| linked_groups::with_topics(&request));
+    let is_librdkafka = cx.session.software().is_some_and(|(name, _)| librdkafka::matches(name));
+    let librdkafka_request = is_librdkafka.then(|| request.clone());
     let mut response = cx.broker.groups.offset_fetch(cx.caller(), request, authorize).await;
     if let Some(groups) = shared {
         Box::pin(linked_groups::overlay(&cx, &groups, &mut response)).await;
+    }
+    if let Some(request) = librdkafka_request {
+        librdkafka::request_retry(request, &mut response);
     }
     cx.count_error(response.error_code);
     response.groups.iter().for_each(|group| cx.count_error(group.error_code));

@@ -19,6 +19,7 @@ pub(crate) mod fetch;
 mod file_capacity;
 pub(crate) mod groups;
 pub(crate) mod leadership;
+mod librdkafka;
 mod linked_groups;
 pub(crate) mod list_offsets;
 pub(crate) mod log_dirs;
