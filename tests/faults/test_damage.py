@@ -46,7 +46,7 @@ def test_two_damaged_replicas_are_repaired_from_the_third(start_cluster):
     make_topic(cluster.bootstrap, TOPIC, 1)
     load = produce_and_stop(cluster, TOPIC, 2_000)
     for node in (0, 1):
-        truncate_tail(largest_segment(Path(cluster.node(node)["dir"])))
+        truncate_tail(largest_segment(Path(cluster.node(node)["dir"])), load)
     cluster.restart_stopped()
     load.check()
     for node in cluster.info["nodes"]:
@@ -71,7 +71,7 @@ def test_single_replica_loses_only_the_damaged_batch(start_cluster):
     cluster = start_cluster(1)
     make_topic(cluster.bootstrap, TOPIC, 1, replicas=1)
     load = produce_and_stop(cluster, TOPIC, 2_000)
-    truncate_tail(largest_segment(Path(cluster.node(0)["dir"])))
+    truncate_tail(largest_segment(Path(cluster.node(0)["dir"])), load)
     cluster.restart_stopped()
     records = read_topic(cluster.bootstrap, TOPIC)
     lost = sorted(offset for _, offset in load.acked.keys() - records.keys())

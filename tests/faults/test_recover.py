@@ -28,7 +28,7 @@ def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
     make_topic(cluster.bootstrap, TOPIC, 1)
     load = produce_and_stop(cluster, TOPIC, 2_000)
     for node in (0, 1):
-        truncate_tail(largest_segment(Path(cluster.node(node)["dir"])))
+        truncate_tail(largest_segment(Path(cluster.node(node)["dir"])), load)
     # The third replica is lost entirely.
     shutil.rmtree(largest_segment(Path(cluster.node(2)["dir"])).parent)
 
