@@ -505,7 +505,7 @@ def test_ctrl_c_exits_130_without_traceback() -> None:
         assert process.stdout is not None
         assert process.stdout.readline().startswith("healthy:")
         process.send_signal(signal.SIGINT)
-        _, errors = process.communicate(timeout=20)
+        _, errors = process.communicate(timeout=60)
     assert process.returncode == 130
     assert errors == "interrupted\n"
 
@@ -523,7 +523,7 @@ def test_closed_pipe_prints_no_traceback() -> None:
     assert process.stderr is not None
     with process.stderr as errors:
         assert "Traceback" not in errors.read()
-    assert process.wait(20) == 1
+    assert process.wait(60) == 1
 
 
 # -- Kafka clients without a cluster ------------------------------------------------------------

@@ -176,7 +176,7 @@ def test_new_leader_reports_end_offsets_of_older_epochs(failover_cluster, make_t
 def test_unreplicated_records_are_not_visible(start_cluster):
     """The high watermark requires a majority, regardless of the producer's acks."""
     # A leader without followers steps down after the election timeout.
-    cluster, topic = start_cluster(3, "headrace.raft_election_timeout_ms=10000"), "t"
+    cluster, topic = start_cluster(3, "headrace.raft_election_timeout_ms=15000"), "t"
     steadyload.make_topic(cluster.bootstrap, topic, 1)
     address = leader_address(cluster.bootstrap, topic)
     followers = [node["pid"] for node in cluster.info["nodes"] if node["kafka"] != address]

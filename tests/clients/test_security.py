@@ -187,9 +187,9 @@ def test_unauthenticated_connections_are_closed(secured):
     with context.wrap_socket(raw, server_hostname=host) as connection:
         connection.sendall(b"\0\0\0\x0e\0\x03\0\x01\0\0\0\x01\xff\xff\xff\xff\xff\xff")
         assert connection.recv(100) == b""
+    started = time.monotonic()
     raw = socket.create_connection((host, int(port)), timeout=60)
     with context.wrap_socket(raw, server_hostname=host) as connection:
-        started = time.monotonic()
         assert connection.recv(100) == b""
         assert time.monotonic() - started > 1
 

@@ -19,7 +19,7 @@ def test_idle_consumers_expire_and_leave_their_group(run, engine, kafka, admin, 
     for module in (consumer, consumers):
         monkeypatch.setattr(module, "time", clock)
     monkeypatch.setattr(consumers, "EXPIRY_INTERVAL_S", 0.01)
-    proxy = Proxy(engine, Peers(engine), None, ProxyListener())
+    proxy = Proxy(engine, Peers(engine), None, ProxyListener(address="127.0.0.1", port=8082))
     credentials = Credentials(kafka.user, None, engine, proxy.credential_checks)
     config = consumer.ConsumerConfig(reset="earliest", timeout_ms=10 * IDLE_S * 1000)
 

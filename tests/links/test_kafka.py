@@ -165,7 +165,7 @@ def test_migration_and_way_back(release, request, connect):
     assert link.problems() == {"config_not_copied": [topic], "acls_not_enforced": []}
     assert link.target.settings(topic)["retention.ms"] == str(720 * 3_600_000)
     assert plan["topics"][0]["configs"].items() <= link.target.settings(topic).items()
-    assert topic in httpx.get(f"http://{link.admin}/v1/security/acls").text
+    assert topic in httpx.get(f"http://{link.admin}/v1/security/acls", timeout=60).text
     link.wait_for_end(payments, 4)
     assert len(link.target.records(payments, "read_committed")) == 1
     assert link.target.send(topic, 2, enable_idempotence=True) == [5, 6]

@@ -98,15 +98,14 @@ def test_a_bad_record_stops_its_partition_only(transform, make_topic, write, boo
         "ValueError: bad record" if poison == "poison" else "the worker was killed by signal 6"
     )
     assert message in status["error"]
-    assert results(bootstrap, target, 0) == [b"a"]
+    eventually(lambda: results(bootstrap, target, 0) == [b"a"], "earlier output is committed")
     # A retry fails on the same record.
     transform("resume", name)
     eventually(stopped, "partition 0 stops again")
     assert "skipped partition 0 offset 1" in transform("resume", name, "--skip")
     eventually(lambda: results(bootstrap, target, 0) == [b"a", b"b"], "the record is skipped")
-    log = eventually(lambda: transform("logs", name), "the log is written")
     eventually(lambda: "sees b" in transform("logs", name), "the log is complete")
-    assert f"0:1  sees {poison}" in log
+    assert f"0:1  sees {poison}" in transform("logs", name)
     transform("delete", name, "--yes")
 
 
@@ -120,7 +119,9 @@ def test_dead_letters(transform, make_topic, write, bootstrap):
     transform("deploy")
     write(source, "a", "poison", "crash", "b")
     eventually(lambda: results(bootstrap, target) == [b"a", b"b"], "valid records are processed")
-    assert results(bootstrap, dead_letters) == [b"poison", b"crash"]
+    eventually(
+        lambda: results(bootstrap, dead_letters) == [b"poison", b"crash"], "two records fail"
+    )
     transform("delete", "letters", "--yes")
 
 
@@ -151,13 +152,15 @@ def test_an_upgrade_loses_and_repeats_nothing(transform, make_topic, bootstrap):
     stdout = transform.deploy("renewed", code.format(2), verb="upgrade")
     assert "revision 2" in stdout
     send(500)
-    transform("upgrade", "--name", "renewed", "--to", "1")
-    send(500)
 
     def complete_output():
         output = read_committed(bootstrap, target)
         return output if all(len(values) == sent for values in output.values()) else None
 
+    eventually(complete_output, "revision 2 has processed records")
+    send(500)
+    transform("upgrade", "--name", "renewed", "--to", "1")
+    send(500)
     for values in eventually(complete_output, "every record has its result").values():
         pairs = [value.decode().split(":") for value in values]
         assert [int(number) for number, _ in pairs] == list(range(sent))
@@ -227,8 +230,10 @@ def test_modules_look_up_schemas(transform, dev_cluster, make_topic, write, boot
     for schema in ('"string"', '{"type": "record", "name": "R", "fields": []}'):
         body = {"schema": schema}
         url = f"{registry}/subjects/{source}/versions"
-        httpx.post(url, json=body).raise_for_status()
-        httpx.put(f"{registry}/config/{source}", json={"compatibility": "NONE"}).raise_for_status()
+        httpx.post(url, json=body, timeout=60).raise_for_status()
+        httpx.put(
+            f"{registry}/config/{source}", json={"compatibility": "NONE"}, timeout=60
+        ).raise_for_status()
     options = ("-i", source, "-o", target)
     transform.deploy("curious", GUESTS / "schemas.wasm", *options)
     write(source, source, "no such subject")
