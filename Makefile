@@ -32,8 +32,8 @@ CARGO_TEST := MAKEFLAGS= RUSTC_WRAPPER="$(CURDIR)/tools/rustc-for-tests" cargo t
 # pybridge has no tests. It selects the features with which the dependencies are already compiled.
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
 # Tests of live clusters mostly wait, so there are more workers than cores.
-WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 2 * cores : 8)))
-PYTEST := $(PY) -m pytest -n $(WORKERS) --dist loadfile
+WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 3 * cores : 12)))
+PYTEST := $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 LOOPBACK_TESTS := tests $(addprefix --ignore tests/,package e2e kube)
 heading = @printf '\n== %s\n' "$(1)"
 

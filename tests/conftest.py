@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import itertools
 import signal
 import time
+import zlib
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -25,6 +27,8 @@ if TYPE_CHECKING:
 
 SERIAL = itertools.count()
 ADMIN_SECONDS = 60
+# Directories with modules that run for about a minute.
+SLOW = {"admin", "cli", "clients", "docs", "faults", "infra", "links", "proxy", "registry"}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -46,6 +50,29 @@ def pytest_configure(config: pytest.Config) -> None:
     config.option.hypothesis_seed = config.option.hypothesis_seed or str(SEED)
     # A shell's background job ignores SIGINT, and child processes would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection() -> Iterator[None]:
+    """Keep the garbage collector from scanning every imported module again and again."""
+    gc.disable()
+    try:
+        return (yield)
+    finally:
+        gc.freeze()
+        gc.enable()
+
+
+@pytest.hookimpl(trylast=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """In a parallel run, mix modules that wait with those that compute, and end with quick ones."""
+
+    def position(item: pytest.Item) -> tuple[bool, int]:
+        module = item.nodeid.partition("::")[0]
+        return item.path.parent.name not in SLOW, zlib.crc32(module.encode())
+
+    if hasattr(config, "workerinput"):
+        items.sort(key=position)
 
 
 def pytest_sessionfinish() -> None:

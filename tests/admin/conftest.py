@@ -23,11 +23,22 @@ def state() -> AdminState:
     return AdminState(FakeEngine(), phase="ready")
 
 
+@pytest.fixture(scope="session")
+def router():
+    """The routes, which have no state and take longer to build than most tests take to run."""
+    return create_app(AdminState(FakeEngine())).router
+
+
 @pytest.fixture
-def send(state: AdminState) -> Send:
+def send(state: AdminState, router) -> Send:
     """Send a request in-process: `send("GET", "/v1/brokers")`."""
+
     # Built on first use, so that a test can change the settings beforehand.
-    app = functools.cache(lambda: create_app(state))
+    @functools.cache
+    def app():
+        application = create_app(state)
+        application.router = router
+        return application
 
     async def request(method: str, path: str, **options: Any) -> httpx.Response:
         transport = httpx.ASGITransport(app(), raise_app_exceptions=False)

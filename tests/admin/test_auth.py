@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import functools
+
 import pytest
 from fakeengine import ACL, FakeEngine
 
@@ -14,6 +16,7 @@ ANN = ("ann", "päss:word")
 OPEN = {"/v1/status/ready", "/v1/status/live", "/v1/status/caught_up"}
 
 
+@functools.cache
 def routes() -> list[tuple[str, str]]:
     paths = create_app(AdminState(FakeEngine())).openapi()["paths"]
     operations = [(method.upper(), path) for path, methods in paths.items() for method in methods]

@@ -14,8 +14,9 @@ import pytest
 import yaml
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
+from devcluster import ROOT
 from freeport import free_port
-from nodeprocess import ROOT, is_healthy
+from nodeprocess import is_healthy
 from records import eventually
 
 LOOPBACK = "::1"

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import asyncio
+import functools
 import warnings
 from dataclasses import dataclass, field
 from typing import Any
@@ -107,7 +109,14 @@ def run(settings: config.Settings, stack: str = "test") -> Recorded:
     return run_program(lambda: compose.machines(settings, stack), stack)
 
 
+@functools.cache
+def event_loop() -> asyncio.AbstractEventLoop:
+    """Return the loop of Pulumi's global state. `asyncio.run` in another test unsets it."""
+    return asyncio.new_event_loop()
+
+
 def run_program(create_exports, stack: str = "test") -> Recorded:
+    asyncio.set_event_loop(event_loop())
     recorded = Recorded()
     pulumi.runtime.set_mocks(_Mocks(), "headrace", stack, monitor=_Monitor(recorded))
 

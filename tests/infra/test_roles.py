@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 import yaml
+from devcluster import headrace
 from freeport import free_port
 
 ROOT = Path(__file__).resolve().parents[2]
@@ -202,12 +203,7 @@ def rendered(tmp_path: Path, **variables: Any) -> dict[str, Any]:
     ]
     code, text = play(tmp_path, document)
     assert code == 0, text
-    process = subprocess.run(
-        [sys.executable, "-m", "headrace", "config", "lint", "--config", str(target)],
-        check=False, capture_output=True, text=True, timeout=120,
-        env={**os.environ, "PYTHONPATH": str(ROOT / "broker")},
-    )  # fmt: skip
-    assert process.returncode == 0, process.stderr
+    headrace("config", "lint", "--config", str(target))
     return load(target)
 
 
