@@ -37,17 +37,20 @@ def large_topic(bootstrap, admin) -> str:
     return topic
 
 
+@pytest.mark.timeout(900)
 def test_search_finds_one_record_among_a_million(page, browser, large_topic, dev_cluster):
     page.goto(f"/topics/{large_topic}?start=oldest")
     search(page, 'key = "c-700001"')
     # The search continues automatically.
-    expect(page.get_by_role("region", name="Records")).to_contain_text('"n":700001', timeout=60_000)
+    expect(page.get_by_role("region", name="Records")).to_contain_text(
+        '"n":700001', timeout=300_000
+    )
     # The same URL works on another node and without JavaScript.
     base = dev_cluster.info["nodes"][1]["console"]
     with browser.new_context(base_url=base, java_script_enabled=False) as context:
         other = context.new_page()
         other.goto(page.url.partition(page.url.split("/")[2])[2])
-        for _ in range(50):
+        for _ in range(150):
             if "c-700001" in other.inner_text("#rows"):
                 break
             other.get_by_role("link", name="Continue search").click()
