@@ -7,6 +7,7 @@ import itertools
 import signal
 import time
 import zlib
+from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -63,6 +64,12 @@ def pytest_collection() -> Iterator[None]:
         gc.enable()
 
 
+def pytest_itemcollected(item: pytest.Item) -> None:
+    # Schemathesis gives all operations of a test one ID, and xdist would run only the first.
+    if label := getattr(item, "operation_label", None):
+        item._id = item.id.with_params(label)
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """In a parallel run, mix modules that wait with those that compute, and end with quick ones."""
@@ -71,6 +78,8 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
         module = item.nodeid.partition("::")[0]
         return item.path.parent.name not in SLOW, zlib.crc32(module.encode())
 
+    repeated = [name for name, count in Counter(item.nodeid for item in items).items() if count > 1]
+    assert not repeated, "xdist runs only one test of each ID"
     if hasattr(config, "workerinput"):
         items.sort(key=position)
 
