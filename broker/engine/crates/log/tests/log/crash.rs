@@ -3,14 +3,10 @@
 //! Synced rounds must survive, and a prefix of later writes may. After a process crash, all writes
 //! must survive if `Store::survives_restart` was true.
 
-#[path = "../../sim/tests/common/seeds.rs"]
-mod common;
-
 use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use common::seeds;
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::Random;
 use headrace_log::{
@@ -20,6 +16,8 @@ use headrace_log::{
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, Record, RecordIter};
 use uuid::Uuid;
+
+use crate::seeds::seeds;
 
 const LOGS: u64 = 3;
 

@@ -3,15 +3,13 @@
 //! After an intended change, run `HEADRACE_RECORD=1 cargo test -p headrace-groups` to update the
 //! files, and review the diff. `script/mod.rs` documents the syntax.
 
-mod script;
-
 use std::fs;
 use std::path::PathBuf;
 
-use script::Script;
+use crate::script::Script;
 
 fn scenario_dir() -> PathBuf {
-    PathBuf::from("tests/scenarios")
+    PathBuf::from("tests/groups/scenarios")
 }
 
 /// Runs a scenario and returns its text with the actual effects.

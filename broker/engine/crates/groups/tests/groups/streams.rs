@@ -1,14 +1,8 @@
 //! Streams groups (KIP-1071): topology validation and random schedules with failures. A task never
 //! has two active owners, and eventually has exactly one.
 
-#[path = "../../sim/tests/common/seeds.rs"]
-mod common;
-mod harness;
-
 use std::collections::BTreeSet;
 
-use common::seeds;
-use harness::{Harness, Rng};
 use headrace_groups::{Config, Request, Response, WriteError};
 use headrace_wire::messages::create_topics::CreatableTopic;
 use headrace_wire::messages::streams_group_describe::DescribedGroup;
@@ -22,6 +16,9 @@ use headrace_wire::messages::{
     StreamsGroupHeartbeatResponse,
 };
 use headrace_wire::{ErrorCode, Str};
+
+use crate::harness::{Harness, Rng};
+use crate::seeds::seeds;
 
 const GROUP: &str = "app";
 const STEP_MS: i64 = 5_000;
@@ -48,7 +45,7 @@ fn word_count() -> Topology {
 }
 
 impl Harness {
-    fn heartbeat(
+    fn streams_heartbeat(
         &mut self,
         request: StreamsGroupHeartbeatRequest,
     ) -> (StreamsGroupHeartbeatResponse, Vec<CreatableTopic>) {
@@ -58,7 +55,7 @@ impl Harness {
         }
     }
 
-    fn describe(&mut self) -> DescribedGroup {
+    fn streams_describe(&mut self) -> DescribedGroup {
         match self.send(0, Request::DescribeStreams(GROUP.to_owned())) {
             Response::DescribeStreams(group) => *group,
             other => panic!("unexpected response: {other:?}"),
@@ -119,7 +116,7 @@ impl Client {
 
     /// Sends a heartbeat and applies the new assignment immediately.
     fn heartbeat(&mut self, harness: &mut Harness) -> (i16, Vec<CreatableTopic>) {
-        let (response, to_create) = harness.heartbeat(self.request());
+        let (response, to_create) = harness.streams_heartbeat(self.request());
         match ErrorCode::try_from(response.error_code).expect("a known code") {
             ErrorCode::None => {
                 self.epoch = response.member_epoch;
@@ -141,7 +138,7 @@ impl Client {
     /// Leaves, temporarily if the member is static, and prepares to join under a new member ID.
     fn restart(&mut self, harness: &mut Harness, id: &str, process: &str) {
         self.epoch = if self.instance.is_some() { -2 } else { -1 };
-        harness.heartbeat(self.request());
+        harness.streams_heartbeat(self.request());
         (self.id, self.process) = (id.to_owned(), process.to_owned());
         self.reset();
     }
@@ -165,7 +162,7 @@ fn assert_converges(harness: &mut Harness, clients: &mut [Client]) {
     let active: Vec<_> = clients.iter().flat_map(|client| client.active.clone()).collect();
     assert_eq!(active.len(), 8, "each task has one owner: {clients:?}");
     assert_eq!(active.into_iter().collect::<TaskSet>(), all_tasks());
-    assert_eq!(&*harness.describe().group_state, "Stable");
+    assert_eq!(&*harness.streams_describe().group_state, "Stable");
 }
 
 #[test]
@@ -174,7 +171,7 @@ fn assignment_waits_for_topics() {
     let mut client = Client::new("m", "p");
     assert_eq!(client.heartbeat(&mut harness), (0, Vec::new()));
     assert_eq!((client.epoch, &client.statuses[..]), (2, &[1][..]), "source topic is missing");
-    assert_eq!(&*harness.describe().group_state, "NotReady");
+    assert_eq!(&*harness.streams_describe().group_state, "NotReady");
     harness.cluster.create("lines", 4);
     harness.topics_changed();
     let (code, to_create) = client.heartbeat(&mut harness);
@@ -191,7 +188,7 @@ fn assignment_waits_for_topics() {
     harness.topics_changed();
     client.heartbeat(&mut harness);
     assert_eq!((&client.statuses[..], &client.active), (&[][..], &all_tasks()));
-    let described = harness.describe();
+    let described = harness.streams_describe();
     assert_eq!(&*described.group_state, "Stable");
     let subtopologies = described.topology.and_then(|topology| topology.subtopologies);
     let changelog = &subtopologies.expect("subtopologies")[1].state_changelog_topics[0];
@@ -210,7 +207,7 @@ fn copartitioned_topics_need_equal_partition_counts() {
         ..Default::default()
     };
     request.topology = Some(Topology { epoch: 0, subtopologies: vec![join] });
-    let (response, _) = harness.heartbeat(request);
+    let (response, _) = harness.streams_heartbeat(request);
     assert_eq!(response.status.expect("status")[0].status_code, 2);
 }
 
@@ -231,7 +228,7 @@ fn fixed_repartition_size_must_match_source() {
         ..Default::default()
     };
     request.topology = Some(Topology { epoch: 0, subtopologies: vec![join] });
-    let (response, _) = harness.heartbeat(request);
+    let (response, _) = harness.streams_heartbeat(request);
     let status = &response.status.expect("status")[0];
     let message = "Number of partitions [2] of repartition topic [b] doesn't match number of \
                partitions [4] of the source topic.";
@@ -258,7 +255,7 @@ fn cyclic_repartition_topics_use_source_size() {
         ..Default::default()
     };
     request.topology = Some(Topology { epoch: 0, subtopologies: vec![left, right] });
-    let (response, to_create) = harness.heartbeat(request);
+    let (response, to_create) = harness.streams_heartbeat(request);
     assert_eq!(response.error_code, 0);
     let requested: Vec<_> =
         to_create.iter().map(|topic| (&*topic.name, topic.num_partitions)).collect();
@@ -276,9 +273,9 @@ fn unresolvable_cycle_is_rejected() {
         ..Default::default()
     };
     request.topology = Some(Topology { epoch: 0, subtopologies: vec![cycle] });
-    let (response, _) = harness.heartbeat(request);
+    let (response, _) = harness.streams_heartbeat(request);
     assert_eq!(response.error_code, ErrorCode::StreamsInvalidTopology.code());
-    assert_eq!(harness.describe().error_code, ErrorCode::GroupIdNotFound.code());
+    assert_eq!(harness.streams_describe().error_code, ErrorCode::GroupIdNotFound.code());
 }
 
 fn ready() -> Harness {
@@ -326,11 +323,11 @@ fn invalid_heartbeats_are_rejected() {
     for (index, (change, code)) in cases.into_iter().enumerate() {
         let mut request = client.request();
         change(&mut request);
-        assert_eq!(harness.heartbeat(request).0.error_code, code.code(), "case {index}");
+        assert_eq!(harness.streams_heartbeat(request).0.error_code, code.code(), "case {index}");
     }
     let mut other = Client::new("n", "p").request();
     other.topology.as_mut().expect("set").subtopologies[0].source_topics = vec!["words".into()];
-    assert_eq!(harness.heartbeat(other).0.error_code, ErrorCode::InvalidRequest.code());
+    assert_eq!(harness.streams_heartbeat(other).0.error_code, ErrorCode::InvalidRequest.code());
     assert_eq!(client.heartbeat(&mut harness).0, 0, "rejected requests have no effect");
 }
 
@@ -340,7 +337,7 @@ fn full_group_rejects_new_members() {
     let mut harness = Harness::new(config, &[("lines", 4), ("words", 4), ("counts", 4)]);
     let [mut late, mut clients @ ..] = ["late", "a", "b"].map(|id| Client::new(id, "p"));
     clients.iter_mut().for_each(|client| assert_eq!(client.heartbeat(&mut harness).0, 0));
-    let rejected = harness.heartbeat(late.request()).0;
+    let rejected = harness.streams_heartbeat(late.request()).0;
     assert_eq!(rejected.error_code, ErrorCode::GroupMaxSizeReached.code());
     assert!(rejected.error_message.is_some_and(|message| message.contains("2 members")));
     harness.fail_over();
@@ -348,7 +345,7 @@ fn full_group_rejects_new_members() {
     clients[0].reset();
     assert_eq!(clients[0].heartbeat(&mut harness).0, 0, "an existing member can rejoin");
     clients[1].epoch = -1;
-    assert_eq!(harness.heartbeat(clients[1].request()).0.error_code, 0, "leave succeeds");
+    assert_eq!(harness.streams_heartbeat(clients[1].request()).0.error_code, 0, "leave succeeds");
     assert_eq!(late.heartbeat(&mut harness).0, 0);
 }
 
@@ -391,7 +388,7 @@ fn non_empty_group_rejects_other_protocols() {
     assert_eq!((listed.len(), &*listed[0].group_state), (1, "Stable"));
 
     client.epoch = -1;
-    let (left, _) = harness.heartbeat(StreamsGroupHeartbeatRequest {
+    let (left, _) = harness.streams_heartbeat(StreamsGroupHeartbeatRequest {
         active_tasks: None,
         standby_tasks: None,
         warmup_tasks: None,
@@ -406,7 +403,7 @@ fn non_empty_group_rejects_other_protocols() {
         ErrorCode::MemberIdRequired.code(),
         "an empty group can be converted"
     );
-    assert_eq!(harness.describe().error_code, ErrorCode::GroupIdNotFound.code());
+    assert_eq!(harness.streams_describe().error_code, ErrorCode::GroupIdNotFound.code());
 }
 
 #[test]
@@ -416,7 +413,7 @@ fn shutdown_status_lasts_until_group_is_empty() {
     clients.iter_mut().for_each(|client| assert_eq!(client.heartbeat(&mut harness).0, 0));
     let request =
         StreamsGroupHeartbeatRequest { shutdown_application: true, ..clients[0].request() };
-    harness.heartbeat(request);
+    harness.streams_heartbeat(request);
     clients[1].heartbeat(&mut harness);
     assert_eq!(clients[1].statuses, [4]);
     harness.sleep(60_000);
@@ -431,14 +428,14 @@ fn static_member_keeps_its_tasks_until_its_session_expires() {
     let fixed = Client { instance: Some("i".into()), ..Client::new("a", "p") };
     let mut clients = [fixed, Client::new("b", "q")];
     assert_converges(&mut harness, &mut clients);
-    let (tasks, epoch) = (clients[0].active.clone(), harness.describe().group_epoch);
+    let (tasks, epoch) = (clients[0].active.clone(), harness.streams_describe().group_epoch);
     let mut twin = Client { instance: Some("i".into()), ..Client::new("twin", "p") };
     assert_eq!(twin.heartbeat(&mut harness).0, ErrorCode::UnreleasedInstanceId.code());
     let mut predecessor = clients[0].clone();
     clients[0].restart(&mut harness, "a2", "p");
     harness.fail_over();
     clients.iter_mut().rev().for_each(|client| assert_eq!(client.heartbeat(&mut harness).0, 0));
-    assert_eq!((&clients[0].active, harness.describe().group_epoch), (&tasks, epoch));
+    assert_eq!((&clients[0].active, harness.streams_describe().group_epoch), (&tasks, epoch));
     assert_eq!(predecessor.heartbeat(&mut harness).0, ErrorCode::FencedInstanceId.code());
     clients[0].restart(&mut harness, "a3", "p");
     assert_converges(&mut harness, &mut clients[1..]);
@@ -479,7 +476,10 @@ fn description_is_requested_until_stored_and_again_after_a_failover() {
     assert_eq!(push(&mut harness, 2), 0);
     harness.sleep(30_000);
     assert!(!is_requested(&mut harness));
-    assert_eq!(harness.describe().topology_description.expect("stored").subtopologies.len(), 2);
+    assert_eq!(
+        harness.streams_describe().topology_description.expect("stored").subtopologies.len(),
+        2
+    );
     harness.fail_over();
     assert!(is_requested(&mut harness));
     assert_eq!(push(&mut harness, 2_000), ErrorCode::StreamsTopologyDescriptionUpdateFailed.code());
@@ -518,7 +518,7 @@ fn random_schedules_preserve_invariants() {
                         member_epoch: -1,
                         ..Default::default()
                     };
-                    harness.heartbeat(request);
+                    harness.streams_heartbeat(request);
                 }
                 2 => harness.fail_over(),
                 5 if !clients.is_empty() && harness.outcome.is_ok() => {
@@ -556,8 +556,8 @@ fn random_schedules_preserve_invariants() {
                 same_process.flat_map(|m| m.active.iter().chain(&m.standby)).cloned().collect();
             assert_eq!(task_count, distinct.len(), "duplicate task in a process: {clients:?}");
         }
-        let before = harness.describe();
+        let before = harness.streams_describe();
         harness.fail_over();
-        assert_eq!(harness.describe(), before, "state lost in failover");
+        assert_eq!(harness.streams_describe(), before, "state lost in failover");
     }
 }

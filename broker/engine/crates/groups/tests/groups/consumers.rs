@@ -4,15 +4,9 @@
 //! Checks that no partition has two owners, epochs never decrease, responses match the log, and
 //! every subscribed partition is eventually assigned to a subscriber.
 
-#[path = "../../sim/tests/common/seeds.rs"]
-mod common;
-mod harness;
-
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use common::seeds;
-use harness::{Harness, Rng};
 use headrace_groups::{Config, Request, Response, TopicFilter, WriteError};
 use headrace_wire::messages::consumer_group_describe::DescribedGroup;
 use headrace_wire::messages::consumer_group_heartbeat::{
@@ -21,6 +15,9 @@ use headrace_wire::messages::consumer_group_heartbeat::{
 use headrace_wire::messages::{ConsumerGroupHeartbeatRequest, ConsumerGroupHeartbeatResponse};
 use headrace_wire::ErrorCode;
 use uuid::Uuid;
+
+use crate::harness::{Harness, Rng};
+use crate::seeds::seeds;
 
 const GROUP: &str = "g";
 const TOPICS: [&str; 4] = ["apples", "apricots", "beans", "beets"];

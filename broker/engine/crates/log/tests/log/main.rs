@@ -1,0 +1,8 @@
+//! Integration tests of the store.
+
+mod clean;
+mod crash;
+mod damage;
+mod reads;
+#[path = "../../../sim/tests/common/seeds.rs"]
+mod seeds;
