@@ -14,6 +14,7 @@ ALLOWED_DEPENDENCIES = {
     "env": set(),
     "wire": set(),
     "history": set(),
+    "sim-runtime": {"env"},
     "tls": {"env"},
     "log": {"env", "wire"},
     "raft": {"log", "wire"},
@@ -38,7 +39,7 @@ ALLOWED_DEPENDENCIES = {
         "wire",
     },
     "sim": {"cluster", "env", "log", "raft", "wire"},
-    "sim-nodes": {"cluster", "env", "history", "server", "wire"},
+    "sim-nodes": {"cluster", "env", "history", "server", "sim-runtime", "wire"},
     "fuzz": {"cluster", "env", "log", "raft", "server", "wire"},
     "pybridge": {
         "access",
@@ -87,6 +88,12 @@ def test_crates_depend_only_on_lower_layers(crate):
         if name.startswith("headrace-")
     }
     assert uses <= ALLOWED_DEPENDENCIES[crate]
+
+
+def test_crates_have_at_most_one_integration_test_program():
+    """Each program is compiled and linked separately. Add a module to tests/NAME/main.rs."""
+    for tests in CRATES.glob("*/tests"):
+        assert len([*tests.glob("*.rs"), *tests.glob("*/main.rs")]) == 1, tests
 
 
 def test_only_the_bridge_depends_on_pyo3():

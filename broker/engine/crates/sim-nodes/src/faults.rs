@@ -3,10 +3,10 @@
 use std::sync::atomic::Ordering;
 
 use headrace_env::Clock;
+use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sample};
 
 use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES};
-use crate::network::{Host, RequestStalls, SimNetwork};
-use crate::system::{between, now_ms, one_in, pick, random, sample};
 
 const HOUR_MS: i64 = 3_600_000;
 

@@ -9,12 +9,11 @@ use headrace_cluster::{ControllerCommand, HostPort, Listener, Node, NodeConfig};
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, Env, Random, Threads};
 use headrace_server::{ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
+use headrace_sim_runtime::network::{ip, Host, SimNetwork};
+use headrace_sim_runtime::process::Process;
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_between};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
-
-use crate::network::{ip, Host, SimNetwork};
-use crate::process::Process;
-use crate::system::{between, now_ms, one_in, pick, random, sleep_between};
 
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;

@@ -4,28 +4,22 @@ mod clients;
 mod faults;
 mod machine;
 mod migration;
-mod network;
-mod process;
 mod recorder;
-mod system;
 mod world;
 
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use headrace_history::{check, summarize, Anomaly, Outcome};
+use headrace_sim_runtime::system;
 use tracing::{Event, Subscriber};
 use tracing_subscriber::filter::filter_fn;
-use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::layer::{Context, SubscriberExt};
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::{fmt, EnvFilter, Layer};
+use tracing_subscriber::Layer;
 
 use recorder::Recorder;
 use world::World;
-
-/// Ends a run in which a task spins or blocks, since simulated time then stands still.
-const REAL_TIME_LIMIT_S: u32 = 600;
 
 /// Whether a link has warned that it may have missed tombstones.
 static MISSED_TOMBSTONES: AtomicBool = AtomicBool::new(false);
@@ -37,11 +31,8 @@ fn main() -> ExitCode {
         eprintln!("usage: [RUST_LOG=info] sim-nodes [link] SEED [HISTORY_FILE]");
         return ExitCode::from(2);
     };
-    system::seed(seed);
-    // SAFETY: `alarm` has no preconditions.
-    unsafe { libc::alarm(REAL_TIME_LIMIT_S) };
-    fail_on_panic();
-    log_with_simulated_time();
+    system::start(seed);
+    start_logging();
 
     let recorder = Recorder::default();
     let outcome = if has_link {
@@ -75,27 +66,13 @@ fn main() -> ExitCode {
     ExitCode::from(u8::from(outcome.is_err() || !violations.is_empty()))
 }
 
-/// A node survives most panics, but in a simulation each of them is a bug.
-fn fail_on_panic() {
-    let report = std::panic::take_hook();
-    std::panic::set_hook(Box::new(move |panic| {
-        report(panic);
-        eprintln!("the panic happened at {} ms", system::now_ms());
-        std::process::exit(1);
-    }));
-}
-
-fn log_with_simulated_time() {
-    let timer: fn(&mut Writer<'_>) -> std::fmt::Result =
-        |out| write!(out, "{:6}", system::now_ms());
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new("off"));
-    let log = fmt::layer().with_timer(timer).with_target(false).with_writer(std::io::stderr);
+fn start_logging() {
     let is_tombstone_warning = filter_fn(|metadata| {
         metadata.target() == "headrace_links::mirror"
             && metadata.fields().field("delete_retention_ms").is_some()
     });
     tracing_subscriber::registry()
-        .with(log.with_filter(filter))
+        .with(system::log_layer())
         .with(TombstoneWarnings.with_filter(is_tombstone_warning))
         .init();
 }

@@ -11,13 +11,13 @@ use headrace_cluster::controller::links::{
     LinkMode, LinkSecurity, LinkSettings, Mirror, MirrorState, Transition,
 };
 use headrace_cluster::{ControllerCommand, Node};
+use headrace_sim_runtime::network::{ip, Host};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random};
 use uuid::Uuid;
 
 use crate::clients::{self, TABLE, TOPICS};
 use crate::faults::Faults;
 use crate::machine::{Machine, KAFKA_PORT};
-use crate::network::{ip, Host};
-use crate::system::{between, now_ms, one_in, pick, random};
 use crate::world::{World, FAULT_PHASE_MS};
 
 pub const SOURCE: Range<Host> = 0..3;

@@ -3,8 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use headrace_history::{Action, Operation, Outcome, Time};
-
-use crate::system::now_ms;
+use headrace_sim_runtime::system::now_ms;
 
 #[derive(Default)]
 struct State {

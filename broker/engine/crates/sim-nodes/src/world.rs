@@ -5,15 +5,15 @@ use std::ops::Range;
 
 use headrace_cluster::image::Partition;
 use headrace_cluster::Node;
+use headrace_sim_runtime::network::{Host, SimNetwork};
+use headrace_sim_runtime::process::Process;
+use headrace_sim_runtime::system::{advance_ms, now_ms, one_in, pick};
 use tokio::task::JoinHandle;
 
 use crate::clients::{self, Client};
 use crate::faults::Faults;
 use crate::machine::Machine;
-use crate::network::{Host, SimNetwork};
-use crate::process::Process;
 use crate::recorder::Recorder;
-use crate::system::{advance_ms, now_ms, one_in, pick};
 
 pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.

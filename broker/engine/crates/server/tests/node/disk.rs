@@ -10,7 +10,8 @@ use headrace_wire::messages::{DescribeLogDirsRequest, FetchRequest, ListOffsetsR
 use headrace_wire::Str;
 
 use crate::harness::{
-    batch_at, fetch_request, fetched, values, Client, TestBroker, TAIL_CACHE_BYTES, TIMEOUT,
+    batch_at, fetch_request, fetched, values, Client, Machine, TestBroker, TAIL_CACHE_BYTES,
+    TIMEOUT,
 };
 
 const TOPIC: &str = "history";
@@ -67,12 +68,13 @@ async fn leader<'w>(brokers: &'w [&'w TestBroker; 2]) -> &'w TestBroker {
     }
 }
 
-/// With a single worker thread, any blocking call would stall every client.
+/// Runs on real threads. With a single worker thread, any blocking call would stall every client.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn hung_reads_do_not_block_appends_or_heartbeats() {
     let disk = SimDisk::new();
     let env = Env { disk: Arc::new(disk.clone()), ..headrace_env::real() };
-    let (first, second) = TestBroker::start_pair_in(&env).await;
+    let machines = ["/first", "/second"].map(|dir| Machine::real(env.clone(), dir));
+    let (first, second) = TestBroker::start_pair_on(machines).await;
     let configs = [("retention.ms", "-1"), ("message.timestamp.before.max.ms", "9000000000000")];
     first.client().await.create_replicated(TOPIC, 1, 2, &configs).await;
     let brokers = [&first, &second];

@@ -1,10 +1,11 @@
 //! A group ID belongs to one type of group, however its first requests interleave.
 
+use headrace_server::ServerConfig;
 use headrace_wire::messages::*;
 use headrace_wire::{ErrorCode, Str};
 
 use crate::groups::find_coordinator;
-use crate::harness::{Client, TestBroker, TIMEOUT};
+use crate::harness::{Client, Machine, TestBroker, TIMEOUT};
 
 #[derive(Clone, Copy, Debug)]
 enum Creator {
@@ -78,9 +79,12 @@ async fn create(client: &mut Client, creator: Creator, group: &str) -> bool {
     }
 }
 
+/// Runs on real threads, because a simulation never preempts a task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exactly_one_of_two_concurrent_creators_wins() {
-    let broker = TestBroker::start().await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let machine = Machine::real(headrace_env::real(), &dir);
+    let broker = TestBroker::start_on(machine, ServerConfig::default()).await;
     let (mut first, mut second) = (broker.client().await, broker.client().await);
     first.create_topic("t", 1, &[]).await;
     find_coordinator(&mut first, "any").await;

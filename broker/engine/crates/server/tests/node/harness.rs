@@ -1,13 +1,18 @@
-//! Test nodes in temporary directories, and a minimal Kafka client.
+//! Test nodes and a minimal Kafka client.
 
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::{HostPort, Listener, Node, NodeConfig};
-use headrace_env::Env;
+use headrace_env::{Env, OnClose, Socket};
 use headrace_server::{ListenerConfig, Server, ServerConfig};
+use headrace_sim_runtime::network::ip;
+use headrace_sim_runtime::process::Process;
+use headrace_sim_runtime::scenario::{self, new_host, start_process};
 use headrace_wire::messages::{
     create_topics, fetch, produce, CreateTopicsRequest, FetchRequest, FetchResponse,
     ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
@@ -15,30 +20,51 @@ use headrace_wire::messages::{
 use headrace_wire::records::{read_all, BatchBuilder, Record};
 use headrace_wire::{api, Message, Reader, Records, Request, Str, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
 use tokio::runtime::Handle;
 
 use crate::ports::free_port;
-use crate::proxy::Network;
 
-/// Generous enough for a heavily loaded machine.
+/// Generous enough for real nodes on a heavily loaded machine.
 pub const TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Older records are read from disk.
 pub const TAIL_CACHE_BYTES: usize = 64 << 10;
 
-/// A running node. Its data directory is deleted on drop.
+/// Where a node runs.
+pub struct Machine {
+    env: Env,
+    rpc: HostPort,
+    kafka_port: u16,
+    data_dir: PathBuf,
+}
+
+impl Machine {
+    fn simulated() -> Machine {
+        let host = new_host();
+        Machine {
+            env: scenario::env(host),
+            rpc: HostPort { host: ip(host).to_string(), port: 33145 },
+            kafka_port: 9092,
+            data_dir: format!("/node-{host}").into(),
+        }
+    }
+
+    /// The machine that runs the test, for tests that need real threads.
+    pub fn real(env: Env, data_dir: impl AsRef<Path>) -> Machine {
+        let rpc = HostPort { host: "127.0.0.1".to_owned(), port: free_port() };
+        Machine { env, rpc, kafka_port: free_port(), data_dir: data_dir.as_ref().into() }
+    }
+}
+
+/// A running node.
 pub struct TestBroker {
     pub node: Node,
     pub server: Server,
     pub address: SocketAddr,
     configs: (NodeConfig, ServerConfig),
     env: Env,
-    dir: tempfile::TempDir,
-}
-
-fn local(port: u16) -> HostPort {
-    HostPort { host: "127.0.0.1".to_owned(), port }
+    /// `None` on a real machine.
+    _process: Option<Rc<Process>>,
 }
 
 impl TestBroker {
@@ -48,111 +74,85 @@ impl TestBroker {
 
     /// Adds the listeners in `config` to the default one, advertised as `outside.example:19092`.
     pub async fn start_with(config: ServerConfig) -> TestBroker {
-        let seeds = [local(free_port())];
-        Self::start_at(0, &seeds, &seeds[0], config, headrace_env::real()).await
+        Self::start_on(Machine::simulated(), config).await
+    }
+
+    pub async fn start_on(machine: Machine, config: ServerConfig) -> TestBroker {
+        let seeds = [machine.rpc.clone()];
+        Self::start_seed(machine, &seeds, config).await
     }
 
     /// Starts two nodes of one cluster.
     pub async fn start_pair() -> (TestBroker, TestBroker) {
-        Self::start_pair_in(&headrace_env::real()).await
+        Self::start_pair_on([Machine::simulated(), Machine::simulated()]).await
     }
 
-    /// Starts two nodes of one cluster, with a disk of the test's choice.
-    pub async fn start_pair_in(env: &Env) -> (TestBroker, TestBroker) {
-        let seeds = [local(free_port()), local(free_port())];
-        let node = |index: usize| {
-            Self::start_at(index, &seeds, &seeds[index], ServerConfig::default(), env.clone())
-        };
-        tokio::join!(node(0), node(1))
+    pub async fn start_pair_on(machines: [Machine; 2]) -> (TestBroker, TestBroker) {
+        let seeds = machines.each_ref().map(|machine| machine.rpc.clone());
+        let [a, b] = machines.map(|m| Self::start_seed(m, &seeds, ServerConfig::default()));
+        tokio::join!(a, b)
     }
 
-    /// Starts three nodes of one cluster that reach each other through `network`.
-    pub async fn start_three(network: &Network) -> [TestBroker; 3] {
-        let listening = [(); 3].map(|()| local(free_port()));
-        let mut seeds = Vec::new();
-        for (id, address) in (0..).zip(&listening) {
-            seeds.push(network.add_proxy(id, address).await);
-        }
-        let node = |index: usize| {
-            Self::start_at(
-                index,
-                &seeds,
-                &listening[index],
-                ServerConfig::default(),
-                headrace_env::real(),
-            )
-        };
-        tokio::join!(node(0), node(1), node(2)).into()
+    /// Starts three nodes of one cluster, on the hosts 0, 1 and 2.
+    pub async fn start_three() -> [TestBroker; 3] {
+        let machines = [(); 3].map(|()| Machine::simulated());
+        let seeds = machines.each_ref().map(|machine| machine.rpc.clone());
+        let [a, b, c] = machines.map(|m| Self::start_seed(m, &seeds, ServerConfig::default()));
+        tokio::join!(a, b, c).into()
     }
 
-    /// Starts the node at `index` in the seed list.
-    async fn start_at(
-        index: usize,
-        seeds: &[HostPort],
-        rpc_listen: &HostPort,
-        config: ServerConfig,
-        env: Env,
-    ) -> TestBroker {
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let kafka = free_port();
-        let name = "internal".to_owned();
-        let host = "127.0.0.1".to_owned();
-        let inside = Listener { name: name.clone(), host: host.clone(), port: kafka };
+    async fn start_seed(machine: Machine, seeds: &[HostPort], config: ServerConfig) -> TestBroker {
+        let Machine { env, rpc, kafka_port, data_dir } = machine;
+        let (name, host) = ("internal".to_owned(), rpc.host.clone());
+        let inside = Listener { name: name.clone(), host: host.clone(), port: kafka_port };
         let others = config.listeners.iter().map(|other| Listener {
             name: other.name.clone(),
             host: "outside.example".to_owned(),
             port: 19_092,
         });
         let node_config = NodeConfig {
-            data_dir: dir.path().to_owned(),
-            rpc_listen: rpc_listen.clone(),
-            rpc_advertised: seeds[index].clone(),
+            data_dir,
+            rpc_listen: rpc.clone(),
+            rpc_advertised: rpc,
             kafka_advertised: [inside].into_iter().chain(others).collect(),
             seeds: seeds.to_vec(),
             shards: 1,
-            // Longer timeouts prevent spurious elections on a busy machine.
+            // A pair may run on real threads, where a busy machine must not cause an election.
             election_timeout_ms: match seeds.len() {
                 1 => 200,
                 2 => 3_000,
                 _ => 900,
             },
             heartbeat_ms: 30,
-            journal_bytes: 8 << 20,
+            journal_bytes: 1 << 20,
             tail_cache_bytes: TAIL_CACHE_BYTES,
             ..NodeConfig::default()
         };
-        let mut listeners = vec![ListenerConfig::plaintext(name, host, kafka)];
+        let mut listeners = vec![ListenerConfig::plaintext(name, host, kafka_port)];
         listeners.extend(config.listeners);
-        Self::launch((node_config, ServerConfig { listeners, ..config }), env, dir).await
+        Self::launch((node_config, ServerConfig { listeners, ..config }), env).await
     }
 
-    async fn launch(
-        configs: (NodeConfig, ServerConfig),
-        env: Env,
-        dir: tempfile::TempDir,
-    ) -> TestBroker {
-        let node = Node::start(configs.0.clone(), env.clone()).expect("the node starts");
+    async fn launch(configs: (NodeConfig, ServerConfig), env: Env) -> TestBroker {
+        let process = env.threads.is_simulated().then(start_process);
+        let runtime = process.as_ref().map_or_else(Handle::current, |p| p.handle().clone());
+        let node = {
+            let _context = runtime.enter();
+            Node::start(configs.0.clone(), env.clone()).expect("the node starts")
+        };
         node.wait_ready(TIMEOUT).await.expect("a cluster");
-        let server = Server::start(configs.1.clone(), node.clone(), env.clone(), Handle::current())
+        let _context = runtime.enter();
+        let server = Server::start(configs.1.clone(), node.clone(), env.clone(), runtime.clone())
             .expect("a free port");
         let address = server.addresses()[0].1;
-        TestBroker { node, server, address, configs, env, dir }
+        TestBroker { node, server, address, configs, env, _process: process }
     }
 
-    /// Restarts the node from its data directory.
+    /// Restarts a simulated node from its data directory.
     pub async fn restart(self) -> TestBroker {
-        self.server.shutdown().await;
-        self.node.shutdown().await;
-        // The listeners close on other threads.
-        let closed = async {
-            for address in [self.node.rpc_address(), self.address] {
-                while std::net::TcpListener::bind(address).is_err() {
-                    tokio::time::sleep(Duration::from_millis(5)).await;
-                }
-            }
-        };
-        tokio::time::timeout(TIMEOUT, closed).await.expect("the ports are free");
-        Self::launch(self.configs, self.env, self.dir).await
+        let (configs, env) = (self.configs.clone(), self.env.clone());
+        self.stop().await;
+        Self::launch(configs, env).await
     }
 
     pub async fn client(&self) -> Client {
@@ -160,16 +160,9 @@ impl TestBroker {
     }
 
     pub async fn client_at(&self, address: SocketAddr) -> Client {
-        // The listener opens shortly after the node is ready.
-        let connect = async {
-            loop {
-                match TcpStream::connect(address).await {
-                    Ok(stream) => return Client { stream },
-                    Err(_) => tokio::time::sleep(Duration::from_millis(5)).await,
-                }
-            }
-        };
-        tokio::time::timeout(TIMEOUT, connect).await.expect("listening")
+        let host = address.ip().to_string();
+        let stream = self.env.network.connect(&host, address.port(), OnClose::Deliver).await;
+        Client { stream: stream.expect("listening") }
     }
 
     pub async fn stop(self) {
@@ -181,7 +174,7 @@ impl TestBroker {
 static NEXT_CORRELATION_ID: AtomicI32 = AtomicI32::new(1);
 
 pub struct Client {
-    pub stream: TcpStream,
+    pub stream: Socket,
 }
 
 impl Client {

@@ -2,12 +2,13 @@
 
 use std::time::Duration;
 
+use bytes::{Buf, Bytes};
+use headrace_sim_runtime::scenario::{network, simulate};
 use headrace_wire::messages::*;
 use headrace_wire::{ApiKey, ErrorCode, Request, Str};
 
 use crate::groups::find_coordinator;
 use crate::harness::{fetch_request, fetched, produce_request, produced, TestBroker, TIMEOUT};
-use crate::proxy::Network;
 use crate::transactions::batch_of;
 
 const ID: Str = Str::from_static("id");
@@ -107,39 +108,57 @@ async fn assert_open_everywhere(nodes: &[TestBroker]) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_repeated_marker_does_not_end_the_next_transaction() {
-    let network = Network::default();
-    let nodes = TestBroker::start_three(&network).await;
-    let mut client = nodes[0].client().await;
-    client.create_replicated("t", 3, 3, &[]).await;
-    find_coordinator(&mut client, GROUPS[0]).await;
-    let find = FindCoordinatorRequest { key_type: 1, key: ID, ..Default::default() };
-    call(&nodes, 3, &find, |r| r.error_code == 0).await;
-    let init = InitProducerIdRequest {
-        transactional_id: Some(ID),
-        transaction_timeout_ms: 120_000,
-        ..Default::default()
-    };
-    let InitProducerIdResponse { producer_id, producer_epoch, .. } =
-        call(&nodes, 2, &init, |r| r.error_code == 0).await;
-    write(&nodes, (producer_id, producer_epoch), 0).await;
-    for (number, committed) in [(1, false), (2, true)] {
-        let end = EndTxnRequest { transactional_id: ID, producer_id, producer_epoch, committed };
-        call(&nodes, 3, &end, |r| r.error_code == 0).await;
-        write(&nodes, (producer_id, producer_epoch), number).await;
-        let mut markers = network.take_forwarded();
-        markers.retain(|(_, frame)| {
-            frame.starts_with(&(ApiKey::WriteTxnMarkers as i16).to_be_bytes())
-        });
-        assert!(!markers.is_empty());
-        for (receiver, frame) in markers {
-            let sender = &nodes[usize::from(receiver == 0)].node;
-            sender.forward(receiver, frame, TIMEOUT).await.expect("a response");
+/// Returns the WriteTxnMarkers requests that nodes have sent to each other, with their receivers.
+fn delivered_markers() -> Vec<(i32, Bytes)> {
+    const FORWARD: u8 = 9;
+    let mut markers = Vec::new();
+    for (receiver, data) in network().captured() {
+        let Some(mut frames) = data.strip_prefix(b"HRR\x01") else { continue };
+        while let (Ok(len), Ok(_crc)) = (frames.try_get_u32_le(), frames.try_get_u32_le()) {
+            let Some(frame) = frames.split_off(..len as usize) else { break };
+            if frame.starts_with(&[FORWARD, 0, ApiKey::WriteTxnMarkers as u8]) {
+                markers.push((receiver.into(), Bytes::copy_from_slice(&frame[1..])));
+            }
         }
-        assert_open_everywhere(&nodes).await;
     }
-    for node in nodes {
-        node.stop().await;
-    }
+    markers
+}
+
+#[test]
+fn a_repeated_marker_does_not_end_the_next_transaction() {
+    simulate(async {
+        network().capture();
+        let nodes = TestBroker::start_three().await;
+        let mut client = nodes[0].client().await;
+        client.create_replicated("t", 3, 3, &[]).await;
+        find_coordinator(&mut client, GROUPS[0]).await;
+        let find = FindCoordinatorRequest { key_type: 1, key: ID, ..Default::default() };
+        call(&nodes, 3, &find, |r| r.error_code == 0).await;
+        let init = InitProducerIdRequest {
+            transactional_id: Some(ID),
+            transaction_timeout_ms: 120_000,
+            ..Default::default()
+        };
+        let InitProducerIdResponse { producer_id, producer_epoch, .. } =
+            call(&nodes, 2, &init, |r| r.error_code == 0).await;
+        write(&nodes, (producer_id, producer_epoch), 0).await;
+        let mut delivered = 0;
+        for (number, committed) in [(1, false), (2, true)] {
+            let end =
+                EndTxnRequest { transactional_id: ID, producer_id, producer_epoch, committed };
+            call(&nodes, 3, &end, |r| r.error_code == 0).await;
+            write(&nodes, (producer_id, producer_epoch), number).await;
+            let markers = delivered_markers();
+            assert!(markers.len() > delivered, "no new marker was sent to another node");
+            delivered = 2 * markers.len();
+            for (receiver, frame) in markers {
+                let sender = &nodes[usize::from(receiver == 0)].node;
+                sender.forward(receiver, frame, TIMEOUT).await.expect("a response");
+            }
+            assert_open_everywhere(&nodes).await;
+        }
+        for node in nodes {
+            node.stop().await;
+        }
+    });
 }

@@ -1,4 +1,4 @@
-//! Integration tests of the server on real nodes, over loopback sockets.
+//! Integration tests of the server through the Kafka API. Most run on simulated time.
 
 mod access;
 mod admin;
@@ -12,10 +12,8 @@ mod harness;
 mod isolation;
 mod late_markers;
 mod operations;
-#[path = "../../../cluster/tests/common/ports.rs"]
+#[path = "../../../cluster/tests/cluster/ports.rs"]
 mod ports;
-#[path = "../../../cluster/tests/common/proxy.rs"]
-mod proxy;
 mod quotas;
 mod records;
 mod schema_validation;

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use headrace_sim_runtime::scenario::simulate;
 use headrace_wire::messages::alter_client_quotas::{EntityData, EntryData, OpData};
 use headrace_wire::messages::*;
 use headrace_wire::Str;
@@ -21,68 +22,74 @@ fn produce(value: &str) -> ProduceRequest {
     produce_request("t", 0, batch(&[value]), -1)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn producer_over_quota_is_throttled() {
-    let broker = TestBroker::start().await;
-    let (mut client, mut other) = (broker.client().await, broker.client().await);
-    client.create_topic("t", 1, &[]).await;
-    assert_eq!(client.call(9, &produce("a")).await.throttle_time_ms, 0);
-    set_quota(&mut client, "client-id", "producer_byte_rate", 1_000.0).await;
-    // One window allows a burst of 10,000 bytes.
-    let response = client.call(9, &produce(&"a".repeat(11_000))).await;
-    assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "it is written");
-    let throttle_ms = response.throttle_time_ms;
-    assert!((1_000..3_000).contains(&throttle_ms), "{throttle_ms}");
-    let started = Instant::now();
-    client.call(3, &ApiVersionsRequest::default()).await;
-    let min_delay = Duration::from_millis(throttle_ms.unsigned_abs().into()) / 2;
-    assert!(started.elapsed() >= min_delay, "the connection is muted");
-    assert!(other.call(9, &produce("a")).await.throttle_time_ms > 0, "the same client id");
-    broker.stop().await;
+#[test]
+fn producer_over_quota_is_throttled() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let (mut client, mut other) = (broker.client().await, broker.client().await);
+        client.create_topic("t", 1, &[]).await;
+        assert_eq!(client.call(9, &produce("a")).await.throttle_time_ms, 0);
+        set_quota(&mut client, "client-id", "producer_byte_rate", 1_000.0).await;
+        // One window allows a burst of 10,000 bytes.
+        let response = client.call(9, &produce(&"a".repeat(11_000))).await;
+        assert_eq!(response.responses[0].partition_responses[0].error_code, 0, "it is written");
+        let throttle_ms = response.throttle_time_ms;
+        assert!((1_000..3_000).contains(&throttle_ms), "{throttle_ms}");
+        let started = Instant::now();
+        client.call(3, &ApiVersionsRequest::default()).await;
+        let min_delay = Duration::from_millis(throttle_ms.unsigned_abs().into()) / 2;
+        assert!(started.elapsed() >= min_delay, "the connection is muted");
+        assert!(other.call(9, &produce("a")).await.throttle_time_ms > 0, "the same client id");
+        broker.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn consumer_over_quota_is_capped_and_throttled() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    client.create_topic("t", 1, &[]).await;
-    for _ in 0..4 {
-        client.produce("t", 0, batch(&[&"a".repeat(5_500)])).await;
-    }
-    set_quota(&mut client, "user", "consumer_byte_rate", 1_000.0).await;
-    let read = client.fetch("t", 0).await;
-    let records = read.records.expect("some").len();
-    assert!((5_500..10_000).contains(&records), "{records}: limited to one window");
-    let started = Instant::now();
-    assert_eq!(client.fetch("t", 1).await.error_code, 0);
-    client.call(3, &ApiVersionsRequest::default()).await;
-    assert!(
-        started.elapsed() >= Duration::from_millis(500),
-        "it has read more than a window allows"
-    );
-    broker.stop().await;
+#[test]
+fn consumer_over_quota_is_capped_and_throttled() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", 1, &[]).await;
+        for _ in 0..4 {
+            client.produce("t", 0, batch(&[&"a".repeat(5_500)])).await;
+        }
+        set_quota(&mut client, "user", "consumer_byte_rate", 1_000.0).await;
+        let read = client.fetch("t", 0).await;
+        let records = read.records.expect("some").len();
+        assert!((5_500..10_000).contains(&records), "{records}: limited to one window");
+        let started = Instant::now();
+        assert_eq!(client.fetch("t", 1).await.error_code, 0);
+        client.call(3, &ApiVersionsRequest::default()).await;
+        assert!(
+            started.elapsed() >= Duration::from_millis(500),
+            "it has read more than a window allows"
+        );
+        broker.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn mutations_over_quota_are_rejected() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    set_quota(&mut client, "user", "controller_mutation_rate", 1.0).await;
-    let topic = |name: &str| create_topics::CreatableTopic {
-        name: Str::from(name),
-        num_partitions: 20,
-        replication_factor: 1,
-        ..Default::default()
-    };
-    let request = |name: &str| CreateTopicsRequest {
-        topics: vec![topic(name)],
-        timeout_ms: 10_000,
-        ..Default::default()
-    };
-    let response = client.call(7, &request("a")).await;
-    assert_eq!(response.topics[0].error_code, 0, "{response:?}");
-    assert!(response.throttle_time_ms > 5_000, "20 partitions exceed the burst of 11");
-    let mut another = broker.client().await;
-    assert_eq!(another.call(7, &request("b")).await.topics[0].error_code, 89);
-    broker.stop().await;
+#[test]
+fn mutations_over_quota_are_rejected() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        set_quota(&mut client, "user", "controller_mutation_rate", 1.0).await;
+        let topic = |name: &str| create_topics::CreatableTopic {
+            name: Str::from(name),
+            num_partitions: 20,
+            replication_factor: 1,
+            ..Default::default()
+        };
+        let request = |name: &str| CreateTopicsRequest {
+            topics: vec![topic(name)],
+            timeout_ms: 10_000,
+            ..Default::default()
+        };
+        let response = client.call(7, &request("a")).await;
+        assert_eq!(response.topics[0].error_code, 0, "{response:?}");
+        assert!(response.throttle_time_ms > 5_000, "20 partitions exceed the burst of 11");
+        let mut another = broker.client().await;
+        assert_eq!(another.call(7, &request("b")).await.topics[0].error_code, 89);
+        broker.stop().await;
+    });
 }

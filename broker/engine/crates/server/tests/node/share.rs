@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headrace_sim_runtime::scenario::simulate;
 use headrace_wire::messages::*;
 use headrace_wire::records::read_all;
 use headrace_wire::{ErrorCode, Str};
@@ -90,197 +91,214 @@ pub async fn fetch(client: &mut Client, request: &ShareFetchRequest) -> Vec<(i64
     ranges
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn records_are_distributed_and_redelivered() {
-    let broker = TestBroker::start().await;
-    let (mut a, mut b) = (broker.client().await, broker.client().await);
-    a.create_topic("t", 1, &[]).await;
-    let id = topic_id(&mut a, "t").await;
-    join(&mut a, "a").await;
-    assert_eq!(fetch(&mut a, &request("a", id, 0, &[])).await, [], "latest: nothing yet");
-    a.produce("t", 0, batch(&["0", "1", "2", "3"])).await;
-    a.produce("t", 0, batch(&["4", "5"])).await;
-    let mut limited = request("a", id, 1, &[]);
-    limited.max_records = 2;
-    assert_eq!(fetch(&mut a, &limited).await, [(0, 3, 1)], "the whole first batch");
-    assert_eq!(fetch(&mut b, &request("b", id, 0, &[])).await, [(4, 5, 1)], "the rest");
-    let stale = a.call(2, &request("a", id, 1, &[])).await;
-    assert_eq!(stale.error_code, ErrorCode::InvalidShareSessionEpoch.code());
-    // Accept one record, release two and keep one.
-    let acks = [(0, 0, 1), (1, 2, 2)];
-    assert_eq!(fetch(&mut a, &request("a", id, 2, &acks)).await, [(1, 2, 2)]);
-    // Disconnecting releases b's records immediately.
-    drop(b);
-    let mut wait = request("a", id, 3, &[]);
-    wait.max_wait_ms = 20_000;
-    assert_eq!(fetch(&mut a, &wait).await, [(4, 5, 2)]);
-    let late = request("a", id, 4, &[(0, 1, 1)]);
-    let rejected = a.call(2, &late).await;
-    let code = rejected.responses[0].partitions[0].acknowledge_error_code;
-    assert_eq!(code, 0, "offsets below the window are ignored");
-    let close = ShareAcknowledgeRequest {
-        group_id: Some(Str::from(GROUP)),
-        member_id: Some(Str::from("a")),
-        share_session_epoch: -1,
-        topics: vec![share_acknowledge::AcknowledgeTopic {
-            topic_id: id,
-            partitions: vec![share_acknowledge::AcknowledgePartition {
-                partition_index: 0,
-                acknowledgement_batches: vec![share_acknowledge::AcknowledgementBatch {
-                    first_offset: 2,
-                    last_offset: 5,
-                    acknowledge_types: vec![1],
+#[test]
+fn records_are_distributed_and_redelivered() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let (mut a, mut b) = (broker.client().await, broker.client().await);
+        a.create_topic("t", 1, &[]).await;
+        let id = topic_id(&mut a, "t").await;
+        join(&mut a, "a").await;
+        assert_eq!(fetch(&mut a, &request("a", id, 0, &[])).await, [], "latest: nothing yet");
+        a.produce("t", 0, batch(&["0", "1", "2", "3"])).await;
+        a.produce("t", 0, batch(&["4", "5"])).await;
+        let mut limited = request("a", id, 1, &[]);
+        limited.max_records = 2;
+        assert_eq!(fetch(&mut a, &limited).await, [(0, 3, 1)], "the whole first batch");
+        assert_eq!(fetch(&mut b, &request("b", id, 0, &[])).await, [(4, 5, 1)], "the rest");
+        let stale = a.call(2, &request("a", id, 1, &[])).await;
+        assert_eq!(stale.error_code, ErrorCode::InvalidShareSessionEpoch.code());
+        // Accept one record, release two and keep one.
+        let acks = [(0, 0, 1), (1, 2, 2)];
+        assert_eq!(fetch(&mut a, &request("a", id, 2, &acks)).await, [(1, 2, 2)]);
+        // Disconnecting releases b's records immediately.
+        drop(b);
+        let mut wait = request("a", id, 3, &[]);
+        wait.max_wait_ms = 20_000;
+        assert_eq!(fetch(&mut a, &wait).await, [(4, 5, 2)]);
+        let late = request("a", id, 4, &[(0, 1, 1)]);
+        let rejected = a.call(2, &late).await;
+        let code = rejected.responses[0].partitions[0].acknowledge_error_code;
+        assert_eq!(code, 0, "offsets below the window are ignored");
+        let close = ShareAcknowledgeRequest {
+            group_id: Some(Str::from(GROUP)),
+            member_id: Some(Str::from("a")),
+            share_session_epoch: -1,
+            topics: vec![share_acknowledge::AcknowledgeTopic {
+                topic_id: id,
+                partitions: vec![share_acknowledge::AcknowledgePartition {
+                    partition_index: 0,
+                    acknowledgement_batches: vec![share_acknowledge::AcknowledgementBatch {
+                        first_offset: 2,
+                        last_offset: 5,
+                        acknowledge_types: vec![1],
+                    }],
                 }],
             }],
-        }],
-        ..Default::default()
-    };
-    let partial = a.call(2, &close).await.responses[0].partitions[0].error_code;
-    assert_eq!(partial, 0);
-    // A new member receives only unaccepted records.
-    assert_eq!(fetch(&mut a, &request("c", id, 0, &[])).await, []);
-    a.produce("t", 0, batch(&["6"])).await;
-    assert_eq!(fetch(&mut a, &request("c", id, 1, &[])).await, [(6, 6, 1)]);
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn offsets_are_described_reset_and_deleted() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    client.create_topic("t", 1, &[]).await;
-    let id = topic_id(&mut client, "t").await;
-    join(&mut client, "a").await;
-    assert_eq!(fetch(&mut client, &request("a", id, 0, &[])).await, []);
-    client.produce("t", 0, batch(&["0", "1", "2"])).await;
-    assert_eq!(fetch(&mut client, &request("a", id, 1, &[])).await, [(0, 2, 1)]);
-    let done = request("a", id, -1, &[(0, 1, 1), (2, 2, 2)]);
-    assert_eq!(fetch(&mut client, &done).await, []);
-    let describe = DescribeShareGroupOffsetsRequest {
-        groups: vec![describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup {
-            group_id: Str::from(GROUP),
-            topics: None,
-        }],
-    };
-    let offset_and_lag = |response: DescribeShareGroupOffsetsResponse| {
-        let topic = response.groups[0].topics.first();
-        topic.map(|topic| (topic.partitions[0].start_offset, topic.partitions[0].lag))
-    };
-    assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((2, 1)));
-    let alter = AlterShareGroupOffsetsRequest {
-        group_id: Str::from(GROUP),
-        topics: vec![alter_share_group_offsets::AlterShareGroupOffsetsRequestTopic {
-            topic_name: Str::from("t"),
-            partitions: vec![alter_share_group_offsets::AlterShareGroupOffsetsRequestPartition {
-                partition_index: 0,
-                start_offset: 1,
-            }],
-        }],
-    };
-    let rejected = client.call(0, &alter).await.error_code;
-    assert_eq!(rejected, ErrorCode::NonEmptyGroup.code(), "the group has a member");
-    let leave = ShareGroupHeartbeatRequest {
-        group_id: Str::from(GROUP),
-        member_id: Str::from("a"),
-        member_epoch: -1,
-        ..Default::default()
-    };
-    assert_eq!(client.call(1, &leave).await.error_code, 0);
-    let altered = client.call(0, &alter).await;
-    assert_eq!((altered.error_code, altered.responses[0].partitions[0].error_code), (0, 0));
-    assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((1, 2)));
-    join(&mut client, "b").await;
-    assert_eq!(fetch(&mut client, &request("b", id, 0, &[])).await, [(1, 2, 1)]);
-    fetch(&mut client, &request("b", id, -1, &[])).await;
-    let leave = ShareGroupHeartbeatRequest { member_id: Str::from("b"), ..leave };
-    assert_eq!(client.call(1, &leave).await.error_code, 0);
-    let listed = client.call(5, &ListGroupsRequest::default()).await;
-    assert_eq!((&*listed.groups[0].group_type, &*listed.groups[0].group_state), ("share", "Empty"));
-    let delete = DeleteGroupsRequest { groups_names: vec![Str::from(GROUP)] };
-    assert_eq!(client.call(2, &delete).await.results[0].error_code, 0);
-    let deleted = client.call(1, &describe).await;
-    assert_eq!((deleted.groups[0].error_code, deleted.groups[0].topics.len()), (0, 0));
-    let recreated = client.call(0, &alter).await;
-    assert_eq!((recreated.error_code, recreated.responses[0].partitions[0].error_code), (0, 0));
-    assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((1, 2)), "group is recreated");
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn share_version_is_advertised() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    let request = ApiVersionsRequest {
-        client_software_name: Str::from("test"),
-        client_software_version: Str::from("1.0"),
-        ..Default::default()
-    };
-    for version in 0..=5 {
-        let response = client.call(version, &request).await;
-        let finalized = response.finalized_features.iter();
-        let share = finalized.filter(|feature| &*feature.name == "share.version");
-        let levels: Vec<i16> = share.map(|feature| feature.max_version_level).collect();
-        assert_eq!(levels, if version >= 3 { vec![2] } else { vec![] }, "{version}");
-    }
-    broker.stop().await;
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn group_id_is_unique_across_group_types() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    client.create_topic("t", 1, &[]).await;
-    join(&mut client, "a").await;
-    let classic = |group: &str| JoinGroupRequest {
-        group_id: Str::from(group),
-        session_timeout_ms: 10_000,
-        rebalance_timeout_ms: 10_000,
-        protocol_type: Str::from("consumer"),
-        protocols: vec![Default::default()],
-        ..Default::default()
-    };
-    let rejected = client.call(9, &classic(GROUP)).await;
-    assert_eq!(rejected.error_code, ErrorCode::InconsistentGroupProtocol.code());
-    let consumer = |group: &str| ConsumerGroupHeartbeatRequest {
-        group_id: Str::from(group),
-        member_id: Str::from("c"),
-        rebalance_timeout_ms: 10_000,
-        subscribed_topic_names: Some(vec![Str::from("t")]),
-        topic_partitions: Some(Vec::new()),
-        ..Default::default()
-    };
-    let not_found = ErrorCode::GroupIdNotFound.code();
-    assert_eq!(client.call(1, &consumer(GROUP)).await.error_code, not_found);
-    let streams = |group: &str| StreamsGroupHeartbeatRequest {
-        group_id: Str::from(group),
-        member_id: Str::from("s"),
-        rebalance_timeout_ms: 10_000,
-        topology: Some(streams_group_heartbeat::Topology {
-            epoch: 0,
-            subtopologies: vec![streams_group_heartbeat::Subtopology {
-                subtopology_id: Str::from("0"),
-                source_topics: vec![Str::from("t")],
-                ..Default::default()
-            }],
-        }),
-        ..Default::default()
-    };
-    assert_eq!(client.call(0, &streams(GROUP)).await.error_code, not_found);
-    assert_eq!(client.call(0, &streams("app")).await.error_code, 0);
-    assert_eq!(client.call(1, &consumer("readers")).await.error_code, 0);
-    assert_eq!(client.call(1, &consumer("app")).await.error_code, not_found);
-    for other in ["app", "readers"] {
-        let share = ShareGroupHeartbeatRequest {
-            group_id: Str::from(other),
-            member_id: Str::from("a"),
-            subscribed_topic_names: Some(vec![Str::from("t")]),
             ..Default::default()
         };
-        assert_eq!(client.call(1, &share).await.error_code, not_found, "{other}");
-    }
-    let describe =
-        StreamsGroupDescribeRequest { group_ids: vec![Str::from("app")], ..Default::default() };
-    let described = client.call(0, &describe).await.groups.remove(0);
-    assert_eq!((described.error_code, described.members.len()), (0, 1));
-    broker.stop().await;
+        let partial = a.call(2, &close).await.responses[0].partitions[0].error_code;
+        assert_eq!(partial, 0);
+        // A new member receives only unaccepted records.
+        assert_eq!(fetch(&mut a, &request("c", id, 0, &[])).await, []);
+        a.produce("t", 0, batch(&["6"])).await;
+        assert_eq!(fetch(&mut a, &request("c", id, 1, &[])).await, [(6, 6, 1)]);
+        broker.stop().await;
+    });
+}
+
+#[test]
+fn offsets_are_described_reset_and_deleted() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", 1, &[]).await;
+        let id = topic_id(&mut client, "t").await;
+        join(&mut client, "a").await;
+        assert_eq!(fetch(&mut client, &request("a", id, 0, &[])).await, []);
+        client.produce("t", 0, batch(&["0", "1", "2"])).await;
+        assert_eq!(fetch(&mut client, &request("a", id, 1, &[])).await, [(0, 2, 1)]);
+        let done = request("a", id, -1, &[(0, 1, 1), (2, 2, 2)]);
+        assert_eq!(fetch(&mut client, &done).await, []);
+        let describe = DescribeShareGroupOffsetsRequest {
+            groups: vec![describe_share_group_offsets::DescribeShareGroupOffsetsRequestGroup {
+                group_id: Str::from(GROUP),
+                topics: None,
+            }],
+        };
+        let offset_and_lag = |response: DescribeShareGroupOffsetsResponse| {
+            let topic = response.groups[0].topics.first();
+            topic.map(|topic| (topic.partitions[0].start_offset, topic.partitions[0].lag))
+        };
+        assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((2, 1)));
+        let alter = AlterShareGroupOffsetsRequest {
+            group_id: Str::from(GROUP),
+            topics: vec![alter_share_group_offsets::AlterShareGroupOffsetsRequestTopic {
+                topic_name: Str::from("t"),
+                partitions: vec![
+                    alter_share_group_offsets::AlterShareGroupOffsetsRequestPartition {
+                        partition_index: 0,
+                        start_offset: 1,
+                    },
+                ],
+            }],
+        };
+        let rejected = client.call(0, &alter).await.error_code;
+        assert_eq!(rejected, ErrorCode::NonEmptyGroup.code(), "the group has a member");
+        let leave = ShareGroupHeartbeatRequest {
+            group_id: Str::from(GROUP),
+            member_id: Str::from("a"),
+            member_epoch: -1,
+            ..Default::default()
+        };
+        assert_eq!(client.call(1, &leave).await.error_code, 0);
+        let altered = client.call(0, &alter).await;
+        assert_eq!((altered.error_code, altered.responses[0].partitions[0].error_code), (0, 0));
+        assert_eq!(offset_and_lag(client.call(1, &describe).await), Some((1, 2)));
+        join(&mut client, "b").await;
+        assert_eq!(fetch(&mut client, &request("b", id, 0, &[])).await, [(1, 2, 1)]);
+        fetch(&mut client, &request("b", id, -1, &[])).await;
+        let leave = ShareGroupHeartbeatRequest { member_id: Str::from("b"), ..leave };
+        assert_eq!(client.call(1, &leave).await.error_code, 0);
+        let listed = client.call(5, &ListGroupsRequest::default()).await;
+        assert_eq!(
+            (&*listed.groups[0].group_type, &*listed.groups[0].group_state),
+            ("share", "Empty")
+        );
+        let delete = DeleteGroupsRequest { groups_names: vec![Str::from(GROUP)] };
+        assert_eq!(client.call(2, &delete).await.results[0].error_code, 0);
+        let deleted = client.call(1, &describe).await;
+        assert_eq!((deleted.groups[0].error_code, deleted.groups[0].topics.len()), (0, 0));
+        let recreated = client.call(0, &alter).await;
+        assert_eq!((recreated.error_code, recreated.responses[0].partitions[0].error_code), (0, 0));
+        assert_eq!(
+            offset_and_lag(client.call(1, &describe).await),
+            Some((1, 2)),
+            "group is recreated"
+        );
+        broker.stop().await;
+    });
+}
+
+#[test]
+fn share_version_is_advertised() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        let request = ApiVersionsRequest {
+            client_software_name: Str::from("test"),
+            client_software_version: Str::from("1.0"),
+            ..Default::default()
+        };
+        for version in 0..=5 {
+            let response = client.call(version, &request).await;
+            let finalized = response.finalized_features.iter();
+            let share = finalized.filter(|feature| &*feature.name == "share.version");
+            let levels: Vec<i16> = share.map(|feature| feature.max_version_level).collect();
+            assert_eq!(levels, if version >= 3 { vec![2] } else { vec![] }, "{version}");
+        }
+        broker.stop().await;
+    });
+}
+
+#[test]
+fn group_id_is_unique_across_group_types() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", 1, &[]).await;
+        join(&mut client, "a").await;
+        let classic = |group: &str| JoinGroupRequest {
+            group_id: Str::from(group),
+            session_timeout_ms: 10_000,
+            rebalance_timeout_ms: 10_000,
+            protocol_type: Str::from("consumer"),
+            protocols: vec![Default::default()],
+            ..Default::default()
+        };
+        let rejected = client.call(9, &classic(GROUP)).await;
+        assert_eq!(rejected.error_code, ErrorCode::InconsistentGroupProtocol.code());
+        let consumer = |group: &str| ConsumerGroupHeartbeatRequest {
+            group_id: Str::from(group),
+            member_id: Str::from("c"),
+            rebalance_timeout_ms: 10_000,
+            subscribed_topic_names: Some(vec![Str::from("t")]),
+            topic_partitions: Some(Vec::new()),
+            ..Default::default()
+        };
+        let not_found = ErrorCode::GroupIdNotFound.code();
+        assert_eq!(client.call(1, &consumer(GROUP)).await.error_code, not_found);
+        let streams = |group: &str| StreamsGroupHeartbeatRequest {
+            group_id: Str::from(group),
+            member_id: Str::from("s"),
+            rebalance_timeout_ms: 10_000,
+            topology: Some(streams_group_heartbeat::Topology {
+                epoch: 0,
+                subtopologies: vec![streams_group_heartbeat::Subtopology {
+                    subtopology_id: Str::from("0"),
+                    source_topics: vec![Str::from("t")],
+                    ..Default::default()
+                }],
+            }),
+            ..Default::default()
+        };
+        assert_eq!(client.call(0, &streams(GROUP)).await.error_code, not_found);
+        assert_eq!(client.call(0, &streams("app")).await.error_code, 0);
+        assert_eq!(client.call(1, &consumer("readers")).await.error_code, 0);
+        assert_eq!(client.call(1, &consumer("app")).await.error_code, not_found);
+        for other in ["app", "readers"] {
+            let share = ShareGroupHeartbeatRequest {
+                group_id: Str::from(other),
+                member_id: Str::from("a"),
+                subscribed_topic_names: Some(vec![Str::from("t")]),
+                ..Default::default()
+            };
+            assert_eq!(client.call(1, &share).await.error_code, not_found, "{other}");
+        }
+        let describe =
+            StreamsGroupDescribeRequest { group_ids: vec![Str::from("app")], ..Default::default() };
+        let described = client.call(0, &describe).await.groups.remove(0);
+        assert_eq!((described.error_code, described.members.len()), (0, 1));
+        broker.stop().await;
+    });
 }

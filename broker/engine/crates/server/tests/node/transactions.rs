@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_sim_runtime::scenario::simulate;
 use headrace_wire::messages::*;
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::Str;
@@ -106,74 +107,78 @@ async fn complete(client: &mut Client) -> (String, i16) {
     panic!("never complete");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn v2_transactions_commit_abort_and_fence() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    let c = &mut client;
-    c.create_topic("t", 1, &[]).await;
-    let first = init(c).await;
-    assert_eq!(write(c, first, 0, "a").await, 0, "its partition is added by the batch");
-    assert_eq!(write(c, first, 1, "b").await, 0);
-    let open = committed(c).await;
-    assert_eq!((open.high_watermark, open.last_stable_offset), (2, 0));
-    assert!(open.records.is_none_or(|records| records.is_empty()));
-    let producers = DescribeProducersRequest {
-        topics: vec![describe_producers::TopicRequest {
-            name: Str::from("t"),
-            partition_indexes: vec![0],
-        }],
-    };
-    let state = c.call(0, &producers).await.topics[0].partitions[0].active_producers[0].clone();
-    assert_eq!((state.producer_id, state.current_txn_start_offset), (first.0, 0));
+#[test]
+fn v2_transactions_commit_abort_and_fence() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        let c = &mut client;
+        c.create_topic("t", 1, &[]).await;
+        let first = init(c).await;
+        assert_eq!(write(c, first, 0, "a").await, 0, "its partition is added by the batch");
+        assert_eq!(write(c, first, 1, "b").await, 0);
+        let open = committed(c).await;
+        assert_eq!((open.high_watermark, open.last_stable_offset), (2, 0));
+        assert!(open.records.is_none_or(|records| records.is_empty()));
+        let producers = DescribeProducersRequest {
+            topics: vec![describe_producers::TopicRequest {
+                name: Str::from("t"),
+                partition_indexes: vec![0],
+            }],
+        };
+        let state = c.call(0, &producers).await.topics[0].partitions[0].active_producers[0].clone();
+        assert_eq!((state.producer_id, state.current_txn_start_offset), (first.0, 0));
 
-    let (code, second) = end(c, first, true).await;
-    assert_eq!((code, second), (0, (first.0, first.1 + 1)), "the epoch is bumped");
-    let data = stable(c, 3).await;
-    assert_eq!(data.aborted_transactions, Some(Vec::new()));
-    assert_eq!(end(c, first, true).await, (0, second), "a retry is idempotent");
-    assert_eq!(write(c, first, 2, "late").await, 47, "INVALID_PRODUCER_EPOCH");
+        let (code, second) = end(c, first, true).await;
+        assert_eq!((code, second), (0, (first.0, first.1 + 1)), "the epoch is bumped");
+        let data = stable(c, 3).await;
+        assert_eq!(data.aborted_transactions, Some(Vec::new()));
+        assert_eq!(end(c, first, true).await, (0, second), "a retry is idempotent");
+        assert_eq!(write(c, first, 2, "late").await, 47, "INVALID_PRODUCER_EPOCH");
 
-    assert_eq!(write(c, second, 5, "gap").await, 45, "each transaction begins with 0");
-    assert_eq!(write(c, second, 0, "c").await, 0);
-    let (code, third) = end(c, second, false).await;
-    assert_eq!((code, third), (0, (first.0, first.1 + 2)));
-    let data = stable(c, 5).await;
-    let aborted = data.aborted_transactions.expect("a list");
-    assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (first.0, 3));
+        assert_eq!(write(c, second, 5, "gap").await, 45, "each transaction begins with 0");
+        assert_eq!(write(c, second, 0, "c").await, 0);
+        let (code, third) = end(c, second, false).await;
+        assert_eq!((code, third), (0, (first.0, first.1 + 2)));
+        let data = stable(c, 5).await;
+        let aborted = data.aborted_transactions.expect("a list");
+        assert_eq!((aborted[0].producer_id, aborted[0].first_offset), (first.0, 3));
 
-    assert_eq!(complete(c).await, ("CompleteAbort".to_owned(), third.1));
-    let list = ListTransactionsRequest {
-        transactional_id_pattern: Some(Str::from("i.")),
-        ..Default::default()
-    };
-    assert_eq!(c.call(2, &list).await.transaction_states.len(), 1);
-    let next = init(c).await;
-    assert_eq!(write(c, next, 0, "d").await, 0, "the next instance");
-    broker.stop().await;
+        assert_eq!(complete(c).await, ("CompleteAbort".to_owned(), third.1));
+        let list = ListTransactionsRequest {
+            transactional_id_pattern: Some(Str::from("i.")),
+            ..Default::default()
+        };
+        assert_eq!(c.call(2, &list).await.transaction_states.len(), 1);
+        let next = init(c).await;
+        assert_eq!(write(c, next, 0, "d").await, 0, "the next instance");
+        broker.stop().await;
+    });
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_new_partitions_of_a_request_are_added_together() {
-    const PARTITIONS: i32 = 50;
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    client.create_topic("t", PARTITIONS, &[]).await;
-    let producer = init(&mut client).await;
-    let mut request = produce_request("t", 0, batch_of(producer, 0, "a"), -1);
-    request.transactional_id = Some(Str::from(ID));
-    let first = request.topic_data[0].partition_data[0].clone();
-    let others =
-        (1..PARTITIONS).map(|index| produce::PartitionProduceData { index, ..first.clone() });
-    request.topic_data[0].partition_data.extend(others);
-    let response = client.call(12, &request).await;
-    let partitions = &response.responses[0].partition_responses;
-    assert!(partitions.iter().all(|partition| partition.error_code == 0), "{response:?}");
-    let image = broker.node.image();
-    let state = image.topic("__transaction_state").expect("created");
-    let replicas = state.partitions.iter().filter_map(|p| broker.node.partition(p.group));
-    let writes: i64 = replicas.map(|replica| replica.offsets().log_end).sum();
-    // InitProducerId, the partitions that the shard returns first, and the rest.
-    assert!((2..=3).contains(&writes), "{writes} writes of the coordinator");
-    broker.stop().await;
+#[test]
+fn the_new_partitions_of_a_request_are_added_together() {
+    simulate(async {
+        const PARTITIONS: i32 = 50;
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", PARTITIONS, &[]).await;
+        let producer = init(&mut client).await;
+        let mut request = produce_request("t", 0, batch_of(producer, 0, "a"), -1);
+        request.transactional_id = Some(Str::from(ID));
+        let first = request.topic_data[0].partition_data[0].clone();
+        let others =
+            (1..PARTITIONS).map(|index| produce::PartitionProduceData { index, ..first.clone() });
+        request.topic_data[0].partition_data.extend(others);
+        let response = client.call(12, &request).await;
+        let partitions = &response.responses[0].partition_responses;
+        assert!(partitions.iter().all(|partition| partition.error_code == 0), "{response:?}");
+        let image = broker.node.image();
+        let state = image.topic("__transaction_state").expect("created");
+        let replicas = state.partitions.iter().filter_map(|p| broker.node.partition(p.group));
+        let writes: i64 = replicas.map(|replica| replica.offsets().log_end).sum();
+        // InitProducerId, the partitions that the shard returns first, and the rest.
+        assert!((2..=3).contains(&writes), "{writes} writes of the coordinator");
+        broker.stop().await;
+    });
 }

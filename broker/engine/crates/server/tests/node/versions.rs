@@ -1,5 +1,6 @@
 //! Every supported version of every API returns a decodable response.
 
+use headrace_sim_runtime::scenario::simulate;
 use headrace_wire::messages::*;
 use headrace_wire::{api, ApiKey, Request, Str};
 
@@ -18,55 +19,57 @@ fn empty<Q: Request>() -> impl Fn(i16) -> Q {
     |_| Q::default()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn every_supported_version_gets_a_response() {
-    let broker = TestBroker::start().await;
-    let mut client = broker.client().await;
-    let c = &mut client;
-    c.create_topic("t", 1, &[]).await;
-    let id = topic_id(c, "t").await;
-    let name = || Str::from("t");
-    let mut tried = empty_requests(c).await;
-    tried.push(
-        every_version(c, |_| ApiVersionsRequest {
-            client_software_name: Str::from("test"),
-            client_software_version: Str::from("1.0"),
-            ..Default::default()
-        })
-        .await,
-    );
-    tried.push(
-        every_version(c, |version| MetadataRequest {
-            topics: Some(vec![metadata::MetadataRequestTopic {
-                name: Some(name()),
+#[test]
+fn every_supported_version_gets_a_response() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        let c = &mut client;
+        c.create_topic("t", 1, &[]).await;
+        let id = topic_id(c, "t").await;
+        let name = || Str::from("t");
+        let mut tried = empty_requests(c).await;
+        tried.push(
+            every_version(c, |_| ApiVersionsRequest {
+                client_software_name: Str::from("test"),
+                client_software_version: Str::from("1.0"),
                 ..Default::default()
-            }]),
-            include_topic_authorized_operations: version >= 8,
-            ..Default::default()
-        })
-        .await,
-    );
-    tried.extend(record_apis(c, id).await);
-    tried.push(
-        every_version(c, |_| DescribeConfigsRequest {
-            resources: vec![describe_configs::DescribeConfigsResource {
-                resource_type: 2,
-                resource_name: name(),
-                configuration_keys: None,
-            }],
-            include_synonyms: true,
-            ..Default::default()
-        })
-        .await,
-    );
-    tried.extend(group_apis(c).await);
-    tried.extend(offset_apis(c).await);
-    tried.extend(share_apis(c).await);
-    tried.extend(transaction_apis(c).await);
-    broker.stop().await;
-    tried.sort();
-    let served: Vec<ApiKey> = api::SERVED.iter().map(|entry| entry.key).collect();
-    assert_eq!(tried, served, "an API is served that this test does not call");
+            })
+            .await,
+        );
+        tried.push(
+            every_version(c, |version| MetadataRequest {
+                topics: Some(vec![metadata::MetadataRequestTopic {
+                    name: Some(name()),
+                    ..Default::default()
+                }]),
+                include_topic_authorized_operations: version >= 8,
+                ..Default::default()
+            })
+            .await,
+        );
+        tried.extend(record_apis(c, id).await);
+        tried.push(
+            every_version(c, |_| DescribeConfigsRequest {
+                resources: vec![describe_configs::DescribeConfigsResource {
+                    resource_type: 2,
+                    resource_name: name(),
+                    configuration_keys: None,
+                }],
+                include_synonyms: true,
+                ..Default::default()
+            })
+            .await,
+        );
+        tried.extend(group_apis(c).await);
+        tried.extend(offset_apis(c).await);
+        tried.extend(share_apis(c).await);
+        tried.extend(transaction_apis(c).await);
+        broker.stop().await;
+        tried.sort();
+        let served: Vec<ApiKey> = api::SERVED.iter().map(|entry| entry.key).collect();
+        assert_eq!(tried, served, "an API is served that this test does not call");
+    });
 }
 
 /// Calls the APIs that accept an empty request.

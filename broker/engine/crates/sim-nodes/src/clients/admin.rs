@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use headrace_history::Action;
+use headrace_sim_runtime::system::{now_ms, one_in, pick, sample, sleep_between};
 use headrace_wire::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -13,7 +14,6 @@ use headrace_wire::ErrorCode;
 
 use super::connection::{error_code, Coordinator};
 use super::{Client, TABLE, TOPICS, VALIDATED};
-use crate::system::{now_ms, one_in, pick, sample, sleep_between};
 
 pub async fn create_topics(mut client: Client) {
     for (name, num_partitions) in TOPICS {

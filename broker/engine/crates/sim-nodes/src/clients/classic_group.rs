@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headrace_sim_runtime::system::{sample, sleep_between};
 use headrace_wire::messages::join_group::JoinGroupRequestProtocol;
 use headrace_wire::messages::sync_group::SyncGroupRequestAssignment;
 use headrace_wire::messages::{HeartbeatRequest, JoinGroupRequest, SyncGroupRequest};
@@ -10,7 +11,6 @@ use headrace_wire::ErrorCode;
 use super::connection::{error_code, Coordinator};
 use super::offsets::Member;
 use super::{Client, TOPICS};
-use crate::system::{sample, sleep_between};
 
 const GROUP: &str = "classic";
 const COORDINATOR: Coordinator = Coordinator::Group(GROUP);

@@ -6,6 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_env::{Network, OnClose, Socket};
+use headrace_sim_runtime::network::{ip, Host};
+use headrace_sim_runtime::system::{pick, random, sleep_between};
 use headrace_wire::messages::{
     FindCoordinatorRequest, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader,
 };
@@ -15,9 +17,7 @@ use tokio::time::timeout;
 
 use super::TopicPartition;
 use crate::machine::KAFKA_PORT;
-use crate::network::{ip, Host};
 use crate::recorder::Recorder;
-use crate::system::{pick, random, sleep_between};
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 

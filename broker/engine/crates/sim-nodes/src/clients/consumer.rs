@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 
 use headrace_history::{Action, Read};
+use headrace_sim_runtime::system::{between, one_in, pick, sleep_between};
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::FetchRequest;
 use headrace_wire::records::{batches, RecordIter};
 
 use super::{Client, TopicPartition};
-use crate::system::{between, one_in, pick, sleep_between};
 
 /// Follows all partitions, and sometimes reads old records again.
 pub async fn run(mut client: Client, read_committed: bool) {

@@ -1,5 +1,6 @@
 //! A member of a group that uses the consumer protocol (KIP-848).
 
+use headrace_sim_runtime::system::sleep_between;
 use headrace_wire::messages::consumer_group_heartbeat::TopicPartitions;
 use headrace_wire::messages::ConsumerGroupHeartbeatRequest;
 use uuid::Uuid;
@@ -7,7 +8,6 @@ use uuid::Uuid;
 use super::connection::Coordinator;
 use super::offsets::Member;
 use super::{Client, EVENTS};
-use crate::system::sleep_between;
 
 const GROUP: &str = "consumer";
 

@@ -19,7 +19,7 @@ use headrace_wire::Str;
 pub use connection::Client;
 use producer::Failures;
 
-use crate::system::{between, sample};
+use headrace_sim_runtime::system::{between, sample};
 
 /// Written by all producers and consumed by the groups.
 const EVENTS: &str = "events";

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use headrace_history::{Action, Commit, Outcome};
+use headrace_sim_runtime::system::{one_in, pick, sleep_between};
 use headrace_wire::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
@@ -12,7 +13,6 @@ use headrace_wire::{ErrorCode, Str};
 
 use super::connection::{error_code, Coordinator};
 use super::{consumer, Client, TopicPartition, EVENTS, TOPICS, VALIDATED};
-use crate::system::{one_in, pick, sleep_between};
 
 pub struct Member {
     pub group: &'static str,

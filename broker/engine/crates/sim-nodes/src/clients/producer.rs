@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use headrace_history::{Action, Outcome, Record};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sample, sleep_between};
 use headrace_wire::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData,
 };
@@ -14,7 +15,6 @@ use headrace_wire::ErrorCode;
 use super::connection::error_code;
 use super::{Client, TopicPartition, TABLE};
 use crate::recorder::Pending;
-use crate::system::{between, now_ms, one_in, pick, sample, sleep_between};
 
 /// The header that holds a record's ID, since tombstones have no value.
 pub const ID_HEADER: &str = "id";

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use headrace_history::{Action, Commit, Outcome};
+use headrace_sim_runtime::system::{between, one_in, pick, sample, sleep_between};
 use headrace_wire::messages::add_partitions_to_txn::AddPartitionsToTxnTopic;
 use headrace_wire::messages::txn_offset_commit::{
     TxnOffsetCommitRequestPartition, TxnOffsetCommitRequestTopic,
@@ -17,7 +18,6 @@ use super::connection::Coordinator;
 use super::offsets::{self, Member};
 use super::producer::{any_leader, request, Identity};
 use super::{Client, TopicPartition};
-use crate::system::{between, one_in, pick, sample, sleep_between};
 
 /// V2 (KIP-890) adds partitions implicitly and bumps the epoch after each transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]

@@ -1,10 +1,8 @@
-//! Real nodes in one process: real threads, files and loopback sockets.
-#![allow(dead_code)] // each test file uses a part of it
+//! Clusters of simulated nodes, and a client of their partitions.
 
-mod ports;
-pub mod proxy;
-
+use std::ops::Deref;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -12,35 +10,61 @@ use headrace_cluster::controller::command::NewTopic;
 use headrace_cluster::identity::random_uuid;
 use headrace_cluster::{
     Acks, AppendOptions, Appended, ControllerCommand, ControllerReply, HostPort, Isolation, Node,
-    NodeConfig, PartitionError, ReplicaGroupId,
+    NodeConfig, PartitionError, ReplicaGroupId, StartError,
 };
+use headrace_env::Env;
+use headrace_sim_runtime::network::{host_of, ip};
+use headrace_sim_runtime::process::Process;
+use headrace_sim_runtime::scenario::{self, new_host, start_process};
 use headrace_wire::records::{read_all, BatchBuilder};
-
-pub use ports::free_port;
 
 pub const WAIT: Duration = Duration::from_secs(30);
 
-/// A cluster on loopback. Its directories are deleted on drop.
-pub struct Cluster {
-    pub dir: tempfile::TempDir,
-    pub seeds: Vec<HostPort>,
-    pub nodes: Vec<Option<Node>>,
-    pub first_seed_bootstraps: bool,
+/// A node and, in a simulation, its process.
+pub struct TestNode {
+    node: Node,
+    _process: Option<Rc<Process>>,
 }
 
-pub fn local(port: u16) -> HostPort {
-    HostPort { host: "127.0.0.1".into(), port }
+impl Deref for TestNode {
+    type Target = Node;
+
+    fn deref(&self) -> &Node {
+        &self.node
+    }
+}
+
+pub fn try_start(config: NodeConfig, env: Env) -> Result<TestNode, StartError> {
+    let process = env.threads.is_simulated().then(start_process);
+    let _context = process.as_ref().map(|process| process.handle().enter());
+    Ok(TestNode { node: Node::start(config, env)?, _process: process.clone() })
+}
+
+/// Starts a node on the host of its RPC address.
+pub fn start(config: NodeConfig) -> TestNode {
+    let env = scenario::env(host_of(&config.rpc_listen.host).expect("an IP address"));
+    try_start(config, env).expect("starts")
+}
+
+/// Returns the RPC address of a new host.
+pub fn new_address() -> HostPort {
+    HostPort { host: ip(new_host()).to_string(), port: 33145 }
+}
+
+/// In a test's first cluster, each seed's index is also its host.
+pub struct Cluster {
+    pub dir: PathBuf,
+    pub seeds: Vec<HostPort>,
+    pub nodes: Vec<Option<TestNode>>,
+    pub first_seed_bootstraps: bool,
 }
 
 impl Cluster {
     /// `count` nodes that are all seeds; none is started.
     pub fn new(count: usize, first_seed_bootstraps: bool) -> Cluster {
-        if std::env::var_os("HEADRACE_TEST_LOG").is_some() {
-            let _ = tracing_subscriber::fmt().with_max_level(tracing::Level::INFO).try_init();
-        }
-        let dir = tempfile::tempdir().expect("a temporary directory");
-        let seeds = (0..count).map(|_| local(free_port())).collect();
-        Cluster { dir, seeds, nodes: vec![None; count], first_seed_bootstraps }
+        let seeds: Vec<_> = (0..count).map(|_| new_address()).collect();
+        let dir = format!("/cluster-{}", seeds[0].host).into();
+        Cluster { dir, seeds, nodes: (0..count).map(|_| None).collect(), first_seed_bootstraps }
     }
 
     pub async fn started(count: usize) -> Cluster {
@@ -51,7 +75,7 @@ impl Cluster {
     }
 
     pub fn data_dir(&self, index: usize) -> PathBuf {
-        self.dir.path().join(format!("node-{index}"))
+        self.dir.join(format!("node-{index}"))
     }
 
     pub fn config(&self, index: usize) -> NodeConfig {
@@ -65,17 +89,17 @@ impl Cluster {
             election_timeout_ms: 900,
             heartbeat_ms: 90,
             cluster_properties: [("log.cleaner.backoff.ms".into(), "1000".into())].into(),
-            journal_bytes: 8 << 20,
+            journal_bytes: 1 << 20,
             ..NodeConfig::default()
         }
     }
 
     pub fn start(&mut self, index: usize) {
-        self.start_in(index, headrace_env::real());
+        self.nodes[index] = Some(start(self.config(index)));
     }
 
-    pub fn start_in(&mut self, index: usize, env: headrace_env::Env) {
-        let node = Node::start(self.config(index), env).expect("starts");
+    pub fn start_in(&mut self, index: usize, env: Env) {
+        let node = try_start(self.config(index), env).expect("starts");
         self.nodes[index] = Some(node);
     }
 
@@ -88,11 +112,11 @@ impl Cluster {
     }
 
     pub fn node(&self, index: usize) -> &Node {
-        self.nodes[index].as_ref().expect("is up")
+        self.nodes[index].as_deref().expect("is up")
     }
 
     pub fn up(&self) -> impl Iterator<Item = &Node> {
-        self.nodes.iter().flatten()
+        self.nodes.iter().flatten().map(Deref::deref)
     }
 
     pub async fn ready(&self) {
@@ -103,7 +127,7 @@ impl Cluster {
 
     pub async fn stop(&mut self, index: usize) {
         if let Some(node) = self.nodes[index].take() {
-            shut_down(node).await;
+            node.shutdown().await;
         }
     }
 
@@ -205,17 +229,6 @@ impl Cluster {
             watermarks.windows(2).all(|pair| pair[0] == pair[1]).then_some(())
         })
         .await;
-    }
-}
-
-/// Stops a node and waits until its port is free. The listener closes on another thread.
-pub async fn shut_down(node: Node) {
-    let (address, deadline) = (node.rpc_address(), Instant::now() + WAIT);
-    node.shutdown().await;
-    drop(node);
-    while std::net::TcpListener::bind(address).is_err() {
-        assert!(Instant::now() < deadline, "{address} is still in use");
-        tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }
 

@@ -32,6 +32,11 @@ pub fn ip(host: Host) -> Ipv4Addr {
     Ipv4Addr::new(10, 0, 0, host)
 }
 
+/// Returns the host that has an IP address.
+pub fn host_of(address: &str) -> io::Result<Host> {
+    Ok(address.parse::<Ipv4Addr>().map_err(io::Error::other)?.octets()[3])
+}
+
 enum Segment {
     Connect { port: u16 },
     Accept,
@@ -81,6 +86,8 @@ struct State {
     cut_routes: Vec<(Host, Host)>,
     powered_off: BTreeSet<Host>,
     request_stalls: RequestStalls,
+    /// The data that each end has received, and its host.
+    captured: Option<BTreeMap<u64, (Host, Vec<u8>)>>,
 }
 
 /// Makes some connections stall at their next request. One-way streams, such as Raft's, keep
@@ -116,7 +123,8 @@ impl State {
         let (route, stalls) =
             ([self.ends[&id].host, self.ends[&(id ^ 1)].host], &self.request_stalls);
         // The connecting end has the even ID. Its first exchange is a handshake.
-        let is_request = id % 2 == 0 && !self.ends[&id].sent_last && self.ends[&id].answers > 1;
+        let is_request =
+            id.is_multiple_of(2) && !self.ends[&id].sent_last && self.ends[&id].answers > 1;
         let stalls = now_ms() < stalls.until_ms
             && is_request
             && route.iter().all(|host| stalls.hosts.contains(host))
@@ -197,6 +205,9 @@ impl State {
             Segment::Data(data) => {
                 end.answers += u64::from(std::mem::take(&mut end.sent_last));
                 end.received.extend_from_slice(&data);
+                if let Some(captured) = &mut self.captured {
+                    captured.entry(id).or_insert((end.host, Vec::new())).1.extend(data);
+                }
             }
             Segment::Finish => end.is_finished = true,
             Segment::Reset => {
@@ -234,6 +245,21 @@ impl SimNetwork {
     pub fn restore(&self, route: (Host, Host)) {
         let routes = &mut self.state().cut_routes;
         routes.remove(routes.iter().position(|other| *other == route).expect("the route is cut"));
+    }
+
+    /// Restores all routes.
+    pub fn heal(&self) {
+        self.state().cut_routes.clear();
+    }
+
+    /// Starts recording the data that is delivered.
+    pub fn capture(&self) {
+        self.state().captured = Some(BTreeMap::new());
+    }
+
+    /// Returns the receiver and the data of each direction of each connection.
+    pub fn captured(&self) -> Vec<(Host, Vec<u8>)> {
+        self.state().captured.iter().flat_map(BTreeMap::values).cloned().collect()
     }
 
     /// Stalls some of the existing connections of a host, each in one direction.
@@ -278,7 +304,7 @@ impl Network for Interface {
 
     fn connect<'a>(&'a self, host: &'a str, port: u16, on_close: OnClose) -> Connecting<'a> {
         Box::pin(async move {
-            let peer = host.parse::<Ipv4Addr>().map_err(io::Error::other)?.octets()[3];
+            let peer = host_of(host)?;
             let id = {
                 let mut state = self.network.state();
                 let id = state.next_id;
@@ -411,7 +437,10 @@ impl AsyncWrite for SimSocket {
             return Poll::Pending;
         }
         let mut data = Vec::new();
-        parts.iter().for_each(|part| data.extend_from_slice(part));
+        for part in parts {
+            let room = WINDOW_BYTES - end.unread_bytes - data.len();
+            data.extend_from_slice(&part[..part.len().min(room)]);
+        }
         if !data.is_empty() && one_in(50) {
             data.truncate(between(1, data.len() as u64) as usize);
         }

@@ -14,7 +14,7 @@ use headrace_log::{FileJob, LogConfig, StoreConfig};
 use headrace_raft::{decode_message, Body, ConfState, FrameDecoder, RaftMessage};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
-use crate::common::{batch, idempotent_batch};
+use crate::harness::{batch, idempotent_batch};
 
 const GROUP: ReplicaGroupId = 1;
 const TICK_MS: u32 = 10;

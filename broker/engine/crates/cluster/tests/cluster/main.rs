@@ -1,0 +1,11 @@
+//! Integration tests of nodes and shards. All but those in `real` run on simulated time.
+
+mod harness;
+mod membership;
+mod network_partitions;
+mod ports;
+mod real;
+mod repair;
+mod replication;
+mod shards;
+mod tls;
