@@ -273,7 +273,8 @@ async fn activate(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> 
 /// mismatch or a decommission, and learns new addresses after all nodes have moved.
 pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
     loop {
-        if inner.not_ready_reason().is_none() && inner.has_quorum() {
+        let is_connected = inner.not_ready_reason().is_none() && inner.has_quorum();
+        if is_connected && inner.lifecycle.has_checked_seeds() {
             inner.transport.set_reported_members(Vec::new());
             tokio::time::sleep(SEED_POLL_INTERVAL).await;
             continue;
@@ -306,6 +307,7 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
                 return;
             }
         }
+        inner.lifecycle.set_seeds_checked();
         tokio::time::sleep(SEED_POLL_INTERVAL).await;
     }
 }

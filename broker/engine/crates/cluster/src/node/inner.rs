@@ -273,6 +273,9 @@ impl Inner {
             "the cluster has no controller; a majority of its voters must be up"
         } else if !self.lifecycle.is_registered() {
             "it is not registered with the controller yet"
+        } else if !self.lifecycle.has_checked_seeds() && self.view.image().nodes().count() == 1 {
+            // A cluster's only node registers without any peer confirming its cluster.
+            "it has not checked its data directory against the seeds yet"
         } else {
             return None;
         };

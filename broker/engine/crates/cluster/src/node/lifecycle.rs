@@ -8,6 +8,7 @@ use tokio::task::AbortHandle;
 #[derive(Default)]
 pub(crate) struct Lifecycle {
     registered: AtomicBool,
+    seeds_checked: AtomicBool,
     stopping: AtomicBool,
     tasks: Mutex<Vec<AbortHandle>>,
 }
@@ -20,6 +21,15 @@ impl Lifecycle {
 
     pub fn set_registered(&self) {
         self.registered.store(true, Ordering::Release);
+    }
+
+    /// Returns whether the node has compared its cluster with that of the seeds that it can reach.
+    pub fn has_checked_seeds(&self) -> bool {
+        self.seeds_checked.load(Ordering::Acquire)
+    }
+
+    pub fn set_seeds_checked(&self) {
+        self.seeds_checked.store(true, Ordering::Release);
     }
 
     pub fn is_stopping(&self) -> bool {

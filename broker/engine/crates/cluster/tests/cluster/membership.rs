@@ -11,7 +11,8 @@ use headrace_cluster::{
     StartError,
 };
 use headrace_env::{Disk, OpenMode};
-use headrace_sim_runtime::scenario::{disk, simulate};
+use headrace_sim_runtime::network::host_of;
+use headrace_sim_runtime::scenario::{disk, network, simulate};
 
 use crate::harness::{batch, new_address, read_values, start, Cluster, WAIT};
 
@@ -148,10 +149,14 @@ fn data_from_another_cluster_is_rejected() {
         let expected = cluster.node(0).identity().expect("known").cluster_uuid;
         let config =
             NodeConfig { data_dir: other.data_dir(0), ..non_seed_config(&cluster, "unused") };
+        // The node is its old cluster's only voter, and elects itself before the seeds respond.
+        let host = host_of(&config.rpc_listen.host).expect("an IP address");
+        (0..host).for_each(|other| network().cut((other, host)));
         let foreign_node = start(config);
-        // The node is its old cluster's only voter, so it can be ready before the seeds respond.
-        let failure = cluster.until("the rejection", |_| foreign_node.failure()).await;
+        foreign_node.wait_ready(Duration::from_millis(500)).await.expect_err("awaits the seeds");
+        network().heal();
         let error = foreign_node.wait_ready(WAIT).await.expect_err("rejected");
+        let failure = foreign_node.failure().expect("is final");
         assert!(error.0.contains(&foreign.to_string()), "{error}");
         let StartError::Identity(IdentityError::OtherCluster { found: f, expected: e }) = &*failure
         else {
