@@ -57,10 +57,17 @@ def move_coordinator(cluster, target: int) -> None:
     )
 
 
-@pytest.mark.parametrize("steps", [[(0, 1)], [(0,), (1,)]], ids=["at once", "incrementally"])
-def test_consumer_starts_after_its_coordinator_has_moved(cluster, steps):
+@pytest.mark.parametrize(
+    ("steps", "names"),
+    [
+        pytest.param([(0, 1)], {}, id="at once"),
+        pytest.param([(0,), (1,)], {}, id="incrementally"),
+        pytest.param([(0, 1)], {"client.software.name": "app", "client.id": "app"}, id="own names"),
+    ],
+)
+def test_consumer_starts_after_its_coordinator_has_moved(cluster, steps, names):
     move_coordinator(cluster, 0)
-    config = {"bootstrap.servers": cluster.bootstrap, "group.id": GROUP}
+    config = {"bootstrap.servers": cluster.bootstrap, "group.id": GROUP, **names}
     config |= {"enable.auto.commit": False, "auto.offset.reset": "earliest"}
     with closing(Consumer(config)) as consumer:
         # Without heartbeats, the consumer learns of the move only from its next OffsetFetch.

@@ -241,8 +241,7 @@ pub(crate) async fn offset_fetch(
     };
     let authorize = AuthorizeDescribe { group: &group, topic: &topic };
     let shared = linked_groups::applies(&cx, &image).then(|| linked_groups::with_topics(&request));
-    let is_librdkafka = cx.session.software().is_some_and(|(name, _)| librdkafka::matches(name));
-    let librdkafka_request = is_librdkafka.then(|| request.clone());
+    let librdkafka_request = librdkafka::matches(&cx).then(|| request.clone());
     let mut response = cx.broker.groups.offset_fetch(cx.caller(), request, authorize).await;
     if let Some(groups) = shared {
         Box::pin(linked_groups::overlay(&cx, &groups, &mut response)).await;

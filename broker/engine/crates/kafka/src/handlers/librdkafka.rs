@@ -12,13 +12,18 @@ use headrace_wire::messages::offset_fetch::{
 use headrace_wire::messages::{OffsetFetchRequest, OffsetFetchResponse};
 use headrace_wire::ErrorCode;
 
+use crate::context::RequestContext;
+
 /// `RD_KAFKA_OFFSET_STORED`. If the assignment changed during the request, librdkafka starts from
 /// the offset in the response. This one repeats the lookup; -1 would apply `auto.offset.reset`.
 const OFFSET_STORED: i64 = -1000;
 
-/// Returns whether a client software name (KIP-511) belongs to librdkafka or one of its bindings.
-pub(super) fn matches(name: &str) -> bool {
-    name.contains("rdkafka") || name.starts_with("confluent-kafka-")
+/// Returns whether the client is librdkafka or one of its bindings. An application can replace
+/// the software name and version (KIP-511) or the client ID, so any of the three is enough.
+pub(super) fn matches(cx: &RequestContext) -> bool {
+    let software = cx.session.software().into_iter().flat_map(|(name, version)| [name, version]);
+    let mut names = software.chain(&cx.client_id);
+    names.any(|name| name.contains("rdkafka") || name.starts_with("confluent-kafka-"))
 }
 
 fn has_moved(code: i16) -> bool {
