@@ -14,6 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 import pytest
 import yaml
 from devcluster import DevCluster, headrace
+from forkedcli import run_cli
 from jsonschema import validate
 from nodeprocess import admin_get
 from records import eventually
@@ -360,6 +361,13 @@ def test_clone_has_a_headrace_command(whole_cluster: Path) -> None:
     command = [ROOT / "tools/headrace", "topic", "create", "cloned"]
     env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     assert subprocess.check_output(command, cwd=whole_cluster, env=env) == b"created cloned\n"
+
+
+def test_dev_down_in_a_subdirectory_names_the_running_cluster(whole_cluster: Path) -> None:
+    (whole_cluster / "below").mkdir()
+    process = run_cli("dev", "down", cwd=whole_cluster / "below")
+    assert process.returncode == 1
+    assert f"--dir {whole_cluster}/headrace-dev" in process.stderr
 
 
 def test_skipped_blocks_are_tested_elsewhere() -> None:

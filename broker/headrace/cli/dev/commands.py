@@ -1,6 +1,7 @@
 """`headrace dev`: start, stop and inspect a local development cluster."""
 
 import json
+import shlex
 import sys
 from functools import partial
 from pathlib import Path
@@ -321,13 +322,17 @@ def _load_cluster(directory: Path) -> "DevCluster":
     if cluster is None and directory == DEFAULT_DIR:
         cluster = DevCluster.load(Path(MAKE_DEV_DIR).resolve())
     if cluster is None:
-        if directory == DEFAULT_DIR and (running := dev_cluster()) and running.is_temporary:
+        running = dev_cluster() if directory == DEFAULT_DIR else None
+        if running and running.is_temporary:
             raise CliError(
                 f"the cluster at {running.describe()['bootstrap']} is temporary: it logs to the "
                 "terminal of `headrace dev` and stops with Ctrl-C; check it with "
                 "`headrace cluster health`"
             )
-        raise CliError(f"no dev cluster in {directory.resolve()}; start one with `headrace dev up`")
+        remedy = "start one with `headrace dev up`"
+        if running:
+            remedy = f"select the running one with --dir {shlex.quote(str(running.directory))}"
+        raise CliError(f"no dev cluster in {directory.resolve()}; {remedy}")
     return cluster
 
 
