@@ -37,10 +37,10 @@ def test_permissions_are_checked_at_deployment_and_at_run_time(cluster):
     )
 
     def deploy() -> str:
-        return httpx.post(f"{base}/transform/deploy", content=body, **ann, timeout=60).text
+        return httpx.post(f"{base}/transform/deploy", content=body, **ann).text
 
     def state() -> tuple[str, str | None]:
-        (partition,) = httpx.get(f"{base}/transform", **ann, timeout=60).json()[0]["status"]
+        (partition,) = httpx.get(f"{base}/transform", **ann).json()[0]["status"]
         return partition["state"], partition["error"]
 
     headrace("topic", "create", "orders", "clean", "--brokers", cluster.bootstrap)
@@ -60,7 +60,7 @@ def test_permissions_are_checked_at_deployment_and_at_run_time(cluster):
     eventually(lambda: state() == ("running", None), "the transform resumes")
 
     def variables() -> list[dict[str, str]]:
-        return httpx.get(f"{base}/transform", **ann, timeout=60).json()[0]["environment"]
+        return httpx.get(f"{base}/transform", **ann).json()[0]["environment"]
 
     assert variables() == [{"key": "KEY", "value": "secret"}]
     acl("delete", "alter", "cluster")

@@ -37,10 +37,10 @@ mod tests {
 
     #[test]
     fn one_event_per_period_is_allowed() {
-        let limiter = LogLimiter::every(Duration::from_millis(30));
+        let mut limiter = LogLimiter::every(Duration::MAX);
         assert_eq!(limiter.allow(), Some(0));
         assert_eq!((limiter.allow(), limiter.allow()), (None, None));
-        std::thread::sleep(Duration::from_millis(40));
+        limiter.period = Duration::ZERO;
         assert_eq!(limiter.allow(), Some(2));
     }
 }

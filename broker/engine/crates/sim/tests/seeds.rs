@@ -207,7 +207,8 @@ fn compacted_partitions_keep_the_newest_of_every_key() {
         let plan = Plan { compact: true, ..Plan::from_seed(seed) };
         let reassigning =
             Plan { nodes: 5, reassign_interval_ms: 400, damage_interval_ms: 0, ..plan };
-        let summary = World::new(seed, if seed % 2 == 0 { plan } else { reassigning }).run();
+        let summary =
+            World::new(seed, if seed.is_multiple_of(2) { plan } else { reassigning }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
         emptied += summary.emptied;
     }
@@ -258,7 +259,7 @@ fn clock_skew_does_not_delete_records_early() {
     let mut deleted = 0;
     for seed in seeds(20) {
         let base = Plan { retention_bytes: -1, delete_interval_ms: 0, ..Plan::from_seed(seed) };
-        let clock_ahead_ms = if seed % 4 == 0 { -604_800_000 } else { 604_800_000 };
+        let clock_ahead_ms = if seed.is_multiple_of(4) { -604_800_000 } else { 604_800_000 };
         // Compaction would remove records before they expire.
         let plan = Plan { retention_ms: 1_500, clock_ahead_ms, compact: false, ..base };
         deleted += World::new(seed, plan).run().deleted;

@@ -97,7 +97,7 @@ impl VoterPlanner<'_> {
             .count()
             .min(self.seeds.len().clamp(MIN_VOTERS, MAX_VOTERS));
         // With two nodes both vote, so that the metadata survives the loss of a disk.
-        if nodes > 2 && nodes % 2 == 0 {
+        if nodes > 2 && nodes.is_multiple_of(2) {
             nodes - 1
         } else {
             nodes

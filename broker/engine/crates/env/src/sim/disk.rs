@@ -510,7 +510,7 @@ impl DiskFile for SimFile {
 
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         let len = data.len() as u64;
-        let aligned = position % self.block == 0 && len % self.block == 0;
+        let aligned = position.is_multiple_of(self.block) && len.is_multiple_of(self.block);
         assert!(aligned, "{len} bytes at {position} in blocks of {}", self.block);
         self.with(|state, id| {
             state.check_power()?;

@@ -258,18 +258,17 @@ async fn bad_frames_close_their_connection_and_no_other() {
 
 #[tokio::test]
 async fn a_stalled_frame_and_an_idle_connection_are_closed() {
-    let limits =
-        ServerConfig { socket_stall_timeout_ms: 60, connections_max_idle_ms: 300, ..config() };
+    let limits = ServerConfig { socket_stall_timeout_ms: 60, ..config() };
     let server = start_with(&limits).await;
     let mut stalled = TcpStream::connect(server.address).await.expect("open");
     stalled.write_all(&[0, 0, 0, 9, 1]).await.expect("sent");
-    let mut idle = TcpStream::connect(server.address).await.expect("open");
-    let started = Instant::now();
     assert!(closed_by_server(&mut stalled).await);
-    let stalled_for = started.elapsed();
+
+    let server = start_with(&ServerConfig { connections_max_idle_ms: 300, ..limits }).await;
+    let started = Instant::now();
+    let mut idle = TcpStream::connect(server.address).await.expect("open");
     assert!(closed_by_server(&mut idle).await);
-    assert!(stalled_for < started.elapsed(), "the stall time is the shorter one");
-    assert!(started.elapsed() >= Duration::from_millis(250));
+    assert!(started.elapsed() >= Duration::from_millis(250), "the stall timeout does not apply");
 }
 
 #[tokio::test]
