@@ -29,6 +29,10 @@ CARGO := nice cargo
 DEVELOPMENT := --config .cargo/development.toml
 # Without MAKEFLAGS, rustdoc does not warn about a jobserver that it cannot reach.
 CARGO_TEST := MAKEFLAGS= RUSTC_WRAPPER="$(CURDIR)/tools/rustc-for-tests" cargo test --release --locked
+# Only the command line selects tests. A variable in the environment must not narrow a run.
+CRATE :=
+FILTER :=
+TESTS :=
 # pybridge has no tests. It selects the features with which the dependencies are already compiled.
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
 # Tests of live clusters mostly wait, so there are more workers than cores.
@@ -64,10 +68,17 @@ down: ## remove the hosts of `make up`, their network and their state
 setup: ## install the build dependencies
 	@tools/setup build
 
+# Every build and release of the engine writes this one file, and Cargo does not notice that another
+# has replaced it. The stamp records which build wrote it, and when.
+LIBRARY := $(CARGO_TARGET_DIR)/release/lib_engine.so
+library_stamp = stat -c '$@ $(VERSION) %y' $(LIBRARY)
 define build_engine
+@$(library_stamp) 2>/dev/null | cmp -s - $(LIBRARY).stamp || \
+	rm -f $(CARGO_TARGET_DIR)/release/deps/lib_engine.so
 cd $(ENGINE) && $(CARGO) build $(1) --release --locked --package headrace-pybridge
-@cmp -s $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so || \
-	install -m 0755 $(CARGO_TARGET_DIR)/release/lib_engine.so broker/headrace/_engine.abi3.so
+@$(library_stamp) >$(LIBRARY).stamp
+@cmp -s $(LIBRARY) broker/headrace/_engine.abi3.so || \
+	install -m 0755 $(LIBRARY) broker/headrace/_engine.abi3.so
 @$(PY) -m compileall -q broker/headrace
 endef
 
@@ -132,7 +143,7 @@ test-tools:
 
 check: lint-python lint-rust ## check the formatting, lints and types of Rust and Python
 
-tidy: check lint-infra build-dev ## also check Ansible, shell scripts and repository conventions
+tidy: check lint-infra lint-clients build-dev ## also check Ansible, scripts, test clients and conventions
 	$(PY) -m pytest tests/tidy
 
 lint-rust: setup-checks

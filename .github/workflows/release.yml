@@ -54,6 +54,8 @@ jobs:
           : "${OCI_REPOSITORY:?set this variable}" "${HAS_SIGNING_KEY:?set the secret SIGNING_KEY}"
           packaging/release check "$VERSION"
       - run: .ci/run
+      - name: Repeat the Python tests on the engine that is released
+        run: make build && make --assume-old=build-dev test-python
       - name: Download earlier packages, so that the repositories keep them
         env:
           GH_TOKEN: ${{ github.token }}

@@ -20,10 +20,10 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
-    # The same environment as the release job.
+    # As in the release job, but the full-disk test may mount its file system.
     container:
       image: debian:12
-      options: --init
+      options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     env:
       LANG: C.UTF-8
     steps:

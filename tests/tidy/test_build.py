@@ -1,5 +1,6 @@
 """`make build` and `make test` must be able to share their compiled crates."""
 
+import re
 import subprocess
 import tomllib
 from pathlib import Path
@@ -25,3 +26,14 @@ def test_development_build_overrides_the_workspace_crates_only():
     shared = {"headrace-env", "headrace-wire"}
     assert config["profile"]["release"].keys() == {"package"}
     assert config["profile"]["release"]["package"].keys() == crates - shared
+
+
+def test_no_rust_test_is_in_a_disabled_target():
+    """Crates turn off their empty test targets, which Cargo would still compile."""
+    patterns = {"test": r"(?m)^ *#\[(tokio::)?test\b", "doctest": r"//[/!] ```(rust)?\n"}
+    for manifest in ENGINE.glob("crates/*/Cargo.toml"):
+        library = tomllib.loads(manifest.read_text()).get("lib", {})
+        for file in manifest.parent.glob("src/**/*.rs"):
+            source = re.sub(r"(?s)```text\n.*?```", "", file.read_text())
+            for target, pattern in patterns.items():
+                assert library.get(target, True) or not re.search(pattern, source), (target, file)
