@@ -7,6 +7,7 @@ import asyncio
 import pytest
 
 from headrace import workers
+from headrace.errors import DeadlineError
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
 from headrace.registry.service import Registry
@@ -49,6 +50,19 @@ def test_records_stay_usable_by_release_0_2_until_the_upgrade_is_finished():
         assert (await register(registry, "d", text.replace("int", "long"))).content.text == '"long"'
 
     asyncio.run(scenario())
+
+
+def test_registration_survives_a_controller_that_fails_during_the_request():
+    failures = [DeadlineError("timed_out", "the controller request timed out")]
+
+    class FailingOnce(InMemoryEngine):
+        async def call(self, operation, arguments=None):
+            if operation == "schema_id" and failures:
+                raise failures.pop()
+            return await super().call(operation, arguments)
+
+    assert asyncio.run(register(Registry(FailingOnce(feature_level=3)), "a", '"int"')).id == 1
+    assert not failures
 
 
 def test_other_subjects_can_be_written_while_a_job_is_pending(monkeypatch):

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 from headrace.bridge.shared_log import SharedLog
 from headrace.cluster.kafka import UPGRADED_LEVEL
 from headrace.cluster.nodes import Nodes
-from headrace.errors import EngineError
+from headrace.errors import DeadlineError, EngineError
 from headrace.registry.content import ENABLE_AT
 from headrace.registry.errors import NOT_PERMITTED, TOO_LARGE, UNAVAILABLE, RegistryError
 from headrace.registry.state import State
@@ -58,5 +58,10 @@ class SchemaLog(SharedLog[State]):
     async def _advance_counter(self, context: str, *, take: bool) -> int:
         last_id = self.state.contexts[context].last_id if context in self.state.contexts else 0
         arguments: dict[str, Any] = {"context": context, "known": last_id, "take": take}
-        schema_id: int = (await self._engine.call("schema_id", arguments))["id"]
+        try:
+            response = await self._engine.call("schema_id", arguments)
+        except DeadlineError:
+            # The controller may have failed during the request. A repetition at worst skips an ID.
+            response = await self._engine.call("schema_id", arguments)
+        schema_id: int = response["id"]
         return schema_id
