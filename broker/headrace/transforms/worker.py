@@ -29,8 +29,13 @@ def command() -> list[str]:
 
 def main() -> None:
     """Serve requests until the node exits."""
-    # A bundled or conda Python keeps the libraries of its extension modules in its own prefix.
-    readable = [*sys.path, f"{sys.base_prefix}/lib", *LIBRARIES]
+    # A bundled or conda Python keeps shared libraries and time zones in its own prefix.
+    readable = [
+        *sys.path,
+        f"{sys.base_prefix}/lib",
+        f"{sys.base_prefix}/share/zoneinfo",
+        *LIBRARIES,
+    ]
     package = str(Path(__file__).resolve().parents[2])
     sys.path.append(package)
     from headrace import _engine  # noqa: PLC0415 - needs the path above
