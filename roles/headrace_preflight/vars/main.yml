@@ -24,8 +24,10 @@ __headrace_preflight_members: "{{ groups[headrace_preflight_group] | default([])
 __headrace_preflight_addresses: >-
   {{ __headrace_preflight_members | map('extract', hostvars, 'headrace_advertised_address')
      | select('defined') | list }}
+# Without iproute2, which another check reports, Ansible gathers no addresses.
 __headrace_preflight_local: >-
-  {{ ansible_facts['all_ipv4_addresses'] + ansible_facts['all_ipv6_addresses'] | default([]) }}
+  {{ ansible_facts['all_ipv4_addresses'] | default([])
+     + ansible_facts['all_ipv6_addresses'] | default([]) }}
 
 __headrace_preflight_checks:
   - name: operating system
