@@ -87,7 +87,7 @@ build: setup ## compile the optimized engine into the Python package
 	$(call build_engine)
 
 build-dev: setup ## compile the development engine instead: quick to rebuild, slower to run
-	$(call heading,development engine (the first build takes about 10 minutes on two cores))
+	$(call heading,development engine (the first build takes about 6 minutes on two cores))
 	$(call build_engine,$(DEVELOPMENT))
 
 dev: build-dev ## start three local broker processes in build/dev (stop with: tools/headrace dev down)
@@ -124,7 +124,7 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 PHASE := --no-print-directory --output-sync=line -o setup -o setup-checks -o test-tools
 test: setup-checks ## run lints, the Rust tests and every service on real nodes; needs no root
 	@$(MAKE) $(PHASE) -j1 lint-rust build-dev build-tests
-	@$(MAKE) $(PHASE) -j2 test-rust lint-python lint-infra docs
+	@$(MAKE) $(PHASE) -j2 lint-infra lint-python test-rust docs
 	@$(MAKE) $(PHASE) -o build-dev -o docs test-python
 
 test-integration: test-tools ## run the tests that need Java, Chromium, Node.js, Go, Helm or Valgrind

@@ -7,10 +7,9 @@ import signal
 import subprocess
 import sys
 import time
-from pathlib import Path
 
 import httpx
-from devcluster import ROOT, headrace
+from devcluster import ROOT, has_exited, headrace
 from nodeprocess import admin_get, is_healthy
 from records import eventually
 from steadyload import SteadyLoad, make_topic
@@ -34,7 +33,7 @@ def stop(cluster, node: int) -> None:
     """Send SIGTERM and wait for the node to exit."""
     pid = cluster.node(node)["pid"]
     os.kill(pid, signal.SIGTERM)
-    eventually(lambda: not Path(f"/proc/{pid}/exe").exists(), "the node exits", SECONDS)
+    eventually(lambda: has_exited(pid), "the node exits", SECONDS)
 
 
 def permit(cluster, node: int):

@@ -11,18 +11,21 @@ import subprocess
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from pathlib import Path
+from typing import TYPE_CHECKING
 
 import httpx
 import pytest
 from confluent_kafka import Producer
-from devcluster import ROOT, DevCluster
+from devcluster import ROOT, DevCluster, has_exited
 from freeport import free_port
 from grouplag import begin_transaction, cli, commit, fill, get
 from javatools import cache_dir
 from linking import Link, Side
 from records import WAIT_SECONDS, eventually
 from transforms import Commands
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 pytestmark = pytest.mark.long
 
@@ -153,7 +156,7 @@ def restart(cluster: DevCluster, prometheus: Prometheus, node_id: int) -> None:
     cli("cluster", "maintenance", node_id, *admin)
     prometheus.wait_for(f'headrace_leaders{{host="n{node_id}"}} == 0')
     os.kill(pid, signal.SIGTERM)
-    eventually(lambda: not Path(f"/proc/{pid}/exe").exists(), "the node to stop")
+    eventually(lambda: has_exited(pid), "the node to stop")
     cluster.restart_stopped()
     cli("cluster", "maintenance", node_id, "--end", *admin)
     eventually(lambda: health(cluster)["is_healthy"], "a healthy cluster", interval=1)

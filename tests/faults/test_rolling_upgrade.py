@@ -4,10 +4,9 @@ import json
 import os
 import signal
 import subprocess
-from pathlib import Path
 
 import pytest
-from devcluster import DevCluster
+from devcluster import DevCluster, has_exited
 from nodeprocess import admin_get
 from records import eventually
 from releasedpackage import released_command
@@ -44,7 +43,7 @@ def wait_for_commits(load):
 def upgrade(cluster, node_id):
     pid = cluster.node(node_id)["pid"]
     os.kill(pid, signal.SIGTERM)
-    eventually(lambda: not Path(f"/proc/{pid}/exe").exists(), "the old node to stop", SECONDS)
+    eventually(lambda: has_exited(pid), "the old node to stop", SECONDS)
     cluster.restart_stopped()
 
 

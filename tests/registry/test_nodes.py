@@ -18,8 +18,6 @@ from devcluster import ROOT, DevCluster
 from records import eventually
 from registryclient import RegistryClient
 
-from headrace.cli.dev.ports import is_free
-
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
@@ -73,8 +71,6 @@ def test_registry_starts_once_its_port_is_free(cluster):
     node = cluster.info["nodes"][0]
     address = urlsplit(node["registry"])
     cluster.kill(node["id"])
-    # The kernel closes a killed process's ports a moment after it has gone.
-    eventually(lambda: is_free(address.port), "the port is released")
     with socket.socket() as other:
         other.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
         other.bind((address.hostname, address.port))

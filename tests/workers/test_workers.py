@@ -4,13 +4,14 @@ import asyncio
 import json
 import os
 import re
-import select
 import signal
 import subprocess
 import sys
 import time
 
 import pytest
+from devcluster import has_exited
+from records import eventually
 
 from headrace.workers import BusyError, LimitError, Pool
 
@@ -25,14 +26,7 @@ def call(pool, function, *arguments, **limits):
 
 
 def exits(pid):
-    try:
-        handle = os.pidfd_open(pid)
-    except ProcessLookupError:
-        return True
-    try:
-        return bool(select.select([handle], [], [], 60)[0])
-    finally:
-        os.close(handle)
+    return eventually(lambda: has_exited(pid), "the worker exits")
 
 
 def test_results_and_exceptions_reach_the_caller(pool):
