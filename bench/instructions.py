@@ -36,12 +36,19 @@ def rustc_version() -> str:
     return completed.stdout.split()[1]
 
 
+def can_disable_aslr() -> bool:
+    """Docker's and Podman's default seccomp profiles forbid it, and the counts barely change."""
+    completed = subprocess.run(["setarch", "-R", "true"], check=False, capture_output=True)
+    return completed.returncode == 0
+
+
 def count() -> dict[str, int]:
     """Run each workload once and return its instruction count by name."""
     command = ["cargo", "bench", "--locked", "--workspace", "--bench", "instructions"]
     with tempfile.TemporaryDirectory(prefix="headrace-instructions-") as home:
         environment = {
             **os.environ,
+            "GUNGRAUN_ALLOW_ASLR": "no" if can_disable_aslr() else "yes",
             # In an empty directory there is no previous run, so each summary holds one result.
             "GUNGRAUN_HOME": home,
             "GUNGRAUN_RUNNER": str(peer.cache_dir() / "gungraun/bin/gungraun-runner"),
