@@ -272,9 +272,12 @@ async fn activate(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> 
 /// Polls the seeds while this node is not ready or cannot reach a quorum. Detects a cluster
 /// mismatch or a decommission, and learns new addresses after all nodes have moved.
 pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
+    // A cluster's only node has a quorum without the seeds, which may start later.
+    let mut has_heard_seeds = false;
     loop {
         let is_connected = inner.not_ready_reason().is_none() && inner.has_quorum();
-        if is_connected && inner.lifecycle.has_checked_seeds() {
+        let is_alone = inner.view.image().nodes().count() < 2;
+        if is_connected && inner.lifecycle.has_checked_seeds() && (has_heard_seeds || !is_alone) {
             inner.transport.set_reported_members(Vec::new());
             tokio::time::sleep(SEED_POLL_INTERVAL).await;
             continue;
@@ -282,6 +285,7 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
         let local_cluster = inner.data_dir.identity().cluster_uuid;
         let others = discover_seeds(&inner).await;
         let responses = || others.iter().filter_map(|(_, peer)| peer.as_ref());
+        has_heard_seeds |= others.is_empty() || responses().any(|peer| peer.cluster_uuid.is_some());
         if responses().any(|peer| peer.cluster_uuid == local_cluster && peer.caller_decommissioned)
         {
             inner.health.fail(IdentityError::Decommissioned.into());
