@@ -92,3 +92,4 @@ nav:
           - decisions/0015-one-coordinator-host.md
           - decisions/0016-links-forward-writes.md
           - decisions/0017-truncation-is-journaled-first.md
+          - decisions/0018-one-damage-policy.md

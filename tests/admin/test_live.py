@@ -194,6 +194,8 @@ ZERO_WITHOUT_FAULTS = {
     "headrace_leaderless_partitions",
     "headrace_moving_partitions",
     "headrace_nodes_with_wrong_clock",
+    "headrace_partitions_with_differing_replicas",
+    "headrace_replicas_with_lost_offsets",
     "headrace_transform_lag",
     "headrace_transform_worker_deaths_total",
 }

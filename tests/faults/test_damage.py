@@ -13,7 +13,8 @@ from damage import (
     truncate_half,
     truncate_tail,
 )
-from nodeprocess import is_healthy
+from devcluster import headrace
+from nodeprocess import admin_get, is_healthy
 from records import eventually
 from steadyload import SteadyLoad, leaders, make_topic, read_topic
 
@@ -81,3 +82,37 @@ def test_single_replica_loses_only_the_damaged_batch(start_cluster):
     with SteadyLoad(cluster.bootstrap, TOPIC) as later:
         later.wait_for(10)
     assert min(offset for _, offset in later.acked) >= load.sent, "offsets are not reused"
+
+
+def test_health_names_lost_offsets_until_they_are_acknowledged(start_cluster):
+    cluster = start_cluster(3)
+    make_topic(cluster.bootstrap, TOPIC, 1, replicas=1)
+    host = leaders(cluster.bootstrap, TOPIC)[0]
+    admin = cluster.node((host + 1) % 3)["admin"]
+    with SteadyLoad(cluster.bootstrap, TOPIC, batch_records=200) as load:
+        load.wait_for(2_000)
+    cluster.down()
+    segment = largest_segment(Path(cluster.node(host)["dir"]))
+    flip_bit(segment)
+    original = segment.read_bytes()
+    cluster.restart_stopped()
+    lost = sorted(
+        offset for _, offset in load.acked.keys() - read_topic(cluster.bootstrap, TOPIC).keys()
+    )
+    (quarantined,) = segment.parent.glob("*.aside")
+    assert quarantined.read_bytes().startswith(original)
+
+    def reported():
+        return admin_get(admin, "/v1/cluster/health_overview")["lost_offsets"]
+
+    cluster.kill(host)
+    cluster.restart_stopped()
+    loss = {"partition": f"kafka/{TOPIC}/0", "node_id": host, "ranges": [[lost[0], lost[-1] + 1]]}
+    eventually(lambda: reported() == [loss], "another node reports the loss")
+    summary = f"kafka/{TOPIC}/0 lost {len(lost)} offset"
+    assert summary in headrace("cluster", "health", "--admin", admin)
+    assert summary in headrace("partition", "acknowledge-loss", TOPIC, "0", "--admin", admin)
+    assert not reported()
+    cluster.kill(host)
+    cluster.restart_stopped()
+    assert "reports a loss" in headrace("partition", "acknowledge-loss", TOPIC, "0", "-a", admin)

@@ -1,4 +1,4 @@
-"""A cluster of an earlier release is upgraded node by node under transactional load."""
+"""An earlier release is upgraded and rolled back node by node, under transactional load."""
 
 import json
 import os
@@ -18,11 +18,15 @@ PARTITIONS, WORKERS, SECONDS = 6, 8, 120
 COMMITS_PER_STEP = 30
 
 
+def start_release(commit, folder, *options):
+    """Start the stopped nodes with an earlier release."""
+    up = ["dev", "up", f"--dir={folder}", "--format=json", *options]
+    return json.loads(subprocess.check_output([*released_command(commit), *up]))
+
+
 @pytest.fixture
 def cluster(tmp_path, commit):
-    up = ["dev", "up", "--nodes=3", f"--dir={tmp_path}", "--base-port=0", "--format=json"]
-    output = subprocess.check_output([*released_command(commit), *up])
-    cluster = DevCluster(tmp_path, json.loads(output))
+    cluster = DevCluster(tmp_path, start_release(commit, tmp_path, "--nodes=3", "--base-port=0"))
     yield cluster
     cluster.down()
 
@@ -59,8 +63,35 @@ def test_no_record_is_lost_or_duplicated(cluster, old_level):
                 wait_for_commits(transactions)
                 assert feature_level(cluster) == old_level
                 upgrade(cluster, node_id)
-            eventually(lambda: feature_level(cluster) >= 3, "the new feature level", SECONDS)
+            eventually(lambda: feature_level(cluster) >= 4, "the new feature level", SECONDS)
             wait_for_commits(transactions)
+        finally:
+            transactions.stop()
+    plain.check()
+    assert transactions.check() >= 4 * WORKERS * COMMITS_PER_STEP
+    assert not cluster.unexpected_log_lines()
+
+
+@pytest.mark.parametrize("commit", ["ea5c173", "66cce3b3"])
+def test_killed_nodes_are_rolled_back_without_loss(cluster, commit):
+    for topic in ("transactional", "plain"):
+        make_topic(cluster.bootstrap, topic, PARTITIONS)
+    transactions = TransactionLoad(cluster.bootstrap, "transactional", PARTITIONS, WORKERS)
+    with SteadyLoad(cluster.bootstrap, "plain", rate=2_000) as plain:
+        transactions.start()
+        try:
+            # The last node holds back the feature level.
+            for node_id in range(2):
+                upgrade(cluster, node_id)
+                wait_for_commits(transactions)
+            # Both at once, so that a majority depends on the journals that the new release wrote.
+            cluster.kill(0)
+            cluster.kill(1)
+            cluster.info = start_release(commit, cluster.folder)
+            wait_for_commits(transactions)
+            cluster.kill(2)
+            wait_for_commits(transactions)
+            cluster.info = start_release(commit, cluster.folder)
         finally:
             transactions.stop()
     plain.check()

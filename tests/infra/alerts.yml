@@ -130,6 +130,31 @@ tests:
             value: 1
   - interval: 1m
     input_series:
+      - series: headrace_replicas_with_lost_offsets{job="headrace",host="a"}
+        values: 0 1 1
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceRecordsLost", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+  - interval: 1m
+    input_series:
+      - series: headrace_partitions_with_differing_replicas{job="headrace",host="a"}
+        values: 0 1 1 0
+      - series: headrace_partitions_with_differing_replicas{job="headrace",host="b"}
+        values: 0 1 0 0
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceReplicasDiffer", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+      - expr: count(ALERTS{alertname="HeadraceReplicasDiffer"})
+        eval_time: 3m
+        exp_samples: []
+  - interval: 1m
+    input_series:
       - series: headrace_nodes_with_wrong_clock{job="headrace",host="a"}
         values: 1x20
     promql_expr_test:

@@ -18,7 +18,6 @@ CRATES = Path(__file__).parents[2] / "broker/engine/crates"
 PERMITTED_CYCLES = [
     ("controller", "command image"),
     ("env", "direct real"),
-    ("log", "checkpoint clean damage frame journal log reader recovery repair segment store walk"),
     ("raft", "cached group"),
     ("raft", "entry source"),
     ("txn", "api records state"),

@@ -387,6 +387,40 @@ class Recovered(ResponseModel):
     )
 
 
+class Difference(ResponseModel):
+    """The first difference of one kind between a partition's replicas."""
+
+    kind: Literal["records", "keys", "voters", "transactions", "producers"]
+    offsets: tuple[int, int] | None = Field(
+        description="The first differing offset, and the offset after its batch. Null for state."
+    )
+    nodes: list[int] = Field(description="The minority, or all nodes if there is no majority.")
+
+
+class NotCompared(ResponseModel):
+    """A replica that could not be compared."""
+
+    node_id: int
+    reason: str
+
+
+class Verification(ResponseModel):
+    """The result of comparing a partition's replicas."""
+
+    status: Literal["equal", "different", "not_compared", "deleted"]
+    differences: list[Difference]
+    compared: list[int] = Field(description="The nodes that took part until the end.")
+    not_compared: list[NotCompared]
+    bytes_read: int = Field(description="The most that any replica read.")
+
+
+class VerificationStep(ResponseModel):
+    """Either the result of a verification, or the token with which it continues."""
+
+    result: Verification | None
+    resume: str | None
+
+
 class TransferResult(ResponseModel):
     """The leader after a transfer."""
 
@@ -408,6 +442,16 @@ class NodeTrouble(ResponseModel):
     why: str = Field(description="The problem and how to fix it.")
 
 
+class LostOffsets(ResponseModel):
+    """Records that a partition has permanently lost, because no replica had an intact copy."""
+
+    partition: str
+    node_id: int = Field(description="The node whose replica was damaged.")
+    ranges: list[tuple[int, int]] = Field(
+        description="The first lost offset of each range, and the offset after its last."
+    )
+
+
 class HealthOverview(ResponseModel):
     """Cluster health. Each list has at most `limit` partitions."""
 
@@ -424,6 +468,9 @@ class HealthOverview(ResponseModel):
     )
     internal_topics_below_target: list[InternalTopicBelowTarget] = Field(
         default=[], description="A warning that does not affect `is_healthy`."
+    )
+    lost_offsets: list[LostOffsets] = Field(
+        default=[], description="Listed until acknowledged. Does not affect `is_healthy`."
     )
     leaderless_count: int
     leaderless_partitions: list[str]

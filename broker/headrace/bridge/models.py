@@ -60,6 +60,9 @@ class DegradedNode(TypedDict):
     why: str
 
 
+DifferenceKind: TypeAlias = Literal["records", "keys", "voters", "transactions", "producers"]
+
+
 class HostPort(TypedDict):
     host: str
     port: int
@@ -72,6 +75,12 @@ class Listener(TypedDict):
     host: str
     name: str
     port: int
+
+
+class LostOffsets(TypedDict):
+    node_id: int
+    partition: str
+    ranges: list[tuple[int, int]]
 
 
 MirrorState: TypeAlias = Literal[
@@ -98,6 +107,11 @@ class NodeUsage(TypedDict):
     node_id: int
     preferred: int
     replicas: int
+
+
+class NotCompared(TypedDict):
+    node_id: int
+    reason: str
 
 
 class PartitionMapColumn(TypedDict):
@@ -235,6 +249,9 @@ class UserSummary(TypedDict):
     name: str
 
 
+VerificationStatus: TypeAlias = Literal["equal", "different", "not_compared", "deleted"]
+
+
 class AccessDecision(TypedDict):
     allowed: bool
     authorization: str
@@ -259,6 +276,12 @@ class Broker(TypedDict):
     version: str
 
 
+class Difference(TypedDict):
+    kind: DifferenceKind
+    nodes: list[int]
+    offsets: tuple[int, int] | None
+
+
 class HealthOverview(TypedDict):
     all_nodes: list[int]
     controller_id: int | None
@@ -266,6 +289,7 @@ class HealthOverview(TypedDict):
     is_healthy: bool
     leaderless_count: int
     leaderless_partitions: list[str]
+    lost_offsets: list[LostOffsets]
     nodes_down: list[int]
     nodes_in_maintenance: list[int]
     nodes_out_of_service: list[DegradedNode]
@@ -332,3 +356,16 @@ class RestartProbe(TypedDict):
     risk_count: int
     risks: RestartRisks
     safe: bool
+
+
+class Verification(TypedDict):
+    bytes_read: int
+    compared: list[int]
+    differences: list[Difference]
+    not_compared: list[NotCompared]
+    status: VerificationStatus
+
+
+class VerificationStep(TypedDict):
+    result: Verification | None
+    resume: str | None

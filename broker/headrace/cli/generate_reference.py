@@ -58,8 +58,10 @@ EXIT_STATUSES = {
     "0": "Success.",
     "1": "Failure, such as an unreachable cluster, an unreadable file or a failed check.",
     "2": "Invalid usage.",
-    "3": "The cluster rejected the request or is unhealthy, or `migrate check` found blockers.",
-    "4": "`migrate check` could not read part of the source cluster.",
+    "3": "The cluster rejected the request or is unhealthy, `migrate check` found blockers, or "
+    "`cluster verify` found a difference.",
+    "4": "`migrate check` could not read part of the source cluster, or `cluster verify` could "
+    "not compare a replica.",
     "130": "Interrupted by Ctrl-C.",
 }
 FILES = {

@@ -37,3 +37,10 @@ class Partitions:
         """Transfer leadership and return the new leader. A `topic` of None is the controller."""
         arguments = {"topic": topic, "partition": partition, "target": target}
         return (await self._engine.call("transfer_leadership", arguments))["leader_id"]
+
+    async def verify(
+        self, topic: str, partition: int, bytes_per_s: int, resume: str | None
+    ) -> models.VerificationStep:
+        """Compare a partition's replicas for a few seconds, continuing the step `resume`."""
+        arguments = {"topic": topic, "partition": partition, "bytes_per_s": bytes_per_s}
+        return await self._engine.call("verify_partition", arguments | {"resume": resume})

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.models import ReplicaLog
+    from headrace.bridge.models import LostOffsets, ReplicaLog
 
 # Salvaging a corrupt log reads and rewrites its quarantined segments.
 SALVAGE_TIMEOUT_S = 600
@@ -79,6 +79,13 @@ class Recovery:
                 f"{error.message}. Node {source} leads {group} and has its only replica: "
                 "add replicas with kafka-reassign-partitions.sh",
             ) from error
+
+    async def acknowledge_loss(self) -> list[LostOffsets]:
+        """Remove the group's lost offsets from the health overview, and return them."""
+        losses: list[LostOffsets] = await self._engine.call(
+            "acknowledge_loss", self._group._asdict()
+        )
+        return losses
 
     async def _leader_and_replicas(self) -> tuple[int | None, list[int]]:
         topic, index = self._group

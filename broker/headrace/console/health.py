@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from headrace.cluster.links import Links
 from headrace.errors import EngineError
 from headrace.transforms.status import statuses
-from headrace.words import plural
+from headrace.words import describe_loss, plural
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -89,6 +89,14 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "Another failure may stop writes to them.",
             "Restarted nodes catch up automatically. Do not stop other nodes until they have.",
             "/topics?only=not_well",
+        )
+    for loss in health["lost_offsets"]:
+        yield Problem(
+            f"lost-{loss['partition']}-{loss['node_id']}",
+            describe_loss(loss["partition"], loss["ranges"]),
+            f"The only copy, on node {loss['node_id']}, was corrupt. Consumers skip these offsets.",
+            f"Check the disk, then run: headrace partition acknowledge-loss {loss['partition']}",
+            f"/nodes/{loss['node_id']}",
         )
     yield from _warnings(health)
 

@@ -139,6 +139,24 @@ groups:
           description: >-
             A failover would lose the records that are not copied yet. Run `headrace link status
             {{ $labels.link }}` for the lag of each topic.
+      - alert: HeadraceRecordsLost
+        expr: sum(headrace_replicas_with_lost_offsets) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Records were lost in {{ $value }} partitions
+          description: >-
+            No replica had an intact copy. `headrace cluster health` lists the offsets, and
+            `headrace partition acknowledge-loss` ends this alert.
+      - alert: HeadraceReplicasDiffer
+        expr: max(headrace_partitions_with_differing_replicas) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The replicas of {{ $value }} partitions differ
+          description: >-
+            Consumers can see other records after a leader change. `headrace cluster verify` names
+            the replicas and how to replace them, and ends this alert once they are equal.
       - alert: HeadraceClockWrong
         expr: max(headrace_nodes_with_wrong_clock) > 0
         for: 5m

@@ -7,7 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.admin import admin_client
-from headrace.cli.cluster import reassignments
+from headrace.cli.cluster import reassignments, verify
 from headrace.cli.errors import REJECTED
 from headrace.cli.options import (
     AdminOption,
@@ -21,6 +21,7 @@ from headrace.cli.options import (
     file_argument,
 )
 from headrace.cli.output import emit, emit_changes, pairs, table
+from headrace.words import describe_loss
 
 app = command_group("Inspect, configure, resize and back up the cluster.")
 WATCH_INTERVAL_S = 1.0
@@ -30,6 +31,7 @@ BELOW_TARGET = (
     "{target_replication_factor}; if this persists, run: headrace cluster rebalance"
 )
 reassignments.register(app)
+app.command("verify")(verify.verify)
 
 
 @app.command("info")
@@ -218,6 +220,10 @@ def _format_health(overview: dict[str, Any]) -> str:
             *(
                 ("warning", BELOW_TARGET.format_map(topic))
                 for topic in overview.get("internal_topics_below_target", [])
+            ),
+            *(
+                ("data loss", describe_loss(loss["partition"], loss["ranges"]))
+                for loss in overview.get("lost_offsets", [])
             ),
             *(("security", alert) for alert in overview.get("security_alerts", [])),
         ]

@@ -1,4 +1,4 @@
-"""`headrace partition`: forced recovery of offline partitions."""
+"""`headrace partition`: forced recovery of offline partitions, and lost records."""
 
 from datetime import UTC, datetime
 from typing import Annotated, Any
@@ -10,25 +10,28 @@ from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, table
+from headrace.words import describe_loss
 
-app = command_group("Recover offline partitions.")
+app = command_group("Recover offline partitions, and acknowledge lost records.")
 CONTROLLER = "headrace/controller"
+TopicArgument = Annotated[
+    str,
+    typer.Argument(
+        metavar="TOPIC", help="Topic name, or headrace/controller for the cluster metadata."
+    ),
+]
+PartitionArgument = Annotated[
+    int | None,
+    typer.Argument(
+        metavar="PARTITION", help="Partition number. Not needed for headrace/controller.", min=0
+    ),
+]
 
 
 @app.command("recover")
 def recover(
-    topic: Annotated[
-        str,
-        typer.Argument(
-            metavar="TOPIC", help="Topic name, or headrace/controller for the cluster metadata."
-        ),
-    ],
-    number: Annotated[
-        int | None,
-        typer.Argument(
-            metavar="PARTITION", help="Partition number. Not needed for headrace/controller.", min=0
-        ),
-    ] = None,
+    topic: TopicArgument,
+    number: PartitionArgument = None,
     source: Annotated[
         int | None,
         typer.Option(
@@ -48,7 +51,7 @@ def recover(
     Recovery keeps one replica. Records that exist only on other nodes are discarded, even if those
     nodes return.
     """
-    name, number = _parse_partition(topic, number)
+    name, number = _parse_partition("recover", topic, number)
     api = admin_client(admin, timeout)
     path = f"/v1/partitions/{quote(name)}/{number}"
     if source is None:
@@ -66,7 +69,26 @@ def recover(
     emit(fmt, recovery, f"{_replica_table([recovery['copy']])}\n\n{text}")
 
 
-def _parse_partition(argument: str, number: int | None) -> tuple[str, int]:
+@app.command("acknowledge-loss")
+def acknowledge_loss(
+    topic: TopicArgument,
+    number: PartitionArgument = None,
+    admin: AdminOption = None,
+    timeout: TimeoutOption = 30,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Stop reporting a partition's lost offsets in the cluster's health.
+
+    Records are lost only if no replica has an intact copy. This command does not restore them.
+    """
+    name, number = _parse_partition("acknowledge-loss", topic, number)
+    path = f"/v1/partitions/{quote(name)}/{number}/acknowledge_loss"
+    losses = admin_client(admin, timeout).post(path)
+    lines = [f"acknowledged: {describe_loss(loss['partition'], loss['ranges'])}" for loss in losses]
+    emit(fmt, losses, "\n".join(lines) or f"no running node reports a loss in {name}/{number}")
+
+
+def _parse_partition(command: str, argument: str, number: int | None) -> tuple[str, int]:
     """Return the admin API name and number of a partition, such as `("kafka/flights", 0)`.
 
     Also accept the form `kafka/flights/0`, which `headrace cluster health` prints.
@@ -85,7 +107,7 @@ def _parse_partition(argument: str, number: int | None) -> tuple[str, int]:
         )
     if number is None:
         raise CliError(
-            f"missing partition number; for example: headrace partition recover {topic} 0", USAGE
+            f"missing partition number; for example: headrace partition {command} {topic} 0", USAGE
         )
     return f"kafka/{topic}", number
 

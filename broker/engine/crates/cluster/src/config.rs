@@ -62,6 +62,10 @@ pub struct NodeConfig {
     pub max_inflight_appends: usize,
     /// Maximum in-flight bytes per partition.
     pub max_inflight_bytes: usize,
+    /// Interval between replica state checkpoints, which bounds log replay after a crash. Only
+    /// tests change it.
+    #[serde(skip)]
+    pub states_interval_ms: i64,
     /// Software version, shown in the node list.
     pub version: String,
     /// Hash of the configuration that the process runs with.
@@ -98,6 +102,7 @@ impl Default for NodeConfig {
             leader_balancing: true,
             max_inflight_appends: 1024,
             max_inflight_bytes: 64 << 20,
+            states_interval_ms: 10_000,
             version: env!("CARGO_PKG_VERSION").into(),
             config_hash: String::new(),
         }

@@ -11,10 +11,12 @@ pub mod identity;
 mod metrics;
 mod node;
 mod partition;
+mod policy;
 mod queue;
 mod rpc;
 mod runtime;
 pub mod shard;
+mod verify;
 
 pub use config::NodeConfig;
 pub use controller::{ControllerCommand, ControllerReply};
@@ -30,8 +32,12 @@ pub use partition::{
     Offsets, PartitionConfig, PeerProgress, ProducerChecks, ProducerInfo, Progress, RecoverableLog,
     TimestampedOffset,
 };
+pub use policy::{LogPosition, DAMAGE_ACTIONS};
 pub use rpc::transport::RpcTls;
 pub use shard::{PartitionHandle, ReadResult};
+pub use verify::report::{
+    Difference, DifferenceKind, NotCompared, Verification, VerificationStatus,
+};
 
 /// The RPC encodings, exported for the fuzz targets only.
 #[doc(hidden)]

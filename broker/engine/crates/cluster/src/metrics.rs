@@ -17,6 +17,7 @@ use uuid::Uuid;
 const STALL: Duration = Duration::from_millis(10);
 
 type Stalls = Family<[(&'static str, &'static str); 1], Histogram, fn() -> Histogram>;
+type DamageActions = Family<[(&'static str, &'static str); 1], Counter>;
 
 #[derive(Debug)]
 pub struct Metrics {
@@ -24,6 +25,7 @@ pub struct Metrics {
     pub(crate) rounds: Counter,
     pub(crate) round_seconds: Histogram,
     shard_stalls: Stalls,
+    damage_actions: DamageActions,
     pub(crate) appended_batches: Counter,
     pub(crate) appended_bytes: Counter,
     /// Records appended as leader, by topic ID.
@@ -44,6 +46,8 @@ pub struct Metrics {
     pub(crate) replicas: Gauge,
     pub(crate) leaders: Gauge,
     pub(crate) under_replicated: Gauge,
+    pub(crate) losses: Gauge,
+    pub(crate) differing: Gauge,
     pub(crate) skewed_clocks: Gauge,
     pub(crate) leaderless: Gauge,
 }
@@ -55,30 +59,39 @@ fn register_stalls(registry: &mut Registry) -> Stalls {
     stalls
 }
 
+fn register_rounds(registry: &mut Registry) -> Histogram {
+    let seconds = Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
+    let help = "Time to write and fsync one journal round";
+    registry.register_with_unit("journal_round", help, Unit::Seconds, seconds.clone());
+    seconds
+}
+
+fn register_damage_actions(registry: &mut Registry) -> DamageActions {
+    let actions = DamageActions::default();
+    registry.register("damage_actions", "Responses to damaged or unreadable logs", actions.clone());
+    actions
+}
+
+fn counter(registry: &mut Registry, name: &str, help: &str) -> Counter {
+    let counter = Counter::default();
+    registry.register(name, help, counter.clone());
+    counter
+}
+
+fn gauge(registry: &mut Registry, name: &str, help: &str) -> Gauge {
+    let gauge = Gauge::default();
+    registry.register(name, help, gauge.clone());
+    gauge
+}
+
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("headrace");
-        let counter = |registry: &mut Registry, name: &str, help: &str| {
-            let counter = Counter::default();
-            registry.register(name, help, counter.clone());
-            counter
-        };
-        let gauge = |registry: &mut Registry, name: &str, help: &str| {
-            let gauge = Gauge::default();
-            registry.register(name, help, gauge.clone());
-            gauge
-        };
-        let round_seconds = Histogram::new(exponential_buckets(0.000_05, 2.0, 16));
-        registry.register_with_unit(
-            "journal_round",
-            "Time to write and fsync one journal round",
-            Unit::Seconds,
-            round_seconds.clone(),
-        );
         let r = &mut registry;
         Metrics {
             shard_stalls: register_stalls(r),
-            round_seconds,
+            damage_actions: register_damage_actions(r),
+            round_seconds: register_rounds(r),
             topic_records: Mutex::default(),
             rounds: counter(r, "journal_rounds", "Journal rounds written and fsynced"),
             appended_batches: counter(r, "appended_batches", "Batches appended as leader"),
@@ -115,6 +128,16 @@ impl Default for Metrics {
                 "under_replicated_partitions",
                 "Under-replicated partitions led by this node",
             ),
+            losses: gauge(
+                r,
+                "replicas_with_lost_offsets",
+                "Replicas with unacknowledged data loss",
+            ),
+            differing: gauge(
+                r,
+                "partitions_with_differing_replicas",
+                "Partitions in the cluster whose replicas differed at their last verification",
+            ),
             skewed_clocks: gauge(
                 r,
                 "nodes_with_wrong_clock",
@@ -144,6 +167,10 @@ impl Metrics {
                 .get_or_create(&[("activity", activity)])
                 .observe(elapsed.as_secs_f64());
         }
+    }
+
+    pub(crate) fn record_damage_action(&self, action: &'static str) {
+        self.damage_actions.get_or_create(&[("action", action)]).inc();
     }
 
     /// Records a dropped outgoing frame.

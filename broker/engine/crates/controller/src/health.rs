@@ -44,6 +44,18 @@ pub struct DegradedNode {
     pub reason: String,
 }
 
+/// Records that a partition has permanently lost, because no replica had an intact copy.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct LostOffsets {
+    pub partition: String,
+    #[serde(skip)]
+    pub group: ReplicaGroupId,
+    /// The node whose replica was damaged.
+    pub node_id: NodeId,
+    /// The first lost offset of each range, and the offset after its last.
+    pub ranges: Vec<(i64, i64)>,
+}
+
 /// A partition's current state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
 pub struct PartitionState {
@@ -173,11 +185,14 @@ pub struct HealthOverview {
     pub under_replicated_partitions: Vec<String>,
     /// A warning that does not affect `is_healthy`.
     pub internal_topics_below_target: Vec<BelowTarget>,
+    /// Listed until acknowledged, up to the requested limit. Does not affect `is_healthy`.
+    pub lost_offsets: Vec<LostOffsets>,
     /// Total partition count.
     pub partitions: usize,
 }
 
-/// Returns the cluster's health, with at most `limit` partitions per list.
+/// Returns the cluster's health, with at most `limit` partitions per list. The caller adds
+/// `lost_offsets`, which only the affected nodes know.
 pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
     let image = view.image();
     let all_nodes: Vec<NodeId> = image.nodes().map(|n| n.id).collect();
@@ -225,6 +240,7 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
         under_replicated_count: under_replicated.count - usize::from(controller_lags),
         under_replicated_partitions: under_replicated.names,
         internal_topics_below_target: internal_topics::below_target(image),
+        lost_offsets: Vec::new(),
         partitions: image.groups().len(),
     }
 }

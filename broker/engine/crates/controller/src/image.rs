@@ -124,7 +124,7 @@ pub struct Partition {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "founders")]
     pub initial_members: Vec<NodeId>,
-    /// Replicas that a reassignment adds.
+    /// Replicas that a reassignment adds, including those whose removal was canceled.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub adding: Vec<NodeId>,
     /// Replicas that a reassignment removes.

@@ -13,7 +13,7 @@ use crate::image::{NodeId, NodeInfo, Topic};
 type Outcome = Result<ControllerReply, ControllerError>;
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL_MAX: i32 = 3;
+pub const FEATURE_LEVEL_MAX: i32 = 4;
 
 impl State {
     pub(super) fn set_cluster_uuid(

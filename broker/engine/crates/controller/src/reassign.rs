@@ -9,6 +9,9 @@ use super::placement::check_replicas;
 use super::State;
 use crate::image::{NodeId, Partition, ReplicaGoal, ReplicaGroupId, Topic};
 
+/// The feature level from which a replica whose removal is canceled is added again.
+const READD_SINCE_LEVEL: i32 = 4;
+
 fn without(from: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
     from.iter().copied().filter(|node| !excluded.contains(node)).collect()
 }
@@ -67,7 +70,12 @@ impl State {
         }
         // A replica added for an abandoned target is removed like any other.
         let removing = without(&current.replicas, &target);
-        let adding = without(&target, &original);
+        // The leader may already have removed a replica that an abandoned target left out.
+        let voters = match self.image.feature_level >= READD_SINCE_LEVEL {
+            true => without(&current.target(), &current.adding),
+            false => original.clone(),
+        };
+        let adding = without(&target, &voters);
         let moving = !adding.is_empty() || !removing.is_empty();
         let next = Partition {
             group: current.group,

@@ -5,8 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_cluster::clocks::ClusterTime;
 use headrace_cluster::{BoxFuture, Node};
-use headrace_env::{Clock, SteadyClock};
+use headrace_env::{Clock, Moment};
 use headrace_wire::ErrorCode;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch as flag};
@@ -27,6 +28,10 @@ const MAX_JOBS_PER_ITERATION: usize = 256;
 const MAX_SLEEP_MS: i64 = 1_000;
 /// Backoff after a failed load.
 const LOAD_RETRY_BACKOFF: Duration = Duration::from_secs(3);
+/// How long a host waits for a confirmed time. Peers report their clocks several times a second.
+const CLOCK_WAIT_MS: i64 = 1_000;
+const CLOCK_POLL_INTERVAL: Duration = Duration::from_millis(20);
+const CLOCK_STEPPED: &str = "the cluster's time has changed";
 
 pub(crate) enum Job<M: StateMachine> {
     Request(Box<M::Request>, oneshot::Sender<M::Response>),
@@ -48,10 +53,11 @@ pub(crate) struct Host<M: StateMachine> {
     task: JoinHandle<()>,
 }
 
-/// A source of configuration, polled on every iteration.
-pub(crate) trait ConfigSource<M: StateMachine>: Send + 'static {
+/// A source of configuration and of the cluster's time, polled on every iteration.
+pub(crate) trait ConfigSource<M: StateMachine>: Send + Sync + 'static {
+    fn cluster_time(&self) -> ClusterTime;
     /// Returns the configuration if it changed since the last call.
-    fn changed(&mut self, now_ms: i64) -> Option<M::Config>;
+    fn changed(&mut self, clock_is_trusted: bool) -> Option<M::Config>;
 }
 
 /// Reads the configuration from the metadata image.
@@ -62,11 +68,38 @@ pub(crate) struct ImageConfigSource {
 }
 
 impl<M: StateMachine> ConfigSource<M> for ImageConfigSource {
-    fn changed(&mut self, now_ms: i64) -> Option<M::Config> {
+    fn cluster_time(&self) -> ClusterTime {
+        self.node.cluster_time()
+    }
+
+    fn changed(&mut self, clock_is_trusted: bool) -> Option<M::Config> {
         let image = self.node.image();
-        let clock_is_trusted = self.node.clock_is_confirmed(now_ms);
         let current = (image.version(), clock_is_trusted);
         (self.seen.replace(current) != Some(current)).then(|| M::config(&image, clock_is_trusted))
+    }
+}
+
+/// The cluster's time when the host started, plus elapsed monotonic time.
+struct HostClock {
+    clock: Arc<dyn Clock>,
+    start: Moment,
+}
+
+impl HostClock {
+    /// Waits briefly for a confirmed time, which a node lacks just after it has started.
+    async fn start<M: StateMachine>(clock: Arc<dyn Clock>, source: &impl ConfigSource<M>) -> Self {
+        let deadline_ms = clock.moment().monotonic_ms + CLOCK_WAIT_MS;
+        loop {
+            let (time, monotonic_ms) = (source.cluster_time(), clock.moment().monotonic_ms);
+            if time.is_confirmed || monotonic_ms >= deadline_ms {
+                return HostClock { clock, start: Moment { wall_ms: time.now_ms, monotonic_ms } };
+            }
+            tokio::time::sleep(CLOCK_POLL_INTERVAL).await;
+        }
+    }
+
+    fn now_ms(&self) -> i64 {
+        self.start.wall_at(self.clock.moment().monotonic_ms)
     }
 }
 
@@ -155,12 +188,12 @@ impl<M: StateMachine> HostTask<M> {
             max_batch_bytes,
             standby,
         } = params;
-        let clock = SteadyClock::new(clock);
+        let clock = HostClock::start::<M>(clock, &settings).await;
         let standby = match standby {
             Some(standby) => standby.take().await,
             None => None,
         };
-        let config = settings.changed(clock.now_ms()).unwrap_or_default();
+        let config = settings.changed(settings.cluster_time().is_confirmed).unwrap_or_default();
         let loading = load(&disk, log.source(), standby, config, clock.now_ms());
         let outcome = tokio::select! {
             biased;
@@ -223,11 +256,13 @@ impl<M: StateMachine> HostTask<M> {
         active: &mut ActiveCoordinator<M>,
         log: &L,
         settings: &mut S,
-        clock: &SteadyClock,
+        clock: &HostClock,
     ) -> String {
         loop {
             let now_ms = clock.now_ms();
-            active.refresh(settings, now_ms);
+            if !active.refresh(settings, now_ms) {
+                return CLOCK_STEPPED.to_owned();
+            }
             active.tick(now_ms);
             active.writer.flush(log, now_ms);
             let wait_ms = active.coordinator.next_tick_ms().saturating_sub(now_ms);
@@ -251,7 +286,9 @@ impl<M: StateMachine> HostTask<M> {
                     let now_ms = clock.now_ms();
                     // The client may already have seen a metadata change made while this task was
                     // idle.
-                    active.refresh(settings, now_ms);
+                    if !active.refresh(settings, now_ms) {
+                        return CLOCK_STEPPED.to_owned();
+                    }
                     active.handle_job(now_ms, job);
                     for _ in 1..MAX_JOBS_PER_ITERATION {
                         let Ok(job) = self.queue.try_recv() else { break };
@@ -283,10 +320,14 @@ struct ActiveCoordinator<M: StateMachine> {
 }
 
 impl<M: StateMachine> ActiveCoordinator<M> {
-    fn refresh(&mut self, settings: &mut impl ConfigSource<M>, now_ms: i64) {
-        if let Some(config) = settings.changed(now_ms) {
+    /// Applies configuration changes. Returns false if the host's time is wrong. Its timers depend
+    /// on that time, so only a new host can correct it.
+    fn refresh(&mut self, settings: &mut impl ConfigSource<M>, now_ms: i64) -> bool {
+        let time = settings.cluster_time();
+        if let Some(config) = settings.changed(time.is_confirmed) {
             self.coordinator.configure(config);
         }
+        !time.contradicts(now_ms)
     }
 
     fn handle_job(&mut self, now_ms: i64, job: Job<M>) {

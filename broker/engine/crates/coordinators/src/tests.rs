@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_cluster::clocks::ClusterTime;
 use headrace_cluster::{PartitionError, ProducerChecks};
-use headrace_env::Clock;
+use headrace_env::sim::SimEnv;
 use headrace_groups::{Config, Request, Response};
 use headrace_wire::batch::{stamp, BatchHeader};
 use headrace_wire::messages::join_group::JoinGroupRequestProtocol;
@@ -134,16 +135,23 @@ impl LogSource for FakeLog {
     }
 }
 
-struct FixedConfig(Option<Config>);
+const NOW_MS: i64 = 1_800_000_000_000;
 
-impl ConfigSource<Groups> for FixedConfig {
-    fn changed(&mut self, _now_ms: i64) -> Option<Config> {
-        self.0.take()
-    }
+struct FixedConfig {
+    config: Option<Config>,
+    polls: AtomicU64,
 }
 
-fn clock() -> Arc<dyn Clock> {
-    headrace_env::real().clock
+impl ConfigSource<Groups> for FixedConfig {
+    /// Like a node that has just started with a wrong clock, until its peers have reported.
+    fn cluster_time(&self) -> ClusterTime {
+        let is_confirmed = self.polls.fetch_add(1, Ordering::Relaxed) > 0;
+        ClusterTime { now_ms: if is_confirmed { NOW_MS } else { 0 }, is_confirmed }
+    }
+
+    fn changed(&mut self, _clock_is_trusted: bool) -> Option<Config> {
+        self.config.take()
+    }
 }
 
 fn start(log: &FakeLog, epoch: i32, previous: Option<Host>) -> Host {
@@ -152,8 +160,8 @@ fn start(log: &FakeLog, epoch: i32, previous: Option<Host>) -> Host {
         partition: 0,
         epoch,
         log: log.clone(),
-        settings: FixedConfig(Some(config)),
-        clock: clock(),
+        settings: FixedConfig { config: Some(config), polls: AtomicU64::new(0) },
+        clock: SimEnv::new(0).env.clock,
         worker: Arc::new(|_, work| match work {}),
         disk: Arc::new(DiskReads::new(Threads::Real)),
         max_batch_bytes: 4_096,
@@ -381,6 +389,17 @@ async fn deleting_topic_deletes_its_offsets() {
         .expect("open");
     wait_until("a tombstone", || log.end() == 2).await;
     assert_eq!(committed(&host).await, -1);
+    host.stop();
+}
+
+#[tokio::test]
+async fn host_waits_for_a_confirmed_time() {
+    let log = FakeLog::new();
+    let host = start(&log, 1, None);
+    ready(&host).await;
+    assert_eq!(code(send(&host, commit(1, "")).await), ErrorCode::None);
+    let batch = log.batches.lock().expect("lock is not poisoned")[0].clone();
+    assert_eq!(BatchHeader::parse(&batch).expect("valid").max_timestamp_ms, NOW_MS);
     host.stop();
 }
 

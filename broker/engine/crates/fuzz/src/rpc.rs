@@ -120,6 +120,8 @@ pub fn seeds() -> Vec<Vec<u8>> {
         json!("discover"),
         json!({"transfer": {"group": 4, "to": 2}}),
         json!({"entries": {"group": 4, "from": 1, "upto": 9}}),
+        json!({"state": {"group": 4}}),
+        json!({"compacted_offset": {"group": 4}}),
         json!({"go_alone": {"group": 4, "above_term": 3}}),
         json!({"controller": headrace_cluster::ControllerCommand::UnregisterNode { node_id: 2 }}),
     ];
@@ -133,6 +135,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         json!({"failed": {"why": "timed out"}}),
     ];
     let gossip = Gossip {
+        has_losses: true,
         leaders: vec![(4, LeaderInfo { leader: SENDER, epoch: 2, in_sync: vec![1, SENDER] })],
         now_ms: Some(1_800_000_000_000),
         degraded_reason: Some("disk full".into()),

@@ -30,7 +30,8 @@ pub struct Config {
     pub max_streams_members: usize,
     /// `offset.metadata.max.bytes`
     pub offset_metadata_max_bytes: usize,
-    /// `offsets.retention.minutes`, in milliseconds.
+    /// `offsets.retention.minutes`, in milliseconds. With `i64::MAX` no offset expires, even if its
+    /// client chose a retention.
     pub offsets_retention_ms: i64,
     /// `offsets.retention.check.interval.ms`
     pub offsets_retention_check_interval_ms: i64,

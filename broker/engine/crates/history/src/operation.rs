@@ -50,6 +50,11 @@ pub enum Action {
         partition: String,
         value: Option<String>,
     },
+    /// Permits the removal of the records below an offset, whatever its outcome.
+    DeleteRecords {
+        partition: String,
+        before: i64,
+    },
     /// Declares that a partition is compacted.
     Compacted {
         partition: String,

@@ -34,7 +34,10 @@ pub(crate) fn check(history: &[Operation], report: &mut Report) {
                 expect(("offset fetch of", &commit.group), false);
             }
             Action::FetchOffset { group, .. } => expect(("offset fetch of", group), true),
-            Action::InitProducer { .. } | Action::Compacted { .. } | Action::FaultsEnded => {}
+            Action::InitProducer { .. }
+            | Action::DeleteRecords { .. }
+            | Action::Compacted { .. }
+            | Action::FaultsEnded => {}
         }
     }
     for ((goal, name), _) in goals.into_iter().filter(|(_, is_reached)| !is_reached) {

@@ -16,6 +16,10 @@ struct Produced<'a> {
 struct Partition<'a> {
     name: &'a str,
     is_compacted: bool,
+    /// The highest offset below which a client has deleted records.
+    deleted_before: i64,
+    /// When the last deletion was requested.
+    deleted_at: Time,
     produced: BTreeMap<u64, Produced<'a>>,
     reads: Vec<(&'a Operation, &'a Read)>,
     /// The records whose offset is known.
@@ -45,6 +49,11 @@ pub(crate) fn check(history: &[Operation], transactions: &Transactions, report: 
             }
             Action::Read(read) => {
                 partitions.entry(&read.partition).or_default().reads.push((op, read))
+            }
+            Action::DeleteRecords { partition, before } => {
+                let partition = partitions.entry(partition).or_default();
+                partition.deleted_before = partition.deleted_before.max(*before);
+                partition.deleted_at = partition.deleted_at.max(op.start);
             }
             Action::Compacted { partition } => {
                 partitions.entry(partition).or_default().is_compacted = true
@@ -145,7 +154,10 @@ impl<'a> Partition<'a> {
         let mut missing = BTreeMap::new();
         for (op, read) in &self.reads {
             let returned: BTreeSet<i64> = read.records.iter().map(|(offset, _)| *offset).collect();
-            let range = if read.is_final { 0..i64::MAX } else { read.from..read.to.max(read.from) };
+            let range = match read.is_final {
+                true => self.deleted_before..i64::MAX,
+                false => read.from..read.to.max(read.from),
+            };
             for (&offset, Produced { record, .. }) in self.log.range(range) {
                 let is_hidden = (read.read_committed || self.is_compacted)
                     && !transactions.is_committed(record.transaction);
@@ -161,6 +173,7 @@ impl<'a> Partition<'a> {
                 // An acknowledgment of a duplicate may lack the offset.
                 let unplaced = self.produced.values().filter(|Produced { op, record }| {
                     op.is_ok()
+                        && op.start >= self.deleted_at
                         && !self.offsets.contains_key(&record.id)
                         && transactions.is_committed(record.transaction)
                 });

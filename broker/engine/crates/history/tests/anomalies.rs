@@ -183,3 +183,11 @@ fn everything_must_work_after_the_faults_end() {
     let too_early = [&history[1..], &history[..1]].concat();
     assert_eq!(anomalies(&too_early), [Anomaly::NoProgress]);
 }
+
+#[test]
+fn only_records_that_a_client_deleted_may_be_missing() {
+    let delete = |before: i64| json!({"type": "delete_records", "before": before});
+    let read = json!({"type": "read", "from": 1, "to": 2, "records": [[1, 2]], "is_final": true});
+    expect(&[], &[produce(1, 0), produce(2, 1), delete(1), read.clone()]);
+    expect(&[Anomaly::LostRecord], &[produce(1, 0), produce(2, 1), delete(0), read]);
+}

@@ -25,6 +25,11 @@ pub enum StoreError {
     Compacted(LogId),
     #[error("{0} was written by a newer version of Headrace; upgrade this node")]
     NewerFormat(PathBuf),
+    /// A copy of a segment would cut into the disk's reserve.
+    #[error(
+        "rewriting {path} needs {needed} bytes, but {available} are available; free some space"
+    )]
+    NoSpace { path: PathBuf, needed: u64, available: u64 },
     /// Stored data failed validation.
     #[error("{path} is damaged at byte {position}: {reason}")]
     Corrupt { path: PathBuf, position: u64, reason: String },
@@ -34,6 +39,18 @@ impl StoreError {
     pub(crate) fn io(action: &'static str, path: &Path) -> impl FnOnce(io::Error) -> StoreError {
         let path = path.to_path_buf();
         move |source| StoreError::Io { action, path, source }
+    }
+
+    /// Classifies a failed read. A file that ends early is corrupt. Any other failure says nothing
+    /// about the stored bytes.
+    pub(crate) fn read(path: &Path, position: u64) -> impl FnOnce(io::Error) -> StoreError + '_ {
+        move |source| match source.kind() {
+            io::ErrorKind::UnexpectedEof => {
+                let reason = "the file ends early".into();
+                StoreError::Corrupt { path: path.to_path_buf(), position, reason }
+            }
+            _ => StoreError::io("read", path)(source),
+        }
     }
 
     pub(crate) fn batch(path: &Path, position: u64, error: &BatchError) -> StoreError {

@@ -3,8 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::codec::{self, Decoded, Malformed};
-use crate::damage::UNKNOWN_TERM;
-use crate::types::{HardState, LogEnd, LogEntry, LogMeta, LogStart};
+use crate::types::{HardState, LogEnd, LogEntry, LogMeta, LogStart, UNKNOWN_TERM};
 use crate::LogId;
 
 /// A change to one log.

@@ -1,6 +1,6 @@
 //! Preallocated, recycled journal files. Each round takes one write and one fdatasync.
 //!
-//! The first block holds the header (magic, version, sequence number, checksum). Block-aligned
+//! The first block holds the header (magic, version, sequence number, length, checksum). Aligned
 //! rounds follow. Each carries a checksum and the file's sequence number, so stale data in a
 //! recycled file is ignored. Only one round is in flight at a time, so an invalid round followed by
 //! a valid one means corruption rather than a torn write.
@@ -62,17 +62,19 @@ pub(crate) struct JournalFile {
     position: u64,
     /// Bytes allocated on disk.
     allocated: u64,
-    /// Whether the header is corrupt.
+    /// Whether the header is corrupt, or the file is shorter than its header states.
     pub(crate) is_damaged: bool,
     unwritten_header: Option<Bytes>,
 }
 
 impl JournalFile {
-    fn header(seq: u64) -> Bytes {
+    /// Releases before 0.4.0 write 0 for `allocated`, and ignore it.
+    fn header(seq: u64, allocated: u64) -> Bytes {
         let mut out = BytesMut::with_capacity(HEADER_BYTES as usize);
         out.put_slice(MAGIC);
         out.put_u16(VERSION);
         out.put_u64(seq);
+        out.put_u64(allocated);
         out.put_bytes(0, HEADER_BYTES as usize - 4 - out.len());
         let mut block = BytesMut::from(codec::with_checksum(out));
         block.resize(DIRECT_BLOCK_BYTES as usize, 0);
@@ -98,13 +100,16 @@ impl JournalFile {
         let file = disk.open(&path, OpenMode::Direct).map_err(StoreError::io("open", &path))?;
         let allocated = file.len().map_err(StoreError::io("read", &path))?;
         let mut journal = JournalFile::new(path, file, allocated);
-        let mut head = vec![0; HEADER_BYTES as usize];
-        let readable = journal.file.read_exact_at(&mut head, 0).is_ok();
-        if !readable || head.iter().all(|&byte| byte == 0) {
+        if allocated < HEADER_BYTES {
             return Ok(journal);
         }
-        if let Some((layout, seq)) = Self::read_header(Bytes::from(head)) {
-            (journal.layout, journal.seq) = (layout, seq);
+        let head = journal.file.read_vec_at(HEADER_BYTES as usize, 0);
+        let head = head.map_err(StoreError::io("read", &journal.path))?;
+        if head.iter().all(|&byte| byte == 0) {
+            return Ok(journal);
+        }
+        if let Some((layout, seq, expected)) = Self::read_header(Bytes::from(head)) {
+            (journal.layout, journal.seq, journal.is_damaged) = (layout, seq, allocated < expected);
             return Ok(journal);
         }
         journal.is_damaged = true;
@@ -127,12 +132,12 @@ impl JournalFile {
         Ok(self.next_valid_round(self.layout.first, self.allocated, &(seq..=u64::MAX))?.is_some())
     }
 
-    fn read_header(head: Bytes) -> Option<(Layout, u64)> {
+    fn read_header(head: Bytes) -> Option<(Layout, u64, u64)> {
         let mut head = codec::verify_checksum(head).ok()?;
         let magic = head.split_to(8);
         let version = codec::u16(&mut head).ok()?;
         let layout = Layout::of(version).filter(|_| magic == MAGIC[..])?;
-        Some((layout, codec::counter(&mut head).ok()?))
+        Some((layout, codec::counter(&mut head).ok()?, codec::u64(&mut head).ok()?))
     }
 
     /// Makes a spare file active. The first round writes the header.
@@ -140,14 +145,17 @@ impl JournalFile {
         self.seq = seq;
         self.layout = Layout::NEWEST;
         self.position = self.layout.first;
-        self.unwritten_header = Some(Self::header(seq));
+        self.unwritten_header = Some(Self::header(seq, self.allocated));
     }
 
     /// Durably clears the header so that the file can be recycled.
     pub(crate) fn retire(&mut self) -> Result<(), StoreError> {
         self.seq = 0;
+        self.allocated = self.allocated.max(DIRECT_BLOCK_BYTES);
         let blank = || {
             self.file.write_all_at(&PADDING, 0)?;
+            // The next header states this length, which a failed sync may have left unsynced.
+            self.file.set_len(self.allocated)?;
             self.file.sync_data()
         };
         blank().map_err(StoreError::io("write", &self.path))
@@ -424,7 +432,7 @@ mod tests {
         let sim = headrace_env::sim::SimEnv::new(1);
         let path = PathBuf::from("/000001.wal");
         let file = sim.disk.open(&path, OpenMode::Create).unwrap();
-        let mut head = JournalFile::header(7)[..HEADER_BYTES as usize - 4].to_vec();
+        let mut head = JournalFile::header(7, 0)[..HEADER_BYTES as usize - 4].to_vec();
         head[MAGIC.len()..MAGIC.len() + 2].copy_from_slice(&1u16.to_be_bytes());
         file.write_all_at(&codec::with_checksum(BytesMut::from(&head[..])), 0).unwrap();
         let mut old = JournalFile::new(path.clone(), file, 0);

@@ -2,7 +2,7 @@
 //!
 //! A batch emptied by compaction must still preserve its index, offsets and producer sequence, and
 //! transaction markers must remain. Compacted segments store runs of such batches in a single
-//! Raft-only batch, a *pack*, delta-encoded and compressed. [`crate::walk::Walker`] unpacks them
+//! Raft-only batch, a *pack*, delta-encoded and compressed. [`crate::segment::Walker`] unpacks them
 //! transparently.
 
 use std::collections::HashMap;

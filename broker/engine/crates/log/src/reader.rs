@@ -8,10 +8,8 @@ use bytes::{Bytes, BytesMut};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::scan::{RecordHead, Scan};
 
-use crate::damage::LenientReader;
-use crate::segment::{Segment, TermStart};
+use crate::segment::{LenientReader, Next, Segment, TermStart, Walker};
 use crate::types::{LogEnd, LogSlice, LogStart, TimestampedOffset};
-use crate::walk::{Next, Walker};
 use crate::{LogEntry, LogId, ReadError, StoreError};
 
 /// Bounds on the size of one disk read.
@@ -37,6 +35,8 @@ pub(crate) struct LogState {
     pub(crate) terms: Vec<TermStart>,
     pub(crate) last_index: u64,
     pub(crate) end_offset: i64,
+    /// See [`LogReader::compacted_offset`].
+    pub(crate) compacted_offset: i64,
     /// The newest batches, without gaps up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
     /// Index and header of the batches that left the tail last, in order. Control batches are
@@ -173,9 +173,9 @@ impl LogReader {
         self.with(|s| s.end_offset)
     }
 
-    /// The offset after the last closed segment; 0 if there is none.
-    pub fn closed_end_offset(&self) -> i64 {
-        self.with(|state| state.segments.last().map_or(0, |active| active.header.base_offset))
+    /// No record below this offset has an older record with the same key before it.
+    pub fn compacted_offset(&self) -> i64 {
+        self.with(|state| state.compacted_offset.max(state.start.offset))
     }
 
     pub fn size_bytes(&self) -> u64 {

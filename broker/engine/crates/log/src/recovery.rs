@@ -8,10 +8,12 @@
 //!    acknowledged them. They are consistent with the prefix: a truncation is synced before new
 //!    entries are written, and is repeated if its round was lost.
 //! 4. A log that has a gap or ends before its last durable index is damaged. It keeps its valid
-//!    prefix, and the rest is quarantined (`damage.rs`).
+//!    prefix, and the rest is quarantined (`log/damage.rs`).
 //! 5. A damaged journal may be older than the segments, so it never truncates them.
 //! 6. Entries before a `Synced` frame are never replayed, because that could overwrite later
 //!    entries that only the segments have. If they are missing, the log is damaged.
+//! 7. A directory with records that the journal neither lists nor removes is kept as a damaged log,
+//!    because the journal's last rounds can be lost without a trace.
 
 use std::collections::{BTreeMap, HashMap};
 use std::path::Path;
@@ -19,11 +21,11 @@ use std::path::Path;
 use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 
-use crate::damage::{self, DamagedSuffix, UNKNOWN_TERM};
 use crate::frame::{Change, Summary};
 use crate::journal::JournalFile;
+use crate::log::damage::{self, DamagedSuffix};
 use crate::log::{log_dir, Log, OpenedLog, TruncationMarker};
-use crate::types::{Damage, HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
+use crate::types::{Damage, HardState, LogEnd, LogEntry, LogMeta, LogStart, UNKNOWN_TERM};
 use crate::{LogId, RecoveryReport, StoreError};
 
 pub(crate) struct Recovered {
@@ -100,7 +102,8 @@ impl Journal {
             if file.is_damaged { &mut broken } else { &mut spare }.push(file);
         }
         let header = live.iter().chain(&broken).find(|file| file.is_damaged);
-        let header = header.map(|file| format!("{} has a corrupt header", file.path.display()));
+        let header =
+            header.map(|file| format!("{} is cut or has a corrupt header", file.path.display()));
         // After a failed sync, directory entries and cleared headers may exist only in the page
         // cache.
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
@@ -170,7 +173,12 @@ fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
     let journal_dir = dir.join("journal");
     let mut journal = Journal::open(disk, &journal_dir)?;
     let logs_dir = dir.join("groups");
-    let log_dirs = disk.list(&logs_dir).map_err(StoreError::io("list", &logs_dir))?;
+    let names = disk.list(&logs_dir).map_err(StoreError::io("list", &logs_dir))?;
+    // Anything else in the directory is not ours, and is left alone.
+    let id_of = |name: &String| {
+        LogId::from_str_radix(name, 16).ok().filter(|&id| log_dir(dir, id).ends_with(name))
+    };
+    let log_dirs: Vec<LogId> = names.iter().filter_map(id_of).collect();
     let mut plans: HashMap<LogId, ReplayPlan> = HashMap::new();
     let next_round = journal.scan(&mut plans)?;
     if !journal.has_baseline && !log_dirs.is_empty() {
@@ -178,7 +186,7 @@ fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
     }
     // A crash loses two rounds at most: the one in flight and the one being staged.
     let mut marks =
-        log_dirs.iter().filter_map(|name| TruncationMarker::read(disk, &logs_dir.join(name)));
+        log_dirs.iter().filter_map(|&id| TruncationMarker::read(disk, &log_dir(dir, id)));
     if marks.any(|mark| mark.round > next_round + 1) {
         journal.damage.get_or_insert_with(|| "the journal is older than the logs".to_string());
     }
@@ -192,6 +200,8 @@ fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
     if let Some(reason) = &journal.damage {
         tracing::error!(dir = %dir.display(), why = reason, "the journal is damaged");
         replay.mark_ends_unknown(&log_dirs)?;
+    } else {
+        replay.keep_unlisted(&log_dirs)?;
     }
     let next_journal_seq = journal.next_seq(disk, &journal_dir)?;
     let Journal { live, mut spare, broken, .. } = journal;
@@ -218,6 +228,8 @@ struct ReplayPlan {
     baseline_start: Option<LogStart>,
     /// Whether a frame supplied the application state. Otherwise the start file has it.
     has_app: bool,
+    /// Whether a frame removes the log.
+    is_removed: bool,
     frames: usize,
     skip: usize,
     /// The last `Synced` frame.
@@ -257,6 +269,7 @@ impl ReplayPlan {
                 self.baseline_start = Some(summary.start.clone());
             }
             Change::Synced(_) => self.synced = self.frames,
+            Change::Remove => self.is_removed = true,
             _ => {}
         }
         self.frames += 1;
@@ -282,9 +295,8 @@ impl ReplayPlan {
 impl Replay<'_> {
     /// Marks every log's end as unknown, because lost rounds may have held entries and votes.
     /// Segment contents are kept.
-    fn mark_ends_unknown(&mut self, log_dirs: &[String]) -> Result<(), StoreError> {
-        for name in log_dirs {
-            let Ok(id) = LogId::from_str_radix(name, 16) else { continue };
+    fn mark_ends_unknown(&mut self, log_dirs: &[LogId]) -> Result<(), StoreError> {
+        for &id in log_dirs {
             if !self.replayed.contains_key(&id) {
                 let dir = log_dir(self.dir, id);
                 let Some(meta) = Log::stored_meta(self.disk, &dir)? else {
@@ -298,6 +310,25 @@ impl Replay<'_> {
             }
             let state = self.replayed.get_mut(&id).expect("just opened");
             state.end = LogEnd { term: UNKNOWN_TERM, ..state.end };
+        }
+        Ok(())
+    }
+
+    /// Keeps the logs that have records, although the journal does not know them.
+    fn keep_unlisted(&mut self, log_dirs: &[LogId]) -> Result<(), StoreError> {
+        for &id in log_dirs {
+            if self.replayed.contains_key(&id) || self.plans.get(&id).is_some_and(|p| p.is_removed)
+            {
+                continue;
+            }
+            let Some(meta) = Log::stored_meta(self.disk, &log_dir(self.dir, id))? else { continue };
+            self.open(id, meta)?;
+            let mut state = self.replayed.remove(&id).expect("just opened");
+            if state.log.end_offset() > 0 {
+                (state.journal_damaged, state.end.term) = (true, UNKNOWN_TERM);
+                self.replayed.insert(id, state);
+                self.report.unlisted.push(id);
+            }
         }
         Ok(())
     }
@@ -330,12 +361,10 @@ impl Replay<'_> {
         let plan = self.plans.entry(id).or_default();
         let (start, has_app) = (plan.start.take(), plan.has_app);
         let baseline_start = plan.baseline_start.take().unwrap_or_default();
-        let config = LogConfig::default();
-        let (log, opened) = Log::open(self.disk, id, dir, meta, config, |file| {
+        let (log, opened) = Log::open(self.disk, id, dir, meta, baseline_start.index, |file| {
             // Without a valid start file, the baseline supplies the position but no application
             // state.
-            let file =
-                file.filter(|file| file.index >= baseline_start.index).unwrap_or(baseline_start);
+            let file = file.unwrap_or(baseline_start);
             // Frames take precedence. The file may be stale or ahead of the last durable round, and
             // in neither case were segments removed because of it.
             match start {
@@ -407,7 +436,7 @@ impl Replay<'_> {
 
     fn finish(
         mut self,
-        log_dirs: &[String],
+        log_dirs: &[LogId],
         journal: &[JournalFile],
     ) -> Result<(HashMap<LogId, Log>, RecoveryReport), StoreError> {
         let mut logs = HashMap::new();
@@ -434,14 +463,15 @@ impl Replay<'_> {
             state.log.remove_orphaned_indexes(self.disk)?;
             let LogMeta { topic_id, partition } = state.log.meta;
             tracing::error!(%topic_id, partition, reason, "log is damaged and needs repair");
-            self.report.damaged.push(Damage { log_id: id, reason, end });
+            if !self.report.unlisted.contains(&id) {
+                self.report.damaged.push(Damage { log_id: id, reason, end });
+            }
             logs.insert(id, state.log);
         }
         // Delete the directories of logs that were removed or never durably created.
-        for name in log_dirs {
-            let id = LogId::from_str_radix(name, 16).ok();
-            if id.is_none_or(|id| !logs.contains_key(&id) && !self.unknown.contains(&id)) {
-                let dir = self.dir.join("groups").join(name);
+        for &id in log_dirs {
+            if !logs.contains_key(&id) && !self.unknown.contains(&id) {
+                let dir = log_dir(self.dir, id);
                 self.disk.remove_dir_all(&dir).map_err(StoreError::io("remove", &dir))?;
             }
         }

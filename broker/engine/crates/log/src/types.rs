@@ -45,7 +45,12 @@ pub struct LogConfig {
     pub index_interval_bytes: u32,
     /// `None` disables compaction.
     pub compaction: Option<Compaction>,
+    /// Whether large appends may bypass the journal. Release 0.2.0 cannot detect their loss.
+    pub may_bypass_journal: bool,
 }
+
+/// Placeholder for an unknown last term. No candidate's log compares as more up to date.
+pub(crate) const UNKNOWN_TERM: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {
@@ -68,6 +73,7 @@ impl Default for LogConfig {
             retention_bytes: -1,
             index_interval_bytes: 4096,
             compaction: None,
+            may_bypass_journal: true,
         }
     }
 }
@@ -144,8 +150,8 @@ pub struct Cleanable {
     pub upto_index: u64,
     /// Exclusive offset limit. No open transaction has records below it.
     pub upto_offset: i64,
-    /// Every replica has the records below this offset. Tombstones from here on are kept.
-    pub replicated_offset: i64,
+    /// Every replica has compacted its log up to this offset. Tombstones from here on are kept.
+    pub tombstones_from: i64,
     /// Whether a transactional batch below `upto_offset` was aborted.
     pub is_aborted: Arc<dyn Fn(&BatchHeader) -> bool + Send + Sync>,
 }
@@ -214,6 +220,8 @@ pub struct RecoveryReport {
     pub torn_bytes: u64,
     /// Describes journal damage, if any. All logs are then considered damaged.
     pub journal: Option<String>,
+    /// Logs with records that the journal does not list. They are kept, and marked as damaged.
+    pub unlisted: Vec<LogId>,
     /// Logs reduced to a prefix; see [`crate::Store::damage`].
     pub damaged: Vec<Damage>,
 }

@@ -27,6 +27,7 @@ struct Running {
     server: Server,
     env: Env,
     size_cache: Arc<ops::SizeCache>,
+    verifications: Arc<ops::PausedVerifications>,
 }
 
 enum Phase {
@@ -123,9 +124,9 @@ impl Engine {
         let node = Node::start(self.config.node.clone(), env.clone())?;
         match Server::start(self.config.kafka.clone(), node.clone(), env.clone(), handle) {
             Ok(server) => {
-                let size_cache = Arc::default();
-                *phase =
-                    Phase::Running(Box::new(Running { runtime, node, server, env, size_cache }));
+                let (size_cache, verifications) = Default::default();
+                let running = Running { runtime, node, server, env, size_cache, verifications };
+                *phase = Phase::Running(Box::new(running));
                 Ok(())
             }
             Err(error) => {
@@ -161,6 +162,7 @@ impl Engine {
             transforms: running.server.transforms(),
             links: running.server.links(),
             size_cache: running.size_cache.clone(),
+            verifications: running.verifications.clone(),
             certificate_expires: running.server.certificate_expires(),
             request_max_bytes: self.config.kafka.socket_request_max_bytes,
         };

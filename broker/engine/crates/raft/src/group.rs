@@ -180,6 +180,8 @@ pub struct RaftGroup {
     pub(crate) config: GroupConfig,
     ready: Option<(raft::Ready, Vec<Membership>)>,
     applied_to: u64,
+    /// See [`RaftGroup::set_members_index`].
+    members_index: u64,
     /// Set while recovering from a damaged log.
     lost: Option<LogRecovery>,
     pub(crate) cached: CachedIndexes,
@@ -240,6 +242,7 @@ impl RaftGroup {
             config,
             ready: None,
             applied_to: applied,
+            members_index: 0,
             lost,
             cached: CachedIndexes::default(),
             doubt,
@@ -286,6 +289,12 @@ impl RaftGroup {
         &self.raw.store().members
     }
 
+    /// Declares that the members already reflect the changes up to `index`, which can be ahead of
+    /// the log. Applying those again would pass through memberships that never existed.
+    pub fn set_members_index(&mut self, index: u64) {
+        self.members_index = index;
+    }
+
     pub fn hard_state(&self) -> HardState {
         let raft = &self.raw.raft;
         HardState { term: raft.term, vote: raft.vote, commit: raft.raft_log.committed }
@@ -328,7 +337,10 @@ impl RaftGroup {
         let awaits_sync = raft.state != StateRole::Leader
             && raft.prs().is_singleton()
             && log.persisted < log.last_index();
-        !self.lost_log() && !self.raw.store().unreadable.get() && !awaits_sync
+        // raft-rs reads the unapplied entries, which a snapshot may just have replaced.
+        let is_readable =
+            !self.raw.store().unreadable.get() && log.applied + 1 >= log.first_index();
+        !self.lost_log() && is_readable && !awaits_sync
     }
 
     /// Whether a power loss may have discarded entries that this peer acknowledged.
@@ -360,7 +372,7 @@ impl RaftGroup {
         );
         self.raw.raft.set_randomized_election_timeout(ticks);
         let successor = self.quorum_check_successor();
-        self.raw.tick();
+        self.stepping(RawNode::tick);
         if let Some(successor) = successor.filter(|_| self.raw.raft.state != StateRole::Leader) {
             let term = self.raw.raft.term;
             self.extension_messages.push((successor, RaftMessage { term, body: Body::TimeoutNow }));
@@ -417,7 +429,7 @@ impl RaftGroup {
     pub fn campaign(&mut self) {
         if self.can_campaign() {
             // Cannot fail: the only error is a local message arriving from the network.
-            let _ = self.raw.campaign();
+            let _ = self.stepping(RawNode::campaign);
         }
     }
 
@@ -430,7 +442,12 @@ impl RaftGroup {
             Body::Cached { .. } | Body::Doubt { .. } | Body::LogEnd { .. } => {
                 return self.step_caching(from, &message);
             }
-            Body::Heartbeat { .. } | Body::Quiesce { .. } => {
+            Body::Heartbeat { commit } | Body::Quiesce { commit } => {
+                // The leader sends no commit index beyond what this peer has acknowledged.
+                let raft = &self.raw.raft;
+                if message.term >= raft.term && commit > raft.raft_log.last_index() {
+                    self.lost.get_or_insert_default();
+                }
                 self.request_log_end(from, message.term)
             }
             _ => {}
@@ -458,9 +475,17 @@ impl RaftGroup {
         }
     }
 
+    /// Runs an operation that may start or abandon a campaign.
+    fn stepping<T>(&mut self, operation: impl FnOnce(&mut RawNode<Adapter>) -> T) -> T {
+        self.raw.store().stepping.set(true);
+        let result = operation(&mut self.raw);
+        self.raw.store().stepping.set(false);
+        result
+    }
+
     fn step_raft(&mut self, from: PeerId, message: RaftMessage) {
         if let Some(m) = message.into_raft(from, self.config.peer) {
-            if let Err(error) = self.raw.step(m) {
+            if let Err(error) = self.stepping(|raw| raw.step(m)) {
                 tracing::debug!(partition = %self.config.name, %error, "Raft message dropped");
             }
         }
@@ -639,7 +664,7 @@ impl RaftGroup {
             let payload = Payload::from_entry(&entry)
                 .ok_or(SourceError::corrupt("unknown kind of committed entry"))?;
             if let Payload::Membership { change, .. } = payload {
-                changes.push(change);
+                changes.extend((entry.index > self.members_index).then_some(change));
             }
             self.applied_to = entry.index;
             committed.push(Committed { index: entry.index, term: entry.term, payload });

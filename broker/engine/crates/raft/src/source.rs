@@ -120,6 +120,9 @@ pub(crate) struct Adapter {
     pub(crate) applying: Cell<bool>,
     /// Whether the last such read failed.
     pub(crate) unreadable: Cell<bool>,
+    /// Set while raft-rs may search the unapplied entries for a membership change, as it does
+    /// before a campaign. It panics if that read fails.
+    pub(crate) stepping: Cell<bool>,
     /// Uncached indexes at which followers wait, oldest first.
     pub(crate) requested: RefCell<VecDeque<u64>>,
     /// The result of a requested read, while it is being sent.
@@ -132,8 +135,8 @@ impl Adapter {
         initial: HardState,
         members: ConfState,
     ) -> Adapter {
-        let (applying, unreadable, requested, fetched) = Default::default();
-        Adapter { source, initial, members, applying, unreadable, requested, fetched }
+        let (applying, stepping, unreadable, requested, fetched) = Default::default();
+        Adapter { source, initial, members, applying, stepping, unreadable, requested, fetched }
     }
 
     /// Returns entries for a follower, or `None` after requesting that they be read.
@@ -198,6 +201,11 @@ impl Storage for Adapter {
             // Apply them after they are repaired.
             self.unreadable.set(true);
             return Ok(Vec::new());
+        }
+        if read.is_err() && self.stepping.get() && !context.can_async() {
+            // It may be a membership change, which postpones the campaign until it is applied.
+            let entry_type = eraftpb::EntryType::EntryConfChange;
+            return Ok(vec![Entry { entry_type, index: low, ..Entry::default() }]);
         }
         let stored = read.map_err(storage_error)?;
         stored.iter().map(|e| entry::from_stored(e).map_err(storage_error)).collect()

@@ -1,6 +1,6 @@
 //! Tests of one [`RaftGroup`] on an in-memory log.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use headrace_log::{HardState, LogEntry};
@@ -9,9 +9,9 @@ use crate::*;
 
 const ELECTION_TICKS: usize = 10;
 
-/// A log of Raft-only entries.
+/// A log of Raft-only entries, and whether reading them fails.
 #[derive(Clone, Default)]
-struct MemoryLog(Rc<RefCell<Vec<LogEntry>>>);
+struct MemoryLog(Rc<RefCell<Vec<LogEntry>>>, Rc<Cell<bool>>);
 
 impl EntrySource for MemoryLog {
     fn first_index(&self) -> u64 {
@@ -28,6 +28,9 @@ impl EntrySource for MemoryLog {
     }
 
     fn entries(&self, low: u64, high: u64, _: u64) -> Result<Vec<LogEntry>, SourceError> {
+        if self.1.get() {
+            return Err(SourceError::Failed("a read error".into()));
+        }
         Ok(self.0.borrow()[low as usize - 1..high as usize - 1].to_vec())
     }
 
@@ -40,7 +43,7 @@ impl EntrySource for MemoryLog {
     }
 }
 
-fn sole_voter(log: &MemoryLog) -> RaftGroup {
+fn sole_voter(log: &MemoryLog, hard_state: HardState) -> RaftGroup {
     let config = GroupConfig {
         group: 1,
         name: "test".into(),
@@ -56,7 +59,7 @@ fn sole_voter(log: &MemoryLog) -> RaftGroup {
         doubt: None,
     };
     let members = ConfState { voters: vec![1], learners: Vec::new() };
-    let state = PersistedState { hard_state: HardState::default(), members, applied: 0 };
+    let state = PersistedState { hard_state, members, applied: 0 };
     RaftGroup::new(config, state, Box::new(log.clone())).expect("valid")
 }
 
@@ -74,7 +77,7 @@ fn stage(group: &mut RaftGroup, log: &MemoryLog) -> Option<Token> {
 #[test]
 fn sole_voter_is_reelected_only_after_its_entries_are_durable() {
     let log = MemoryLog::default();
-    let mut group = sole_voter(&log);
+    let mut group = sole_voter(&log, HardState::default());
     group.campaign();
     stage(&mut group, &log);
     group.step_down();
@@ -91,4 +94,18 @@ fn sole_voter_is_reelected_only_after_its_entries_are_durable() {
     group.persisted(token);
     let status = group.status();
     assert!(status.established && status.commit == 2, "{status:?}");
+}
+
+#[test]
+fn unreadable_entries_postpone_a_campaign() {
+    let log = MemoryLog::default();
+    let mut group = sole_voter(&log, HardState::default());
+    group.campaign();
+    stage(&mut group, &log);
+    let mut restarted = sole_voter(&log, HardState { term: 1, vote: 1, commit: 1 });
+    for (is_unreadable, role) in [(true, Role::Follower), (false, Role::Leader)] {
+        log.1.set(is_unreadable);
+        restarted.campaign();
+        assert_eq!(restarted.status().role, role);
+    }
 }

@@ -1,12 +1,14 @@
 //! The faults of a run. Each seed enables a random subset, so that no kind always masks another.
 
+use std::path::Path;
 use std::sync::atomic::Ordering;
 
 use headrace_env::Clock;
 use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sample};
 
-use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES};
+use crate::damage::{self, Damage};
+use crate::machine::{Machine, Stop, DATA_DIR, DISK_RESERVE_BYTES};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -44,6 +46,22 @@ faults! {
     FullDisk,
     SlowDisk,
     DiskError,
+    /// Reads of one file, or of all files, fail for a while.
+    ReadError,
+    /// Flips bits or zeroes sectors under a running node.
+    BitRot,
+    /// Stops a node, and corrupts, cuts or removes some of its files.
+    DamageFiles,
+    /// Restarts a node whose disk is slow, so that its shards run long before its replicas open.
+    SlowStart,
+    /// Empties a node's data directory, so that it rejoins under a new ID.
+    ReplaceDisk,
+}
+
+impl Fault {
+    fn destroys_data(self) -> bool {
+        matches!(self, Fault::LoseJournal | Fault::BitRot | Fault::DamageFiles | Fault::ReplaceDisk)
+    }
 }
 
 /// Ends a fault.
@@ -53,6 +71,7 @@ enum Repair {
     DiskSpace(usize),
     DiskSpeed(usize),
     DiskHealth(usize),
+    Reads(usize),
 }
 
 pub struct Faults {
@@ -60,8 +79,15 @@ pub struct Faults {
     pub injected: u32,
     clients: Vec<Host>,
     /// Gets more than its share of faults, so that their effects combine. It is also the only node
-    /// that loses journals, because a majority has to keep its data.
+    /// that loses data, because a majority has to keep its data.
     pub unlucky_node: Host,
+    /// No other node is disturbed, so a majority is healthy throughout.
+    spares_majority: bool,
+    /// Whether the unlucky node can be replaced. Clients of a link know only the initial IDs.
+    pub may_replace_disk: bool,
+    has_replaced_disk: bool,
+    /// When each node's last fault ends. A node that has lost data never counts as healthy again.
+    pub disturbed_until_ms: Vec<u64>,
     max_interval_ms: u64,
     next_ms: u64,
     /// The time at which all injected faults are over.
@@ -76,6 +102,10 @@ impl Faults {
             injected: 0,
             clients,
             unlucky_node: random().below(nodes as u64) as Host,
+            spares_majority: one_in(4),
+            may_replace_disk: false,
+            has_replaced_disk: false,
+            disturbed_until_ms: vec![now_ms(); nodes],
             max_interval_ms: pick(&[3_000, 8_000, 20_000]),
             next_ms: now_ms() + between(0, 3_000),
             last_end_ms: 0,
@@ -102,18 +132,14 @@ impl Faults {
                 }
                 Repair::DiskHealth(node) if machines[node].sim.disk.power_is_off() => return true,
                 Repair::DiskHealth(node) => machines[node].sim.disk.heal(),
+                Repair::Reads(node) => machines[node].sim.disk.set_unreadable(None),
             }
             false
         });
     }
 
     /// Injects a fault if one is due.
-    pub fn inject(
-        &mut self,
-        machines: &mut [Machine],
-        network: &SimNetwork,
-        tolerates_journal_loss: bool,
-    ) {
+    pub fn inject(&mut self, machines: &mut [Machine], network: &SimNetwork) {
         if now_ms() < self.next_ms {
             return;
         }
@@ -125,15 +151,12 @@ impl Faults {
         let end_ms = now_ms() + duration_ms;
         self.last_end_ms = self.last_end_ms.max(end_ms);
         let mut hosts = sample((0..machines.len() as Host).collect(), machines.len() as u64);
-        if fault == Fault::LoseJournal || one_in(3) {
+        if fault.destroys_data() || self.spares_majority || one_in(3) {
             hosts.sort_by_key(|host| *host != self.unlucky_node);
         }
-        let fault = if fault == Fault::LoseJournal && !tolerates_journal_loss {
-            Fault::Isolate
-        } else {
-            fault
-        };
         let node = usize::from(hosts[0]);
+        let fault = self.survivable(fault, &machines[node]);
+        self.record_disturbance(fault, node, end_ms);
         tracing::warn!(?fault, node, other = hosts[1], duration_ms, "injecting a fault");
         for (from, to) in self.routes_to_cut(fault, &hosts) {
             network.cut((from, to));
@@ -157,6 +180,33 @@ impl Faults {
                     .map(|repair| (end_ms, repair)),
             ),
         }
+    }
+
+    /// Replaces a fault that could destroy the last copy of a record.
+    fn survivable(&self, fault: Fault, machine: &Machine) -> Fault {
+        match fault {
+            // The old and the new node can both be voters, and so a majority of a group.
+            _ if fault.destroys_data() && self.has_replaced_disk => Fault::Kill,
+            Fault::ReplaceDisk if !self.may_replace_disk => Fault::Kill,
+            Fault::BitRot | Fault::DamageFiles if machine.has_only_replicas => Fault::ReadError,
+            fault => fault,
+        }
+    }
+
+    fn record_disturbance(&mut self, fault: Fault, node: usize, end_ms: u64) {
+        let (nodes, until_ms) = match fault {
+            Fault::CutClient => return,
+            // The old ID never returns. The new one is another member of the same groups.
+            Fault::ReplaceDisk => {
+                (self.has_replaced_disk, self.disturbed_until_ms[node]) = (true, end_ms);
+                return self.disturbed_until_ms.push(u64::MAX);
+            }
+            Fault::StallRequests => (0..self.disturbed_until_ms.len(), now_ms() + 30_000),
+            Fault::PowerLossEverywhere => (0..self.disturbed_until_ms.len(), now_ms()),
+            _ if fault.destroys_data() => (node..node + 1, u64::MAX),
+            _ => (node..node + 1, end_ms),
+        };
+        self.disturbed_until_ms[nodes].iter_mut().for_each(|ms| *ms = until_ms.max(*ms));
     }
 
     /// Kills all nodes, so that the audit reads what recovery makes of the disks.
@@ -190,17 +240,23 @@ fn disturb(
     match fault {
         Fault::Pause => machine.paused_until_ms = end_ms,
         Fault::ClockJump => {
-            // Retention rightly deletes what a majority of clocks considers old, and what a slow
-            // clock has stamped. So only one clock jumps beyond the retention time, and only ahead.
+            // Retention rightly deletes what a majority of clocks considers old. So only one clock
+            // jumps beyond the retention time.
             let limit_ms = if is_unlucky { i64::MAX } else { HOUR_MS };
             let by_ms = pick(&[5_000, HOUR_MS, 30 * 24 * HOUR_MS]) * pick(&[1, -1]);
-            let by_ms = by_ms.clamp(-HOUR_MS, limit_ms);
+            let by_ms = by_ms.clamp(-limit_ms, limit_ms);
             tracing::warn!(node, by_ms, "shifting a clock");
             shift_clock(machine, by_ms);
             return Some(Repair::Clock { node, by_ms: -by_ms });
         }
-        Fault::Restart | Fault::Kill | Fault::LoseJournal => {
+        Fault::SlowStart => {
+            machine.stop(Stop::Kill);
+            machine.disk_latency_ms.store(3_000, Ordering::Relaxed);
+            return Some(Repair::DiskSpeed(node));
+        }
+        Fault::Restart | Fault::Kill | Fault::LoseJournal | Fault::ReplaceDisk => {
             machine.stopped_until_ms = end_ms;
+            machine.loses_everything |= fault == Fault::ReplaceDisk;
             machine.loses_journal |= fault == Fault::LoseJournal;
             machine.stop(if fault == Fault::Restart { Stop::Graceful } else { Stop::Kill });
         }
@@ -227,9 +283,36 @@ fn disturb(
             }
             return Some(Repair::DiskHealth(node));
         }
+        Fault::ReadError => {
+            let file = damage::pick_file(&disk, Path::new(DATA_DIR)).filter(|_| !one_in(4));
+            tracing::warn!(?file, "failing reads");
+            disk.set_unreadable(Some(file.as_deref().unwrap_or(Path::new(DATA_DIR))));
+            return Some(Repair::Reads(node));
+        }
+        Fault::BitRot | Fault::DamageFiles => damage_files(fault, machine, end_ms),
         _ => {}
     }
     None
+}
+
+fn damage_files(fault: Fault, machine: &mut Machine, end_ms: u64) {
+    use Damage::{CopyShard, Cut, FlipBit, Remove, ZeroSector};
+    for _ in 0..pick(&[1, 1, 2, 8]) {
+        match fault {
+            Fault::BitRot => {
+                let damage = pick(&[FlipBit, ZeroSector]);
+                damage::inflict(damage, &machine.sim.disk, Path::new(DATA_DIR));
+            }
+            _ => {
+                let damage = pick(&[FlipBit, ZeroSector, Cut, Cut, Remove, CopyShard]);
+                machine.pending_damage.push(damage);
+            }
+        }
+    }
+    if fault == Fault::DamageFiles {
+        machine.stopped_until_ms = end_ms;
+        machine.stop(pick(&[Stop::Graceful, Stop::Kill, Stop::PowerLoss]));
+    }
 }
 
 fn shift_clock(machine: &Machine, by_ms: i64) {

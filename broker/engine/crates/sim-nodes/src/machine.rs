@@ -1,11 +1,15 @@
 //! A host that runs one node and, like systemd, restarts it when it exits.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::{ControllerCommand, HostPort, Listener, Node, NodeConfig};
+use headrace_cluster::{
+    ControllerCommand, HostPort, Listener, Node, NodeConfig, ReplicaGroupId, VerificationStatus,
+    DAMAGE_ACTIONS,
+};
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, Env, Random, Threads};
 use headrace_server::{ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
@@ -15,9 +19,11 @@ use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use crate::damage::{self, Damage};
+
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
-const DATA_DIR: &str = "/data";
+pub const DATA_DIR: &str = "/data";
 const RESTART_DELAY_MS: u64 = 1_000;
 pub const DISK_RESERVE_BYTES: u64 = 256 << 10;
 
@@ -28,10 +34,13 @@ const CLUSTER_PROPERTIES: &[(&str, &str)] = &[
     ("group.consumer.min.session.timeout.ms", "6000"),
     ("group.consumer.session.timeout.ms", "6000"),
     ("group.initial.rebalance.delay.ms", "200"),
+    ("log.cleaner.backoff.ms", "1000"),
     ("log.cleaner.delete.retention.ms", "2000"),
     ("log.cleaner.min.cleanable.ratio", "0.01"),
+    ("log.retention.check.interval.ms", "1000"),
     ("log.roll.ms", "4000"),
     ("offsets.topic.num.partitions", "2"),
+    ("share.coordinator.state.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "2"),
 ];
 
@@ -64,6 +73,12 @@ pub struct Machine {
     pub paused_until_ms: u64,
     /// Deletes the journals before the next start.
     pub loses_journal: bool,
+    /// Empties the data directory before the next start.
+    pub loses_everything: bool,
+    /// What the damage policy has decided on this machine.
+    damage_actions: BTreeSet<&'static str>,
+    /// Inflicted before the next start.
+    pub pending_damage: Vec<Damage>,
     /// Some partitions may have no other replica.
     pub has_only_replicas: bool,
     /// The power has failed since the node last started, so unsynced segments are incomplete.
@@ -90,6 +105,7 @@ impl Machine {
             write_once_bytes: pick(&[1, 200, u64::MAX]),
             tail_cache_bytes: pick(&[4 << 10, 1 << 20]),
             disk_reserve_bytes: Some(DISK_RESERVE_BYTES),
+            states_interval_ms: pick(&[1_000, 1_000, 10_000]),
             ..NodeConfig::default()
         };
         Machine {
@@ -103,6 +119,9 @@ impl Machine {
             stopped_until_ms: 0,
             paused_until_ms: 0,
             loses_journal: false,
+            loses_everything: false,
+            damage_actions: BTreeSet::new(),
+            pending_damage: Vec::new(),
             has_only_replicas: false,
             lost_page_cache: false,
         }
@@ -112,12 +131,38 @@ impl Machine {
         self.running.as_ref().map(|running| &running.node)
     }
 
+    /// Returns what the damage policy has decided in all of this machine's processes.
+    pub fn damage_actions(&self) -> BTreeSet<&'static str> {
+        let metrics = self.node().map(Node::metrics_text).unwrap_or_default();
+        let is_counted = |action: &&str| metrics.contains(&format!("{{action=\"{action}\"}}"));
+        DAMAGE_ACTIONS.into_iter().filter(is_counted).chain(self.damage_actions.clone()).collect()
+    }
+
     /// Sends a command through this node if it is running, without waiting for the result.
     pub fn submit(&self, command: ControllerCommand) {
         if let Some(Running { node, process, .. }) = &self.running {
             let node = node.clone();
             process.handle().spawn(async move { node.controller_request(command).await });
         }
+    }
+
+    /// Compares the replicas of a partition, as `headrace cluster verify` does, if the node is
+    /// running. They must never differ, and the task runs until all are equal if `is_settled`.
+    pub fn verify(&self, group: ReplicaGroupId, is_settled: bool) -> Option<JoinHandle<()>> {
+        let Running { node, process, .. } = self.running.as_ref()?;
+        let node = node.clone();
+        Some(process.handle().spawn(async move {
+            loop {
+                let result = node.verify_replicas(group, 32 << 20).await;
+                assert!(result.differences.is_empty(), "group {group}: {result:?}");
+                if !is_settled || result.status == VerificationStatus::Equal {
+                    return;
+                }
+                // Its read may have been the first to meet corruption, which is now repaired.
+                tracing::warn!(group, ?result, "repeating a verification");
+                tokio::time::sleep(Duration::from_secs(2)).await;
+            }
+        }))
     }
 
     /// Returns why the node is not fully in service, if it is not.
@@ -156,6 +201,7 @@ impl Machine {
         if stop == Stop::Graceful {
             return self.running.iter().for_each(|running| running.terminate.notify_one());
         }
+        self.damage_actions = self.damage_actions();
         // Destructors must not reach the disk, and must reach the network only after a kill.
         self.sim.disk.cut_power_after(0);
         if stop == Stop::PowerLoss {
@@ -178,6 +224,16 @@ impl Machine {
                 format!("{DATA_DIR}/shard-{}/journal", random().below(self.config.shards as u64));
             let deleted = self.sim.disk.remove_dir_all(Path::new(&journal));
             tracing::info!(journal, ?deleted, "deleting a journal");
+        }
+        if self.loses_everything {
+            let disk = &self.sim.disk;
+            let emptied = disk.remove_dir_all(Path::new(DATA_DIR));
+            tracing::info!(?emptied, "emptying the data directory");
+            disk.sync_dir(Path::new("/")).map_err(|error| error.to_string())?;
+            self.loses_everything = disk.exists(Path::new(DATA_DIR));
+        }
+        for damage in std::mem::take(&mut self.pending_damage) {
+            damage::inflict(damage, &self.sim.disk, Path::new(DATA_DIR));
         }
         self.network.set_power(self.host, true);
         let latency_ms = self.disk_latency_ms.clone();

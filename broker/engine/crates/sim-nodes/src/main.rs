@@ -1,10 +1,12 @@
 //! `sim-nodes [link] SEED [HISTORY_FILE]` runs one simulation and checks its history.
 
 mod clients;
+mod damage;
 mod faults;
 mod machine;
 mod migration;
 mod recorder;
+mod replicas;
 mod world;
 
 use std::process::ExitCode;

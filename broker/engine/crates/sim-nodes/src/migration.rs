@@ -40,7 +40,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let (end_ms, mut next_switch_ms) = (now_ms() + FAULT_PHASE_MS, 0);
     while now_ms() < end_ms || !faults.are_over() {
         if now_ms() < end_ms {
-            faults.inject(&mut world.machines, &world.network, true);
+            faults.inject(&mut world.machines, &world.network);
             if !has_direct_writers && now_ms() >= next_switch_ms {
                 next_switch_ms = now_ms() + between(0, 1_500);
                 let action = pick(&[Transition::Switch, Transition::SwitchBack]);

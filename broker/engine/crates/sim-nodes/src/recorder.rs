@@ -1,8 +1,10 @@
 //! Records the history of all clients.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use headrace_history::{Action, Operation, Outcome, Time};
+use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::now_ms;
 
 #[derive(Default)]
@@ -11,6 +13,11 @@ struct State {
     last_time: Time,
     last_id: u64,
     faults_ended: bool,
+    deleted_before: BTreeMap<String, i64>,
+    /// The new ID of each host that has replaced its node. Other nodes have their host's number.
+    new_ids: BTreeMap<Host, i32>,
+    /// When each partition of the probe topic last accepted a write.
+    probed_ms: BTreeMap<i32, u64>,
 }
 
 /// Cheap to clone.
@@ -84,6 +91,47 @@ impl Recorder {
             outcome: Outcome::Ok,
             action,
         });
+    }
+
+    /// Records that a client is about to delete a partition's records below an offset.
+    pub fn begin_deletion(&self, client: &str, partition: String, before: i64) {
+        self.state().deleted_before.insert(partition.clone(), before);
+        self.begin(client, Action::DeleteRecords { partition, before });
+    }
+
+    /// Returns the first offset of a partition that no client has tried to delete.
+    pub fn first_kept(&self, partition: &str) -> i64 {
+        self.state().deleted_before.get(partition).copied().unwrap_or(0)
+    }
+
+    /// Returns the offsets of a partition's acknowledged records outside of transactions.
+    pub fn acknowledged_offsets(&self, partition: &str) -> Vec<i64> {
+        let offset = |operation: &Operation| match &operation.action {
+            Action::Produce(r) if r.partition == partition && r.transaction.is_none() => r.offset,
+            _ => None,
+        };
+        self.state().operations.iter().filter_map(offset).collect()
+    }
+
+    pub fn set_node_id(&self, host: Host, id: i32) {
+        self.state().new_ids.insert(host, id);
+    }
+
+    pub fn node_id(&self, host: Host) -> i32 {
+        self.state().new_ids.get(&host).copied().unwrap_or(host.into())
+    }
+
+    pub fn host(&self, node: i32) -> Host {
+        let state = self.state();
+        state.new_ids.iter().find(|(_, id)| **id == node).map_or(node as Host, |(host, _)| *host)
+    }
+
+    pub fn record_probe(&self, partition: i32) {
+        self.state().probed_ms.insert(partition, now_ms());
+    }
+
+    pub fn probed_ms(&self, partition: i32) -> u64 {
+        self.state().probed_ms.get(&partition).copied().unwrap_or(0)
     }
 
     pub fn end_faults(&self) {

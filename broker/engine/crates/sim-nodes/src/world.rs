@@ -1,23 +1,28 @@
 //! One run: starts a cluster and its clients, injects faults, lets it recover and reads everything.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::ops::Range;
 
 use headrace_cluster::image::Partition;
-use headrace_cluster::Node;
+use headrace_cluster::{Node, ReplicaGroupId};
 use headrace_sim_runtime::network::{Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
 use headrace_sim_runtime::system::{advance_ms, now_ms, one_in, pick};
 use tokio::task::JoinHandle;
 
-use crate::clients::{self, Client};
+use crate::clients::admin::Reduction;
+use crate::clients::{self, probe, Client};
 use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::recorder::Recorder;
+use crate::replicas;
 
 pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
 const RECOVERY_LIMIT_MS: u64 = 120_000;
+/// The longest that a partition may be unavailable while at most one node is unhealthy.
+const OUTAGE_LIMIT_MS: u64 = 15_000;
 const FIRST_CLIENT_HOST: Host = 100;
 
 pub struct World {
@@ -49,35 +54,30 @@ impl World {
         self.wait("the cluster did not start", World::unhealthy_node)?;
         let hosts = 0..self.machines.len() as Host;
         let setup = self.spawn("setup", hosts.clone(), clients::admin::create_topics);
-        self.wait_for_clients(&[setup])?;
+        let features = self.spawn("setup", hosts.clone(), clients::admin::prepare_features);
+        self.wait_for_clients(&[setup, features])?;
 
         let workload = clients::workload().into_iter();
         let running: Vec<_> =
             workload.map(|(name, run)| self.spawn(name, hosts.clone(), run)).collect();
         let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
+        // The probes start later than `faults`, which therefore never cuts them off.
+        hosts.clone().for_each(|host| drop(self.spawn("probe", host..host + 1, probe::run)));
         let end_ms = now_ms() + FAULT_PHASE_MS;
-        let has_single_replicas = one_in(2);
-        self.machines[usize::from(faults.unlucky_node)].has_only_replicas = has_single_replicas;
+        let only_node = Reduction::ToNode(faults.unlucky_node.into());
+        let reduction = pick(&[Reduction::None, Reduction::None, Reduction::ToTwo, only_node]);
+        self.machines[usize::from(faults.unlucky_node)].has_only_replicas = reduction == only_node;
+        // One of two replicas is not a majority.
+        faults.may_replace_disk = reduction == Reduction::None;
         let middle_ms = end_ms - FAULT_PHASE_MS / 2;
-        let (single_replica, period_ms) = match has_single_replicas {
-            true => (Some(faults.unlucky_node.into()), pick(&[0..middle_ms, middle_ms..end_ms])),
-            false => (None, 0..pick(&[0, end_ms])),
+        let period_ms = match reduction {
+            Reduction::None => 0..pick(&[0, end_ms]),
+            _ => pick(&[0..middle_ms, middle_ms..end_ms, 0..end_ms]),
         };
         let (_, operator) = self.spawn("operator", hosts, |client| {
-            clients::admin::run_reassignments(client, single_replica, period_ms)
+            clients::admin::run_reassignments(client, reduction, period_ms)
         });
-        // On the way to or from a single replica, a partition has two voters. If one loses its
-        // journal then, the partition stays offline until an operator recovers it.
-        let mut tolerates_journal_loss = !has_single_replicas;
-        while now_ms() < end_ms || !faults.are_over() {
-            if now_ms() < end_ms {
-                tolerates_journal_loss = tolerates_journal_loss
-                    || (operator.is_finished() && self.unsettled_partition().is_none());
-                faults.inject(&mut self.machines, &self.network, tolerates_journal_loss);
-            }
-            faults.repair(&self.machines, &self.network);
-            self.step();
-        }
+        self.inject_faults(&mut faults, end_ms)?;
         self.recorder.end_faults();
         self.wait("the cluster did not recover", World::unhealthy_node)?;
         self.wait_for_clients(&running)?;
@@ -91,19 +91,70 @@ impl World {
         faults.kill_all(&mut self.machines);
         self.wait("the cluster did not restart", World::unhealthy_node)?;
         self.audit()?;
+        for group in self.groups() {
+            let verification = self.machines[0].verify(group, true).ok_or("node 0 has stopped")?;
+            self.wait_for_clients(&[("verify", verification)])?;
+        }
         self.wait("the cluster did not recover", World::unhealthy_node)?;
-        Ok(format!(
-            "{} nodes, {} faults of {:?}",
-            self.machines.len(),
-            faults.injected,
-            faults.enabled
-        ))
+        let actions: BTreeSet<_> = self.machines.iter().flat_map(Machine::damage_actions).collect();
+        let (nodes, Faults { injected, enabled, .. }) = (self.machines.len(), faults);
+        Ok(format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}"))
+    }
+
+    /// Runs until all faults are over. Fails if a healthy majority makes no progress.
+    fn inject_faults(&mut self, faults: &mut Faults, end_ms: u64) -> Result<(), String> {
+        // A verification holds back tombstones, so most runs do without.
+        let (mut next_check_ms, verifies) = (0, one_in(4));
+        while now_ms() < end_ms || !faults.are_over() {
+            if now_ms() < end_ms {
+                faults.inject(&mut self.machines, &self.network);
+            }
+            faults.repair(&self.machines, &self.network);
+            self.step();
+            if now_ms() < next_check_ms {
+                continue;
+            }
+            next_check_ms = now_ms() + 500;
+            let groups = self.groups();
+            if verifies && one_in(4) && !groups.is_empty() {
+                pick(&Vec::from_iter(&self.machines)).verify(pick(&groups), false);
+            }
+            let mut disturbed_ms = faults.disturbed_until_ms.clone();
+            disturbed_ms.sort_unstable();
+            let healthy_since_ms = disturbed_ms[disturbed_ms.len() - 2];
+            for partition in 0..probe::PARTITIONS {
+                let since_ms = self.recorder.probed_ms(partition).max(healthy_since_ms);
+                if now_ms().saturating_sub(since_ms) > OUTAGE_LIMIT_MS {
+                    return Err(format!("probe-{partition} is unavailable since {since_ms} ms"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the partitions that the first running node knows.
+    fn groups(&self) -> Vec<ReplicaGroupId> {
+        let image = self.machines.iter().find_map(Machine::node).map(Node::image);
+        image.iter().flat_map(|image| image.partitions().map(|p| p.group)).collect()
     }
 
     fn audit(&mut self) -> Result<(), String> {
         let read = |client| clients::consumer::read_all_replicas(client, Vec::new());
         let audit = self.spawn("audit", 0..self.machines.len() as Host, read);
-        self.wait_for_clients(&[audit])
+        self.wait_for_clients(&[audit])?;
+        // Followers apply the last entries later than their leader.
+        let deadline_ms = now_ms() + RECOVERY_LIMIT_MS;
+        loop {
+            let nodes: Vec<Node> =
+                self.machines.iter().filter_map(Machine::node).cloned().collect();
+            match replicas::difference(&nodes, || self.step()) {
+                None => return Ok(()),
+                Some(why) if now_ms() >= deadline_ms => {
+                    return Err(format!("the replicas differ: {why}"));
+                }
+                Some(_) => (0..200).for_each(|_| self.step()),
+            }
+        }
     }
 
     /// Starts a client of the cluster on the hosts `nodes`.
@@ -130,7 +181,11 @@ impl World {
     pub fn step(&mut self) {
         advance_ms(self.step_ms.into());
         self.network.step();
-        self.machines.iter_mut().for_each(|machine| machine.step(self.step_ms));
+        for (host, machine) in (0..).zip(&mut self.machines) {
+            machine.step(self.step_ms);
+            let new_id = machine.node().and_then(Node::node_id).filter(|id| *id != i32::from(host));
+            new_id.inspect(|&id| self.recorder.set_node_id(host, id));
+        }
         self.clients.step();
     }
 
@@ -158,8 +213,7 @@ impl World {
         })
     }
 
-    /// Returns `None` if every node sees every partition with a full ISR and no reassignment. The
-    /// ISR matters because a cancelled reassignment may have removed a voter.
+    /// Returns `None` if every node sees every partition with a full ISR and no reassignment.
     fn unsettled_partition(&self) -> Option<String> {
         let unsettled = |node: &Node| {
             let is_unsettled = |partition: &&Partition| {

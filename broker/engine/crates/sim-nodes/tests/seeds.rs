@@ -2,9 +2,14 @@
 
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Mutex;
+
+use headrace_cluster::DAMAGE_ACTIONS;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_sim-nodes");
 const DEFAULT_SEEDS: u64 = 24;
+/// A run of this length must reach every decision of the damage policy.
+const LONG_RUN_SEEDS: usize = 2_000;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
@@ -23,23 +28,33 @@ fn simulate(scenario: &[&str], seed: u64) -> String {
     text
 }
 
-/// Runs one in `divisor` of the requested number of seeds.
-fn simulate_seeds(scenario: &[&str], divisor: u64) {
+/// Runs one in `divisor` of the requested number of seeds, and returns their summaries.
+fn simulate_seeds(scenario: &[&str], divisor: u64) -> Vec<String> {
     let first = variable("PROPTEST_RNG_SEED").unwrap_or(0);
     let count = variable("HEADRACE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS).div_ceil(divisor);
-    let next = AtomicU64::new(first);
+    let (next, summaries) = (AtomicU64::new(first), Mutex::new(Vec::new()));
     std::thread::scope(|scope| {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
             let seeds = seeds.take_while(move |seed| *seed < first + count);
-            scope.spawn(move || seeds.for_each(|seed| drop(simulate(scenario, seed))));
+            let finished = seeds.map(|seed| simulate(scenario, seed));
+            scope.spawn(|| finished.for_each(|summary| summaries.lock().unwrap().push(summary)));
         }
     });
+    summaries.into_inner().unwrap()
 }
 
 #[test]
 fn random_faults_violate_no_guarantee() {
-    simulate_seeds(&[], 1);
+    let summaries = simulate_seeds(&[], 1);
+    for action in DAMAGE_ACTIONS {
+        let count = summaries.iter().filter(|text| text.contains(&format!("{action:?}"))).count();
+        match action {
+            // An intact copy of each record exists.
+            "write_fillers" => assert_eq!(count, 0),
+            _ => assert!(count > 0 || summaries.len() < LONG_RUN_SEEDS, "no seed reached {action}"),
+        }
+    }
 }
 
 #[test]

@@ -167,6 +167,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         idle_ms: i64::MAX,
         max_quiescence_ms: 300_000,
         states_interval_ms: i64::MAX,
+        space: Default::default(),
         throttle: Arc::default(),
     };
     let store =

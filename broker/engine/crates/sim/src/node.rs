@@ -221,6 +221,7 @@ impl SimNode {
             idle_ms: 60,
             max_quiescence_ms: 5_000,
             states_interval_ms: 700,
+            space: Default::default(),
             throttle: self.throttle.clone(),
         };
         let store = StoreConfig {
@@ -353,6 +354,12 @@ impl SimNode {
     pub fn damage(&mut self, random: &SimRandom) -> Result<(), String> {
         let disk = &self.env.env.disk;
         let group = self.groups[random.below(self.groups.len() as u64) as usize];
+        // A smaller group needs the node to compare logs, which `sim-nodes` covers.
+        let is_small =
+            |p: &Partition| p.replicas.len() - p.adding.len() < 3 || p.target().len() < 3;
+        if self.partition(group).is_some_and(is_small) {
+            return Ok(());
+        }
         let log_dir = self.dir().join(format!("groups/{group:016x}"));
         // A new group may exist only in the journal.
         let names = disk.list(&log_dir).unwrap_or_default();

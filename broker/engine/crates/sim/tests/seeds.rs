@@ -109,7 +109,7 @@ fn full_disks_lose_nothing() {
 #[test]
 fn throttled_replicas_lose_nothing_and_catch_up() {
     let plan = |seed, rate| {
-        let plan = Plan { crash_interval_ms: 400, damage_interval_ms: 0, ..Plan::from_seed(seed) };
+        let plan = Plan { crash_interval_ms: 400, ..Plan::from_seed(seed) };
         let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
         let plan = if seed % 4 == 3 { reassigning } else { plan };
         // Allow time to copy entire logs at the throttled rate.
@@ -135,8 +135,7 @@ fn cached_writes_survive_process_crashes() {
         let base = Plan::from_seed(seed);
         let crash_interval_ms = base.crash_interval_ms.max(400);
         let plan = Plan { write_caching: true, kill_percent: 100, crash_interval_ms, ..base };
-        let reassigning =
-            Plan { nodes: 5, reassign_interval_ms: 400, damage_interval_ms: 0, ..plan };
+        let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
         let summary = World::new(seed, if seed % 4 == 3 { reassigning } else { plan }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
@@ -187,12 +186,7 @@ fn corrupt_segments_are_repaired_under_load() {
 #[test]
 fn lost_states_file_loses_no_data() {
     for seed in seeds(20) {
-        let plan = Plan {
-            nodes: 5,
-            reassign_interval_ms: 400,
-            damage_interval_ms: 0,
-            ..Plan::from_seed(seed)
-        };
+        let plan = Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
         let plan = Plan { retention_bytes: 16 << 10, lose_states: true, ..plan };
         let summary = World::new(seed, Plan { crash_interval_ms: 400, ..plan }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
@@ -205,8 +199,7 @@ fn compacted_partitions_keep_the_newest_of_every_key() {
     let mut emptied = 0;
     for seed in seeds(30) {
         let plan = Plan { compact: true, ..Plan::from_seed(seed) };
-        let reassigning =
-            Plan { nodes: 5, reassign_interval_ms: 400, damage_interval_ms: 0, ..plan };
+        let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
         let summary =
             World::new(seed, if seed.is_multiple_of(2) { plan } else { reassigning }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
@@ -287,12 +280,7 @@ fn leader_that_cannot_receive_steps_down() {
 }
 
 fn reassigning(seed: u64) -> World {
-    let plan = Plan {
-        nodes: 5,
-        reassign_interval_ms: 400,
-        damage_interval_ms: 0,
-        ..Plan::from_seed(seed)
-    };
+    let plan = Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
     World::new(seed, plan)
 }
 

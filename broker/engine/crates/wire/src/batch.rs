@@ -195,6 +195,11 @@ impl BatchHeader {
         self.record_count == 0 && !self.is_control()
     }
 
+    /// Returns whether the batch stands for lost records, as opposed to compacted ones.
+    pub fn is_filler(&self) -> bool {
+        self.is_emptied() && self.producer_id < 0 && self.base_sequence == FILLER_SEQUENCE
+    }
+
     /// Returns the last record's sequence number, which wraps to 0 after `i32::MAX` as in Kafka.
     pub fn last_sequence(&self) -> i32 {
         advance_sequence(self.base_sequence, self.last_offset_delta)
@@ -296,6 +301,9 @@ pub fn header_only(batch: &[u8]) -> Vec<u8> {
 /// The payload of a Raft no-op entry.
 pub const NO_CHANGE: &[u8] = &[0];
 
+/// Marks a [`filler`]. Clients ignore the sequence number of a batch without a producer ID.
+const FILLER_SEQUENCE: i32 = -2;
+
 /// Builds a Raft-only batch with `payload` in place of records.
 pub fn raft_only(
     base_offset: i64,
@@ -313,6 +321,17 @@ pub fn raft_only(
 pub fn emptied(base_offset: i64, leader_epoch: i32, offsets: i32) -> Vec<u8> {
     assert!(offsets > 0, "an empty batch must span at least one offset");
     without_records(base_offset, leader_epoch, -1, (0, offsets - 1), &[])
+}
+
+/// Builds an empty batch in place of records that are permanently lost.
+///
+/// # Panics
+/// If `offsets` is less than 1.
+pub fn filler(base_offset: i64, offsets: i32) -> Vec<u8> {
+    let mut batch = emptied(base_offset, 0, offsets);
+    batch[53..57].copy_from_slice(&FILLER_SEQUENCE.to_be_bytes());
+    seal(&mut batch);
+    batch
 }
 
 fn without_records(

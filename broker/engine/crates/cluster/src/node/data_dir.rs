@@ -1,11 +1,12 @@
 //! The data directory: its lock, the node's identity and the shard directories.
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwap;
-use headrace_env::{Disk, DiskFile, Env};
+use headrace_env::{Disk, DiskFile, Env, OpenMode};
 
 use crate::config::NodeConfig;
 use crate::error::StartError;
@@ -13,6 +14,11 @@ use crate::identity::{self, Identity, IdentityError, InitialMember};
 use crate::image::NodeId;
 
 const LOCK_FILE: &str = "lock";
+/// Separate from the identity file, because earlier releases reject unknown fields there.
+const SHARD_COUNT_FILE: &str = "shards";
+const REJOIN: &str =
+    "restore it, or empty the data directory so that the node rejoins under a new \
+                      ID and replicates its data from its peers";
 
 pub(crate) struct DataDir {
     path: PathBuf,
@@ -26,6 +32,12 @@ impl DataDir {
     pub fn open(env: &Env, config: &NodeConfig) -> Result<DataDir, StartError> {
         let (path, disk) = (config.data_dir.clone(), env.disk.clone());
         let lock = Mutex::new(Some(lock(disk.as_ref(), &path)?));
+        let has_logs = !shard_indexes(disk.as_ref(), &path)?.is_empty();
+        if has_logs && identity::read(disk.as_ref(), &path)?.is_none() {
+            // Under a new identity, the logs' votes would count for another node.
+            let reason = format!("{} is missing; {REJOIN}", identity::FILE_NAME);
+            return Err(StartError::Storage { path, reason });
+        }
         let identity = identity::load_or_create(env, &path)?;
         if let Some(configured) = config.node_id {
             identity.check_node(configured)?;
@@ -58,18 +70,66 @@ impl DataDir {
     }
 
     /// Returns the shard count, which is fixed at first use because each group lives in one shard.
+    /// Fails if a shard's data is gone, since its replicas would vote as if they were new.
     pub fn shard_count(&self, configured: usize) -> Result<usize, StartError> {
-        let names = self.disk.list(&self.path).map_err(io_error("list", &self.path))?;
-        let found = names.iter().filter(|name| name.starts_with("shard-")).count();
-        if found > 0 && found != configured {
-            tracing::info!(found, wanted = configured, "keeping the existing shard count");
+        let existing = shard_indexes(self.disk.as_ref(), &self.path)?;
+        let recorded = self.recorded_shard_count()?;
+        let Some(count) = recorded.or(existing.last().map(|last| last + 1)) else {
+            return Ok(configured);
+        };
+        for index in 0..count {
+            let dir = self.shard_dir(index);
+            // Until the count is recorded, a crash can leave a directory without a store.
+            let has_store =
+                ["groups", "journal"].iter().any(|name| self.disk.exists(&dir.join(name)));
+            if !existing.contains(&index) || (recorded.is_some() && !has_store) {
+                let reason =
+                    format!("this is one of {count} shards, but it is missing or empty; {REJOIN}");
+                return Err(StartError::Storage { path: dir, reason });
+            }
         }
-        Ok(if found > 0 { found } else { configured })
+        if count != configured {
+            tracing::info!(found = count, wanted = configured, "keeping the existing shard count");
+        }
+        Ok(count)
+    }
+
+    /// Returns `None` if the file is missing, as it is before 0.4.0, or corrupt.
+    fn recorded_shard_count(&self) -> Result<Option<usize>, StartError> {
+        let path = self.path.join(SHARD_COUNT_FILE);
+        if !self.disk.exists(&path) {
+            return Ok(None);
+        }
+        let read = |file: Arc<dyn DiskFile>| file.read_vec_at(file.len()?.min(64) as usize, 0);
+        let bytes = self.disk.open(&path, OpenMode::Read).and_then(read);
+        let text = String::from_utf8(bytes.map_err(io_error("read", &path))?).unwrap_or_default();
+        let count = text.split(' ').next().and_then(|count| count.parse().ok());
+        Ok(count.filter(|&count| text == shard_count_text(count)))
+    }
+
+    /// Durably records the shard count, once all shards have their stores.
+    pub fn record_shard_count(&self, count: usize) -> Result<(), StartError> {
+        if self.recorded_shard_count()? == Some(count) {
+            return Ok(());
+        }
+        let path = self.path.join(SHARD_COUNT_FILE);
+        // A torn write fails the checksum, and is repeated at the next start.
+        let write = |file: Arc<dyn DiskFile>| {
+            file.set_len(0)?;
+            file.write_all_at(shard_count_text(count).as_bytes(), 0)?;
+            file.sync_data()?;
+            self.disk.sync_dir(&self.path)
+        };
+        self.disk.open(&path, OpenMode::Create).and_then(write).map_err(io_error("write", &path))
+    }
+
+    fn shard_dir(&self, index: usize) -> PathBuf {
+        self.path.join(format!("shard-{index}"))
     }
 
     /// Durably creates a shard's directory, if it is missing, and returns its path.
     pub fn create_shard_dir(&self, index: usize) -> Result<PathBuf, StartError> {
-        let dir = self.path.join(format!("shard-{index}"));
+        let dir = self.shard_dir(index);
         let created = self.disk.create_dir_all(&dir).and_then(|()| self.disk.sync_dir(&self.path));
         created.map_err(io_error("create", &dir))?;
         Ok(dir)
@@ -78,6 +138,20 @@ impl DataDir {
     pub fn unlock(&self) {
         self.lock.lock().unwrap_or_else(|e| e.into_inner()).take();
     }
+}
+
+/// Returns the indexes of the shard directories. Other names, such as `shard-0.bak`, are ignored.
+fn shard_indexes(disk: &dyn Disk, data_dir: &Path) -> Result<BTreeSet<usize>, StartError> {
+    let names = disk.list(data_dir).map_err(io_error("list", data_dir))?;
+    let index = |name: &String| {
+        let index = name.strip_prefix("shard-")?.parse().ok()?;
+        (*name == format!("shard-{index}")).then_some(index)
+    };
+    Ok(names.iter().filter_map(index).collect())
+}
+
+fn shard_count_text(count: usize) -> String {
+    format!("{count} {:08x}\n", crc32c::crc32c(count.to_string().as_bytes()))
 }
 
 fn io_error<'a>(action: &'a str, path: &'a Path) -> impl Fn(io::Error) -> StartError + 'a {

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_env::{Env, Listener, Moment};
+use headrace_log::SpaceBudget;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -18,9 +19,11 @@ use super::health::Health;
 use super::leaders::Leaders;
 use super::lifecycle::Lifecycle;
 use super::liveness::Liveness;
+use super::losses::Losses;
 use super::replicas::Replicas;
 use super::shards::Shards;
-use crate::clocks::Clocks;
+use super::verifications::Verifications;
+use crate::clocks::{Clocks, ClusterTime};
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::image::{HostPort, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
@@ -60,7 +63,10 @@ pub(crate) struct Inner {
     pub draining: Draining,
     pub shards: Shards,
     pub replicas: Replicas,
+    pub losses: Losses,
+    pub verifications: Verifications,
     pub throttle: Arc<Throttle>,
+    pub space: Arc<SpaceBudget>,
     pub addresses: Addresses,
     pub liveness: Liveness,
     clocks: Mutex<Clocks>,
@@ -104,7 +110,10 @@ impl Inner {
             shards: Shards::default(),
             replicas: Replicas::default(),
             clocks: Mutex::default(),
+            losses: Losses::default(),
+            verifications: Verifications::default(),
             throttle: Arc::default(),
+            space: Arc::default(),
             liveness: Liveness::new(env.clock.moment().monotonic_ms, timeout_ms),
             addresses: Addresses::default(),
             config,
@@ -199,6 +208,15 @@ impl Inner {
         let nodes: Vec<NodeId> = self.view.image().nodes().map(|node| node.id).collect();
         let now = Moment { wall_ms, monotonic_ms: self.monotonic_ms() };
         self.clocks().is_confirmed(local_id, &nodes, now)
+    }
+
+    pub fn cluster_time(&self) -> ClusterTime {
+        let now = self.env.clock.moment();
+        let Some(local_id) = self.node_id() else {
+            return ClusterTime { now_ms: now.wall_ms, is_confirmed: false };
+        };
+        let nodes: Vec<NodeId> = self.view.image().nodes().map(|node| node.id).collect();
+        self.clocks().cluster_time(local_id, &nodes, now)
     }
 
     /// Returns the live nodes whose clocks disagree with the majority.

@@ -12,6 +12,7 @@ mod inner;
 mod leaders;
 mod lifecycle;
 mod liveness;
+mod losses;
 mod properties;
 mod reassign;
 mod reconcile;
@@ -27,6 +28,9 @@ mod tasks;
 mod throttle;
 mod tombstones;
 mod topic_metrics;
+mod verifications;
+mod verify;
+mod verify_replica;
 mod voters;
 
 use std::sync::Arc;
@@ -37,9 +41,11 @@ use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
 
+use crate::clocks::ClusterTime;
 use crate::config::NodeConfig;
 use crate::controller::balance::BalanceGoal;
 use crate::controller::command::Reassignment;
+use crate::controller::health::LostOffsets;
 use crate::controller::{ControllerCommand, ControllerReply};
 use crate::error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
 use crate::image::{Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
@@ -48,6 +54,7 @@ use crate::rpc::client::RequestError;
 pub use crate::rpc::messages::{NodeUsage, ReplicaUsage};
 use crate::runtime::RpcRuntime;
 use crate::shard::{Input, PartitionHandle};
+use crate::verify::report::Verification;
 pub use balance::ClusterUsage;
 use inner::Inner;
 pub use inner::{BoxFuture, ForwardHandler};
@@ -218,10 +225,10 @@ impl Node {
         self.inner.is_alive(node)
     }
 
-    /// Returns whether a majority of nodes agree with the local time `now_ms` (Unix ms). Time-based
-    /// expiry must pause while they do not.
-    pub fn clock_is_confirmed(&self, now_ms: i64) -> bool {
-        self.inner.clock_is_confirmed(now_ms)
+    /// Returns the time for timestamps that are stored, and for comparisons with them. It is right
+    /// even if this node's clock is wrong, but it can jump.
+    pub fn cluster_time(&self) -> ClusterTime {
+        self.inner.cluster_time()
     }
 
     /// Returns the live nodes, possibly including this one, whose clocks disagree with the
@@ -328,6 +335,28 @@ impl Node {
         above_term: u64,
     ) -> Result<(), String> {
         recovery::force_single_member(&self.inner, group, node, above_term).await
+    }
+
+    /// Returns the unacknowledged losses of all live nodes.
+    pub async fn lost_offsets(&self) -> Vec<LostOffsets> {
+        recovery::lost_offsets(&self.inner).await
+    }
+
+    /// Stops reporting a group's lost offsets, and returns them.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub async fn acknowledge_losses(
+        &self,
+        group: ReplicaGroupId,
+    ) -> Result<Vec<LostOffsets>, String> {
+        recovery::acknowledge_losses(&self.inner, group).await
+    }
+
+    /// Compares the committed records and the state of a partition's replicas, each of which reads
+    /// at most `bytes_per_s`. Dropping the future stops the work.
+    pub async fn verify_replicas(&self, group: ReplicaGroupId, bytes_per_s: u64) -> Verification {
+        verify::verify(&self.inner, group, bytes_per_s).await
     }
 
     /// Returns the local replicas, including the controller's.

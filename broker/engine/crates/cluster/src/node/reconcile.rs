@@ -19,7 +19,7 @@ use crate::controller::health;
 use crate::error::PartitionError;
 use crate::identity::InitialMember;
 use crate::image::{
-    ClusterConfig, Image, NodeId, Partition, ReplicaGroupId, TimestampType, Topic, CONTROLLER_GROUP,
+    Image, NodeId, Partition, ReplicaGroupId, TimestampType, Topic, CONTROLLER_GROUP,
 };
 use crate::partition::in_sync::peer_of;
 use crate::partition::PartitionConfig;
@@ -44,7 +44,7 @@ struct DesiredReplica {
     settings: Arc<ReplicaSettings>,
 }
 
-fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -> ReplicaSettings {
+fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSettings {
     let replicas = &partition.target();
     let config = &topic.config;
     let (retention_ms, retention_bytes) = match config.cleanup_policy.delete {
@@ -65,6 +65,7 @@ fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -
             retention_bytes,
             index_interval_bytes: config.index_interval_bytes,
             compaction,
+            may_bypass_journal: image.feature_level() >= 3,
         },
         config: PartitionConfig {
             log_append_time: config.timestamp_type == TimestampType::LogAppendTime,
@@ -72,7 +73,7 @@ fn settings(topic: &Topic, node_config: &ClusterConfig, partition: &Partition) -
             min_insync_replicas: usize::try_from(config.min_insync_replicas)
                 .unwrap_or(1)
                 .min(replicas.len()),
-            producer_expiration_ms: node_config.producer_id_expiration_ms,
+            producer_expiration_ms: image.local_config().producer_id_expiration_ms,
             write_caching: config.write_caching && !topic.internal,
             internal: topic.internal,
         },
@@ -94,7 +95,7 @@ fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<ReplicaGroupId,
                     initial_members: p.initial_voters().to_vec(),
                     joining: p.adding.contains(&local_id),
                     sole_member: p.replicas == [local_id],
-                    settings: settings(topic, image.local_config(), p).into(),
+                    settings: settings(image, topic, p).into(),
                 };
                 replicas.insert(p.group, desired);
             }
@@ -135,6 +136,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
             segment_bytes: CONTROLLER_SEGMENT_BYTES,
             retention_ms: -1,
             retention_bytes: -1,
+            may_bypass_journal: false,
             ..LogConfig::default()
         },
         config: PartitionConfig {
@@ -256,8 +258,13 @@ fn compare(
     let changed = hosted.iter().filter_map(changed).collect();
     // Group IDs increase and are never reused. An unknown ID below `next_group` was deleted; a
     // higher one has not reached this node's metadata yet.
+    // A lost controller entry shifts the later IDs, so deletions wait for its acknowledgment.
+    let has_true_ids = !inner.losses.local().contains_key(&CONTROLLER_GROUP);
     let deleted = |group: ReplicaGroupId| {
-        group != CONTROLLER_GROUP && group < image.next_group() && image.group(group).is_none()
+        has_true_ids
+            && group != CONTROLLER_GROUP
+            && group < image.next_group()
+            && image.group(group).is_none()
     };
     // Before registration the metadata may be stale, and the replica may have been reassigned back
     // to this node.
@@ -295,6 +302,7 @@ fn prepare(local_id: NodeId, group: ReplicaGroupId, desired: &DesiredReplica) ->
 
 async fn open(inner: &Arc<Inner>, replica: NewReplica) -> Result<(), String> {
     let (group, settings, replica) = (replica.group, replica.settings.clone(), Box::new(replica));
+    inner.env.threads.simulate_latency().await;
     let to_text = |error: PartitionError| error.to_string();
     let (shard, node) = (inner.shards.owner(group).map_err(to_text)?, Arc::downgrade(inner));
     // The shard thread registers the handle. This task could run after the replica has been

@@ -1,5 +1,5 @@
 //! Operator-driven recovery of a group that cannot elect a leader: inspects each node's log and
-//! forces one replica to become the only member.
+//! forces one replica to become the only member. Also collects and acknowledges lost offsets.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,6 +8,7 @@ use headrace_raft::ConfState;
 
 use super::inner::Inner;
 use super::reconcile;
+use crate::controller::health::LostOffsets;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::RecoverableLog;
 use crate::rpc::messages::{Request, Response};
@@ -17,6 +18,61 @@ use crate::shard::Input;
 const TIMEOUT: Duration = Duration::from_secs(600);
 /// How long to wait for the single-replica assignment to reach this node.
 const METADATA_TIMEOUT: Duration = Duration::from_secs(10);
+/// Short, because a health check waits for it.
+const LOSSES_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Returns the unacknowledged losses of this node, and of the live peers that report any.
+pub(super) async fn lost_offsets(inner: &Arc<Inner>) -> Vec<LostOffsets> {
+    let mut by_node: Vec<_> =
+        inner.node_id().map(|id| (id, inner.losses.local())).into_iter().collect();
+    for node in inner.losses.peers().into_iter().filter(|&node| inner.is_alive(node)) {
+        let response = inner.request(node, &Request::Losses, LOSSES_TIMEOUT).await;
+        if let Some(Ok(Response::Losses(ranges))) = response {
+            by_node.push((node, ranges.into_iter().collect()));
+        }
+    }
+    let mut losses = Vec::new();
+    for (node_id, groups) in by_node {
+        losses.extend(groups.into_iter().map(|(group, ranges)| {
+            let partition = inner.name_of(group).to_string();
+            LostOffsets { partition, group, node_id, ranges }
+        }));
+    }
+    losses.sort_by_key(|loss| (loss.group, loss.node_id));
+    losses
+}
+
+/// Stops reporting a group's lost offsets, and returns them.
+pub(super) async fn acknowledge_losses(
+    inner: &Arc<Inner>,
+    group: ReplicaGroupId,
+) -> Result<Vec<LostOffsets>, String> {
+    let mut losses = lost_offsets(inner).await;
+    losses.retain(|loss| loss.group == group);
+    for &LostOffsets { node_id, .. } in &losses {
+        let response = match inner.node_id() == Some(node_id) {
+            true => acknowledge_local_losses(inner, group).await,
+            false => send_request(inner, node_id, Request::AcknowledgeLosses { group }).await?,
+        };
+        if let Response::Failed { reason } = response {
+            return Err(format!("node {node_id}: {reason}"));
+        }
+    }
+    Ok(losses)
+}
+
+pub(super) async fn acknowledge_local_losses(inner: &Inner, group: ReplicaGroupId) -> Response {
+    let done = inner.shards.call(group, |reply| Input::AcknowledgeLosses { group, reply }).await;
+    match done.and_then(|done| done) {
+        Ok(()) => {
+            // The shard's event follows its reply, and the caller may check health at once.
+            inner.losses.set_local(group, Vec::new());
+            tracing::warn!(partition = %inner.name_of(group), "lost offsets acknowledged");
+            Response::Acknowledged
+        }
+        Err(error) => Response::Failed { reason: error.to_string() },
+    }
+}
 
 /// Returns the recoverable part of a group's log on `node`, or `None` if there is none.
 pub(super) async fn inspect_log(

@@ -1,4 +1,4 @@
-//! Repairs unreadable log entries by fetching them from other replicas.
+//! Fetches unreadable log entries, lost state and log positions from other replicas.
 
 use std::future::Future;
 use std::ops::Range;
@@ -9,9 +9,10 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_log::LogEntry;
 
 use super::inner::Inner;
+use super::{reconcile, topic_metrics};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
-use crate::rpc::messages::Request;
+use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
 /// Maximum size of the entries in one response.
@@ -24,10 +25,7 @@ type Fetched = Result<Vec<LogEntry>, String>;
 
 /// Fetches `gaps` from the other replicas and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
-    let Some(local_id) = inner.node_id() else { return };
-    let partition = inner.name_of(group);
-    let mut peers = replica_nodes(&inner, group);
-    peers.retain(|&node| node != local_id);
+    let (partition, peers) = (inner.name_of(group), peers(&inner, group));
     match fetch_from_any(&peers, &gaps, |node, range| request(&inner, node, group, range)).await {
         Ok(entries) => {
             tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
@@ -40,13 +38,55 @@ pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Ra
     }
 }
 
-fn replica_nodes(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
+/// Offers the other replicas' states to the shard, which requests them again if none is usable.
+pub(super) async fn fetch_state(inner: Arc<Inner>, group: ReplicaGroupId) {
+    for node in peers(&inner, group).into_iter().filter(|&node| inner.is_alive(node)) {
+        let response = inner.request(node, &Request::State { group }, TIMEOUT).await;
+        if let Some(Ok(Response::State(Some(state)))) = response {
+            let _ = inner.shards.send(group, Input::State { group, state: state.into() });
+        }
+    }
+}
+
+/// Tells an incomplete replica without a leader where the other replicas end, if all respond.
+pub(super) async fn compare_logs(inner: Arc<Inner>, group: ReplicaGroupId) {
+    // Order matters: an image read after registration names all replicas.
+    if !inner.lifecycle.is_registered() || inner.has_live_leader(group) {
+        return;
+    }
+    let (nodes, mut others) = (peers(&inner, group), Vec::new());
+    for &node in &nodes {
+        if !inner.is_alive(node) {
+            return;
+        }
+        match inner.request(node, &Request::LogPosition { group }, TIMEOUT).await {
+            Some(Ok(Response::LogPosition(Some(position)))) => others.push(position),
+            _ => return,
+        }
+    }
     let image = inner.view.image();
-    match image.group(group) {
+    let Some((.., partition)) = image.group(group).filter(|_| peers(&inner, group) == nodes) else {
+        return;
+    };
+    let initial_members = reconcile::voters(partition.initial_voters().iter().copied());
+    let input = |reply| Input::CompareLogs { group, initial_members, others, reply };
+    if inner.shards.call(group, input).await.unwrap_or(false) {
+        // Reconciliation retries a replica that is not hosted.
+        topic_metrics::collect(&inner, inner.replicas.remove(group).as_slice());
+        let _ = reconcile::reopen(&inner, group).await;
+    }
+}
+
+/// Returns the other nodes that the metadata assigns the group to.
+fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
+    let image = inner.view.image();
+    let mut nodes: Vec<NodeId> = match image.group(group) {
         Some((_, _, partition)) => partition.replicas.clone(),
         None if group == CONTROLLER_GROUP => image.nodes().map(|node| node.id).collect(),
         None => Vec::new(),
-    }
+    };
+    nodes.retain(|&node| Some(node) != inner.node_id());
+    nodes
 }
 
 async fn request(inner: &Inner, node: NodeId, group: ReplicaGroupId, range: Range<u64>) -> Fetched {
@@ -63,7 +103,9 @@ async fn fetch_from_any<F: Future<Output = Fetched>>(
     gaps: &[Range<u64>],
     request: impl Fn(NodeId, Range<u64>) -> F,
 ) -> Fetched {
-    let (mut longest, mut failure) = (Vec::new(), None);
+    // Stale metadata may name no peer, which must not pass for a deletion.
+    let mut failure = peers.is_empty().then(|| "no other replica is known".to_owned());
+    let mut longest = Vec::new();
     for &node in peers {
         match fetch_from(gaps, |range| request(node, range)).await {
             Ok(entries) if entries.first().map(|e| e.index) == gaps.first().map(|g| g.start) => {

@@ -11,7 +11,7 @@ use headrace_raft::RaftMessage;
 use uuid::Uuid;
 
 use super::inner::Inner;
-use super::{balance, bootstrap, controller, recovery, repair};
+use super::{balance, bootstrap, controller, recovery, repair, verify_replica};
 use crate::error::PartitionError;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
 use crate::rpc::gossip::Gossip;
@@ -130,6 +130,7 @@ impl ServerHost for Inner {
             self.broadcast_draining();
         }
         self.health.set_peer_degraded(from, gossip.degraded_reason);
+        self.losses.set_peer(from, gossip.has_losses);
         let claims = gossip.complete.then_some(&gossip.leaders[..]);
         self.leaders.expire_unclaimed(from, claims, self.monotonic_ms());
         for (group, info) in gossip.leaders {
@@ -163,6 +164,29 @@ impl ServerHost for Inner {
             Request::Progress { group } => {
                 let progress = controller::local_progress(&self, group).await;
                 progress.map_or_else(partition_error, Response::Progress)
+            }
+            Request::State { group } => {
+                let state =
+                    self.shards.call(group, |reply| Input::ReadState { group, reply }).await;
+                Response::State(state.ok().flatten().map(Vec::from))
+            }
+            Request::CompactedOffset { group } => {
+                Response::CompactedOffset(self.replicas.get(group).map(|r| r.compacted_offset()))
+            }
+            Request::Losses => Response::Losses(self.losses.local().into_iter().collect()),
+            Request::AcknowledgeLosses { group } => {
+                recovery::acknowledge_local_losses(&self, group).await
+            }
+            Request::LogPosition { group } => {
+                let position = self.shards.call(group, |reply| Input::LogPosition { group, reply });
+                Response::LogPosition(position.await.ok().flatten())
+            }
+            Request::Verify { id, group, query } => {
+                Response::Verify(verify_replica::serve(&self, id, group, query).await)
+            }
+            Request::FinishVerification { id, group, differs } => {
+                self.verifications.finish(id, group, differs);
+                Response::Acknowledged
             }
             Request::InspectLog { group } => {
                 let log = recovery::inspect_local_log(&self, group).await;

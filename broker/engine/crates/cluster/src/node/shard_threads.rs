@@ -8,6 +8,7 @@ use headrace_log::StoreConfig;
 
 use super::inner::Inner;
 use super::repair;
+use crate::clocks::ClusterTime;
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::image::NodeId;
@@ -20,8 +21,6 @@ use crate::shard::{ShardConfig, ShardEvent};
 const TICKS_PER_HEARTBEAT: u64 = 3;
 /// The number of entries after which the controller log is snapshotted and truncated.
 const MACHINE_LOG_ENTRIES: u64 = 1_000;
-/// Interval between replica state checkpoints, which bounds log replay after a crash.
-const STATES_INTERVAL_MS: i64 = 10_000;
 /// Idle time after which a replica group quiesces.
 const IDLE_MS: i64 = 2_000;
 /// A quiescent group wakes after this long as a safety net. With thousands of partitions, these
@@ -43,6 +42,7 @@ pub(super) fn start(inner: &Arc<Inner>) -> Result<(), StartError> {
         inner.replicas.stored().extend(groups);
         inner.shards.add(thread, count);
     }
+    inner.data_dir.record_shard_count(count)?;
     Ok(())
 }
 
@@ -64,8 +64,9 @@ fn shard_config(inner: &Inner, node: NodeId, dir: PathBuf) -> ShardConfig {
         machine_log_entries: MACHINE_LOG_ENTRIES,
         idle_ms: IDLE_MS,
         max_quiescence_ms: MAX_QUIESCENCE_MS,
-        states_interval_ms: STATES_INTERVAL_MS,
+        states_interval_ms: config.states_interval_ms,
         throttle: inner.throttle.clone(),
+        space: inner.space.clone(),
     }
 }
 
@@ -94,6 +95,10 @@ impl ShardOutput for Output {
         self.0.upgrade().is_some_and(|inner| inner.clock_is_confirmed(now_ms))
     }
 
+    fn cluster_time(&self) -> Option<ClusterTime> {
+        Some(self.0.upgrade()?.cluster_time())
+    }
+
     fn event(&self, event: ShardEvent) {
         let Some(inner) = self.0.upgrade() else { return };
         match event {
@@ -108,6 +113,13 @@ impl ShardOutput for Output {
             ShardEvent::RepairNeeded { group, gaps } => {
                 inner.rt.spawn(repair::fetch(inner.clone(), group, gaps));
             }
+            ShardEvent::StateNeeded { group } => {
+                inner.rt.spawn(repair::fetch_state(inner.clone(), group));
+            }
+            ShardEvent::LogIncomplete { group } => {
+                inner.rt.spawn(repair::compare_logs(inner.clone(), group));
+            }
+            ShardEvent::Losses { group, ranges } => inner.losses.set_local(group, ranges),
             ShardEvent::StoreFailed { reason } => inner.health.record_store_failure(reason),
         }
     }

@@ -26,7 +26,12 @@ pub(super) async fn watch(inner: Arc<Inner>) {
         let measured = inner.env.threads.spawn_blocking(move || disk.space_bytes(&dir)).await;
         if let Ok(Ok(space)) = measured {
             let reserve = reserve_bytes(&inner.config, space);
-            let new_level = next_level(level, space.usable, reserve);
+            // Background work stops well before producers would be rejected because of it. It may
+            // use the margin once they are, since compaction is what frees space.
+            let margin = if level == FreeSpace::Sufficient { reserve / 4 } else { 0 };
+            inner.space.set_floor(reserve.saturating_add(margin));
+            let unpromised = space.usable.saturating_sub(inner.space.reserved_bytes());
+            let new_level = next_level(level, unpromised, reserve);
             inner.metrics.record_disk_space(space, reserve);
             if new_level != level {
                 (level, delivered) = (new_level, false);

@@ -71,11 +71,12 @@ fn reassignments(
     let moving = partitions().filter(|(_, (_, p))| p.is_reassigning() && p.adding.contains(&new));
     let budget = MAX_REASSIGNMENTS.saturating_sub(moving.count());
     let due = partitions().filter(|(_, (_, p))| {
-        let only_on_old = p.replicas.contains(&old) && !p.replicas.contains(&new);
-        only_on_old && !p.is_reassigning() && has_leader(p.group)
+        // A reassignment that targets the old ID would never finish.
+        let target = p.target();
+        target.contains(&old) && !target.contains(&new) && has_leader(p.group)
     });
     let moved = due.take(budget).map(|(topic, (partition, p))| {
-        let replicas = p.replicas.iter().map(|&id| if id == old { new } else { id }).collect();
+        let replicas = p.target().into_iter().map(|id| if id == old { new } else { id }).collect();
         Reassignment { topic: topic.name.to_string(), partition, replicas: Some(replicas) }
     });
     moved.collect()

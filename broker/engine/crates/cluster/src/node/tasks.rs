@@ -34,6 +34,7 @@ const MAINTENANCE_INTERVAL: Duration = Duration::from_millis(200);
 const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 /// How long bootstrap waits for all initial members to register.
 const INITIAL_MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
+const OPEN_RETRY: Duration = Duration::from_secs(5);
 const REGISTER_RETRY: Duration = Duration::from_millis(500);
 
 pub(crate) fn start(inner: &Arc<Inner>, listener: Box<dyn Listener>) {
@@ -53,9 +54,10 @@ async fn listen(inner: Arc<Inner>, listener: Box<dyn Listener>) {
 async fn main(inner: Arc<Inner>) {
     bootstrap::bootstrap_or_join(&inner).await;
     inner.spawn(bootstrap::watch_seeds(inner.clone()));
-    if let Err(reason) = reconcile::open_controller(&inner).await {
+    // The cause may be a read error that passes.
+    while let Err(reason) = reconcile::open_controller(&inner).await {
         tracing::error!(why = reason, "cannot open the controller replica; this node cannot serve");
-        return;
+        tokio::time::sleep(OPEN_RETRY).await;
     }
     inner.spawn(reconcile::run(inner.clone()));
     inner.spawn(reassign::run(inner.clone()));
@@ -118,8 +120,10 @@ async fn gossip(inner: Arc<Inner>) {
         let (draining, degraded_reason) =
             (inner.should_drain_leadership(), inner.health.degraded_reason());
         let now_ms = Some(inner.env.clock.now_ms());
+        let has_losses = inner.losses.local_count() > 0;
         let message =
-            Gossip { draining, complete: full, leaders, now_ms, degraded_reason }.encode();
+            Gossip { draining, complete: full, has_losses, leaders, now_ms, degraded_reason }
+                .encode();
         for node in inner.links.nodes() {
             inner.links.send(node, kind::GOSSIP, message.clone());
         }
@@ -159,12 +163,16 @@ pub(super) fn update_gauges(inner: &Inner) {
     let mut served = inner.leaders.served();
     served.retain(|(group, _)| *group != CONTROLLER_GROUP);
     inner.metrics.leaders.set(i64::try_from(served.len()).unwrap_or(i64::MAX));
+    inner.metrics.losses.set(i64::try_from(inner.losses.local_count()).unwrap_or(i64::MAX));
     let skewed = inner.skewed_clocks();
     let before = inner.metrics.skewed_clocks.set(i64::try_from(skewed.len()).unwrap_or(i64::MAX));
     if !skewed.is_empty() && before == 0 {
         tracing::warn!(nodes = ?skewed, "clock skew detected; time-based retention is paused");
     }
     let image = inner.view.image();
+    inner.verifications.expire(&image, inner.monotonic_ms());
+    let differing = inner.verifications.differing_count();
+    inner.metrics.differing.set(i64::try_from(differing).unwrap_or(i64::MAX));
     let alive: Vec<NodeId> = image.nodes().map(|n| n.id).filter(|&n| inner.is_alive(n)).collect();
     let under_replicated = served.iter().filter(|(group, info)| {
         let is_in_sync = |node: &NodeId| info.in_sync.contains(node) && alive.contains(node);

@@ -1,33 +1,60 @@
 //! Determines up to which offset compaction may remove tombstones.
 //!
-//! A replica that misses a tombstone keeps the deleted key forever. Each replica compacts its own
-//! log and any of them may become leader, so each queries the leader for the members' progress.
-//! That costs one request per closed segment while all members are in sync.
+//! A tombstone must remain while any replica holds an older record of its key. That replica could
+//! lose its own tombstone to damage, or pass the older record on to a new replica, and the key
+//! would then come back. Each replica compacts its own log, so each queries the others for their
+//! progress.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::time::Instant;
+
 use super::controller;
 use super::inner::Inner;
+use crate::image::{NodeId, ReplicaGroupId};
+use crate::rpc::messages::{Request, Response};
 use crate::shard::PartitionHandle;
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
-/// Limits the request rate while many partitions have an offline replica.
-const PAUSE_PER_REQUEST: Duration = Duration::from_millis(10);
+/// Queries back off up to this interval while another replica lags.
+const MAX_INTERVAL: Duration = Duration::from_secs(300);
+/// Limits the request rate while many partitions wait.
+const PAUSE_PER_PARTITION: Duration = Duration::from_millis(10);
+const TIMEOUT: Duration = Duration::from_secs(2);
+
+/// A replica that has compacted further than the others are known to have.
+#[derive(Clone, Copy)]
+struct Waiting {
+    compacted_offset: i64,
+    interval: Duration,
+    next_query: Instant,
+}
 
 /// Runs until the node stops.
 pub(super) async fn run(inner: Arc<Inner>) {
+    let mut waiting: BTreeMap<ReplicaGroupId, Waiting> = BTreeMap::new();
     loop {
         tokio::time::sleep(MIN_INTERVAL).await;
+        let before = std::mem::take(&mut waiting);
         for replica in outdated(&inner) {
-            if !inner.has_live_leader(replica.group()) {
-                continue;
+            let (group, compacted_offset) = (replica.group(), replica.compacted_offset());
+            let first =
+                Waiting { compacted_offset, interval: MIN_INTERVAL, next_query: Instant::now() };
+            let unchanged = before.get(&group).filter(|w| w.compacted_offset == compacted_offset);
+            let mut state = unchanged.copied().unwrap_or(first);
+            if state.next_query <= Instant::now() && inner.has_live_leader(group) {
+                let offset = compacted_everywhere(&inner, &replica).await;
+                // A verification that has read a value must also find its tombstone.
+                if let Some(offset) = offset.filter(|_| !inner.verifications.is_running(group)) {
+                    replica.set_tombstones_from(offset);
+                }
+                state.next_query = Instant::now() + state.interval;
+                state.interval = (state.interval * 2).min(MAX_INTERVAL);
+                tokio::time::sleep(PAUSE_PER_PARTITION).await;
             }
-            if let Ok(progress) = controller::progress(&inner, replica.group()).await {
-                let log_ends = progress.members.iter().map(|member| member.log_end);
-                replica.set_replicated_offset(log_ends.fold(progress.high_watermark, i64::min));
-            }
-            tokio::time::sleep(PAUSE_PER_REQUEST).await;
+            waiting.insert(group, state);
         }
     }
 }
@@ -37,7 +64,33 @@ fn outdated(inner: &Inner) -> Vec<PartitionHandle> {
     hosted
         .values()
         .filter(|replica| replica.settings.log.compaction.is_some())
-        .filter(|replica| !replica.handle.closed_segments_are_replicated())
+        .filter(|replica| replica.handle.tombstones_from() < replica.handle.compacted_offset())
         .map(|replica| replica.handle.clone())
         .collect()
+}
+
+/// Returns the offset up to which all members have compacted, if they all respond.
+async fn compacted_everywhere(inner: &Arc<Inner>, replica: &PartitionHandle) -> Option<i64> {
+    let (group, mut offsets) = (replica.group(), BTreeMap::new());
+    for node in replica.member_nodes() {
+        offsets.insert(node, compacted_offset(inner, node, group).await?);
+    }
+    // Queried last, so that it reveals a replica that has joined or lost entries in the meantime.
+    let progress = controller::progress(inner, group).await.ok()?;
+    let mut members = progress.members.iter();
+    members.try_fold(i64::MAX, |low, m| Some(low.min(*offsets.get(&m.node)?).min(m.log_end)))
+}
+
+/// Returns `None` for a node that is down, or whose release lacks this request.
+async fn compacted_offset(inner: &Inner, node: NodeId, group: ReplicaGroupId) -> Option<i64> {
+    if inner.node_id() == Some(node) {
+        return Some(inner.replicas.get(group)?.compacted_offset());
+    }
+    if !inner.is_alive(node) {
+        return None;
+    }
+    match inner.request(node, &Request::CompactedOffset { group }, TIMEOUT).await? {
+        Ok(Response::CompactedOffset(offset)) => offset,
+        _ => None,
+    }
 }

@@ -339,6 +339,10 @@ impl Leader {
         &self.producers
     }
 
+    pub fn renew_producers(&mut self, now_ms: i64) {
+        self.producers.renew(now_ms);
+    }
+
     /// Expires producers inactive since before `before_ms`, and stale verifications.
     pub fn expire(&mut self, before_ms: i64, now_ms: i64) {
         self.producers.expire(before_ms);

@@ -232,6 +232,16 @@ impl Producers {
         Some(CompletedTxn { commit: marker.commit, transaction })
     }
 
+    /// Rebuilds the markers of `aborted`, by offset. They carry each producer's current epochs.
+    pub fn abort_markers(&self, aborted: &[AbortedTxn]) -> BTreeMap<i64, Marker> {
+        let marker = |&AbortedTxn { producer_id, last_offset, .. }: &AbortedTxn| {
+            let epochs = self.by_id.get(&producer_id).map(|p| (p.epoch, p.coordinator_epoch));
+            let (producer_epoch, coordinator_epoch) = epochs.unwrap_or_default();
+            (last_offset, Marker { producer_id, producer_epoch, commit: false, coordinator_epoch })
+        };
+        aborted.iter().map(marker).collect()
+    }
+
     /// Returns the first offset of the oldest open transaction.
     pub fn first_unstable(&self) -> Option<i64> {
         self.open.first_key_value().map(|(&offset, _)| offset)
@@ -245,6 +255,16 @@ impl Producers {
     /// Removes producers inactive since before `before_ms` that have no open transaction.
     pub fn expire(&mut self, before_ms: i64) {
         self.by_id.retain(|_, p| p.last_ms >= before_ms || p.txn_start.is_some());
+    }
+
+    /// Counts every producer as active at `now_ms`.
+    pub fn renew(&mut self, now_ms: i64) {
+        self.by_id.values_mut().for_each(|producer| producer.last_ms = now_ms);
+    }
+
+    /// Returns the ID, epoch and last batch of the producers from ID `from` on that have a batch.
+    pub fn last_batches(&self, from: i64) -> impl Iterator<Item = (i64, i16, &BatchMetadata)> {
+        self.by_id.range(from..).filter_map(|(&id, p)| Some((id, p.epoch, p.batches.back()?)))
     }
 
     pub fn list(&self) -> Vec<ProducerInfo> {

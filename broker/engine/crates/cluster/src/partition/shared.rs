@@ -37,8 +37,8 @@ pub struct PartitionShared {
     aborted: Arc<AbortedTxns>,
     view: ArcSwap<GroupView>,
     fenced: ArcSwapOption<String>,
-    /// Every member has the records below this offset. Written by `node/tombstones.rs`.
-    pub replicated_offset: AtomicI64,
+    /// Every member has compacted its log up to this offset. Written by `node/tombstones.rs`.
+    pub tombstones_from: AtomicI64,
     /// Records appended as leader that `node/topic_metrics.rs` has not collected yet.
     pub appended_records: AtomicU64,
 }
@@ -64,7 +64,7 @@ impl PartitionShared {
             aborted,
             view: ArcSwap::default(),
             fenced: ArcSwapOption::empty(),
-            replicated_offset: AtomicI64::new(0),
+            tombstones_from: AtomicI64::new(0),
             appended_records: AtomicU64::new(0),
         }
     }

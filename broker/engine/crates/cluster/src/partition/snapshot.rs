@@ -24,6 +24,17 @@ pub(crate) struct PartitionSnapshot {
     pub deleted_before: i64,
 }
 
+impl PartitionSnapshot {
+    /// Returns the lowest log end offset that this state is consistent with.
+    pub fn end_offset(&self) -> i64 {
+        let written = self.producers.as_map().values().flat_map(|producer| {
+            producer.batches.back().map(|batch| batch.last_offset).max(producer.txn_start)
+        });
+        let offsets = written.chain(self.aborted.last().map(|txn| txn.last_offset));
+        offsets.map(|offset| offset + 1).fold(self.deleted_before, i64::max)
+    }
+}
+
 pub(crate) fn encode(producers: &Producers, aborted: &[AbortedTxn], deleted_before: i64) -> Bytes {
     let by_id = producers.as_map();
     let capacity = 17 + by_id.len() * (ENTRY_BYTES + BATCH_BYTES) + aborted.len() * ABORTED_BYTES;

@@ -12,6 +12,7 @@ use crate::partition::LeaderInfo;
 const FORMAT: u8 = 1;
 const FLAG_DRAINING: u8 = 1;
 const FLAG_COMPLETE: u8 = 2;
+const FLAG_LOSSES: u8 = 4;
 /// The minimum encoded size of a leader entry: group, epoch and ISR length.
 const MIN_LEADER_BYTES: usize = 3;
 const MAX_IN_SYNC: u64 = 1024;
@@ -23,6 +24,8 @@ pub struct Gossip {
     pub draining: bool,
     /// `leaders` lists every group that the sender leads. Nodes before 0.3.0 never set it.
     pub complete: bool,
+    /// The sender has lost offsets that no operator has acknowledged. Ignored before 0.4.0.
+    pub has_losses: bool,
     /// Groups that the sender leads. An empty ISR means that it stepped down in that epoch without
     /// a successor; older releases ignore such entries.
     pub leaders: Vec<(ReplicaGroupId, LeaderInfo)>,
@@ -37,7 +40,8 @@ impl Gossip {
         let mut out = FrameWriter::new();
         out.put_u8(FORMAT);
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        out.put_u8(flag(self.draining, FLAG_DRAINING) | flag(self.complete, FLAG_COMPLETE));
+        let status = flag(self.draining, FLAG_DRAINING) | flag(self.has_losses, FLAG_LOSSES);
+        out.put_u8(status | flag(self.complete, FLAG_COMPLETE));
         out.put_varint(self.leaders.len() as u64);
         for (group, info) in &self.leaders {
             out.put_varint(*group);
@@ -89,7 +93,8 @@ impl Gossip {
             0 => None,
             _ => Some(String::from_utf8_lossy(&input.bytes()?).into_owned()),
         };
-        Ok(Gossip { draining, complete, leaders, now_ms, degraded_reason })
+        let has_losses = flags & FLAG_LOSSES != 0;
+        Ok(Gossip { draining, complete, has_losses, leaders, now_ms, degraded_reason })
     }
 }
 
@@ -105,8 +110,13 @@ mod tests {
     fn gossip_round_trips_and_truncation_is_detected() {
         let info = |epoch| LeaderInfo { leader: 3, epoch, in_sync: vec![0, 3, 900] };
         let leaders = vec![(0, info(1)), (9_999, info(70_000))];
-        let old =
-            Gossip { draining: true, complete: true, leaders, now_ms: None, degraded_reason: None };
+        let old = Gossip {
+            draining: true,
+            complete: true,
+            has_losses: true,
+            leaders,
+            ..Gossip::default()
+        };
         let old_len = old.encode().concat().len();
         let gossip = Gossip { now_ms: Some(1_800_000_000_000), ..old.clone() };
         let degraded = Gossip { degraded_reason: Some("full".into()), ..gossip.clone() };

@@ -8,6 +8,8 @@ use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
 use crate::identity::InitialMember;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
 use crate::partition::{Progress, RecoverableLog};
+use crate::policy::LogPosition;
+use crate::verify::messages::{Query, Reply};
 
 /// The response to a discovery request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -57,6 +59,20 @@ pub enum Request {
     Progress { group: ReplicaGroupId },
     /// Fetches entries for log repair. The response is an `ENTRIES` frame.
     Entries { group: ReplicaGroupId, from: u64, upto: u64 },
+    /// Requests a partition's members and producers, for a replica that has lost them.
+    State { group: ReplicaGroupId },
+    /// Requests the offset up to which the peer's replica is compacted.
+    CompactedOffset { group: ReplicaGroupId },
+    /// Requests the peer's unacknowledged losses.
+    Losses,
+    /// Makes the peer stop reporting a group's losses.
+    AcknowledgeLosses { group: ReplicaGroupId },
+    /// Requests where the peer's replica ends.
+    LogPosition { group: ReplicaGroupId },
+    /// Queries the peer's replica for the verification `id`.
+    Verify { id: Uuid, group: ReplicaGroupId, query: Query },
+    /// Ends the verification `id`. `differs` is `None` if it was inconclusive.
+    FinishVerification { id: Uuid, group: ReplicaGroupId, differs: Option<bool> },
     /// Requests the recoverable part of a group's log.
     #[serde(rename = "copy")]
     InspectLog { group: ReplicaGroupId },
@@ -84,6 +100,16 @@ pub enum Response {
         to: NodeId,
     },
     Progress(Progress),
+    /// `None` if the peer has no open replica.
+    State(Option<Vec<u8>>),
+    LogPosition(Option<LogPosition>),
+    /// `None` if the peer has no open replica.
+    CompactedOffset(Option<i64>),
+    /// Each group's lost offset ranges.
+    Losses(Vec<(ReplicaGroupId, Vec<(i64, i64)>)>),
+    Acknowledged,
+    /// The error says why the peer's replica cannot be compared.
+    Verify(Result<Reply, String>),
     /// `None` if nothing is recoverable.
     #[serde(rename = "copy")]
     RecoverableLog(Option<RecoverableLog>),

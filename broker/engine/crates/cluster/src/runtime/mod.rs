@@ -15,6 +15,7 @@ use headrace_log::{
 };
 use tokio::sync::oneshot;
 
+use crate::clocks::{ClusterTime, FollowingClock};
 use crate::error::StartError;
 use crate::image::NodeId;
 use crate::metrics::Metrics;
@@ -41,6 +42,7 @@ pub(crate) trait ShardOutput: Send + Sync + 'static {
     fn event(&self, event: ShardEvent);
     /// Returns whether a majority of nodes agree with this time.
     fn clock_is_confirmed(&self, now_ms: i64) -> bool;
+    fn cluster_time(&self) -> Option<ClusterTime>;
 }
 
 /// A running shard.
@@ -160,7 +162,10 @@ impl Helper {
         spawn(&self.env.threads.clone(), name, move || async move {
             while let Some(job) = jobs.recv(&self.env.threads, None).await {
                 self.env.threads.simulate_latency().await;
-                if self.shard.send_result(self.run(job)).is_err() {
+                let result = self.run(job);
+                // The shard keeps working while the files have changed and it does not know yet.
+                self.env.threads.simulate_latency().await;
+                if self.shard.send_result(result).is_err() {
                     return;
                 }
             }
@@ -255,23 +260,29 @@ impl Driver {
         let mut next_tick = Instant::now() + self.tick;
         let mut next_maintain = Instant::now() + MAINTENANCE_INTERVAL;
         let mut has_more_work = false;
+        let mut clock = FollowingClock::new(self.env.clock.moment());
         loop {
             let first = match has_more_work {
                 true => self.receiver.try_recv(),
                 false => self.receiver.recv(&self.env.threads, next_tick).await,
             };
-            let moment = self.env.clock.moment();
+            let (local, now) = (self.env.clock.moment(), Instant::now());
+            let cluster_time = (now >= next_maintain).then(|| self.output.cluster_time()).flatten();
+            let was_behind = cluster_time.is_some_and(|time| clock.follow(time, local));
+            let moment = clock.at(local);
+            if was_behind {
+                self.shard.renew_producers(moment.wall_ms);
+            }
             self.iteration_started_ms.store(moment.monotonic_ms, Ordering::Relaxed);
             let stop = self.handle_inputs(first, moment);
-            let now = Instant::now();
             if now >= next_tick {
                 self.timed("timers", |driver| driver.shard.tick(moment));
                 // Skip missed ticks, so that a local stall is not mistaken for a dead leader.
-                next_tick = now + self.tick;
+                next_tick = Instant::now() + self.tick;
             }
             if now >= next_maintain {
                 next_maintain = now + MAINTENANCE_INTERVAL;
-                let clock_is_confirmed = self.output.clock_is_confirmed(moment.wall_ms);
+                let clock_is_confirmed = self.output.clock_is_confirmed(local.wall_ms);
                 let maintain =
                     |driver: &mut Driver| driver.shard.maintain(moment, clock_is_confirmed);
                 if let Some(states) = self.timed("housekeeping", maintain) {

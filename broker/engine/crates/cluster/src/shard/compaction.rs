@@ -74,11 +74,7 @@ fn cleanable(replica: &Replica) -> Cleanable {
     Cleanable {
         upto_index: replica.positions.removable(),
         upto_offset: replica.shared.offsets().last_stable,
-        replicated_offset: match replica.raft.members().learners.is_empty() {
-            true => replica.shared.replicated_offset.load(Ordering::Acquire),
-            // A learner may have joined after the offset was determined.
-            false => 0,
-        },
+        tombstones_from: replica.shared.tombstones_from.load(Ordering::Acquire),
         is_aborted: Arc::new(is_aborted),
     }
 }

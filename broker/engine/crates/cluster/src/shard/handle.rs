@@ -14,6 +14,7 @@ use tokio::sync::{oneshot, watch};
 use super::{Input, ShardSender};
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGroupId};
+use crate::partition::in_sync::node_of;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AbortedTxn, AppendOptions, Appended, Isolation, Offsets, ProducerInfo};
 
@@ -54,6 +55,10 @@ impl PartitionHandle {
         Arc::ptr_eq(&self.shared, &other.shared)
     }
 
+    pub(crate) fn shared(&self) -> &PartitionShared {
+        &self.shared
+    }
+
     /// Returns the display name, such as `kafka/flights/0`.
     pub fn name(&self) -> &Arc<str> {
         &self.shared.name
@@ -74,20 +79,36 @@ impl PartitionHandle {
         self.shared.view().members.clone()
     }
 
+    /// Returns the sorted voters as of the last applied entry.
+    pub fn voters(&self) -> Vec<NodeId> {
+        let mut voters: Vec<NodeId> = self.members().voters.into_iter().map(node_of).collect();
+        voters.sort_unstable();
+        voters
+    }
+
     /// Returns the membership goal version that the group has reached. Set only on the leader.
     pub(crate) fn reached_goal(&self) -> Option<u64> {
         self.shared.view().reached_goal
     }
 
-    /// Returns whether all members are known to have the records of this replica's closed segments.
-    pub(crate) fn closed_segments_are_replicated(&self) -> bool {
-        self.shared.reader.closed_end_offset()
-            <= self.shared.replicated_offset.load(Ordering::Acquire)
+    /// Returns the voters and learners as of the last applied entry.
+    pub(crate) fn member_nodes(&self) -> Vec<NodeId> {
+        let ConfState { voters, learners } = self.members();
+        voters.into_iter().chain(learners).map(node_of).collect()
     }
 
-    /// Records that all members have the records below `offset`.
-    pub(crate) fn set_replicated_offset(&self, offset: i64) {
-        self.shared.replicated_offset.store(offset, Ordering::Release);
+    /// Returns the offset up to which this replica is compacted.
+    pub(crate) fn compacted_offset(&self) -> i64 {
+        self.shared.reader.compacted_offset()
+    }
+
+    /// Returns the offset up to which all members are known to be compacted.
+    pub(crate) fn tombstones_from(&self) -> i64 {
+        self.shared.tombstones_from.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn set_tombstones_from(&self, offset: i64) {
+        self.shared.tombstones_from.store(offset, Ordering::Release);
     }
 
     /// Returns the number of records appended as leader since the previous call.

@@ -148,10 +148,19 @@ impl Shard {
         }
         self.refresh_offsets();
         self.begin_repair(now_ms);
+        self.report_incomplete_logs(now_ms);
         if clock_is_confirmed {
             self.begin_clean(now);
         }
         self.states_due(now_ms)
+    }
+
+    /// Keeps producers from expiring early, after they were stamped by a clock that was behind.
+    pub fn renew_producers(&mut self, wall_ms: i64) {
+        for replica in self.replicas.values_mut() {
+            replica.app.borrow_mut().renew_producers(wall_ms);
+            replica.leader.iter_mut().for_each(|leader| leader.renew_producers(wall_ms));
+        }
     }
 
     /// Journals commit indexes that no other write has persisted.
@@ -178,19 +187,30 @@ impl Shard {
     fn truncate_machine_logs(&mut self) -> Result<(), String> {
         let threshold = self.config.machine_log_entries;
         let is_long =
-            |replica: &Replica| replica.app.borrow().index >= replica.log.start().index + threshold;
+            |replica: &Replica| replica.positions.applied >= replica.log.start().index + threshold;
         let machines = self.replicas.iter().filter(|(_, replica)| replica.machine.is_some());
         let long = machines.filter(|(_, replica)| is_long(replica)).map(|(&group, _)| group);
         long.collect::<Vec<_>>().into_iter().try_for_each(|group| self.truncate_machine_log(group))
     }
 
-    /// Truncates a state machine's log at its applied index. Ignores ordinary partitions.
-    pub(super) fn truncate_machine_log(&mut self, group: ReplicaGroupId) -> Result<(), String> {
-        let machine = self.replicas.get(&group).filter(|replica| replica.machine.is_some());
-        let Some(replica) = machine else { return Ok(()) };
-        let state = replica.state();
-        let Some(offset) = replica.log.try_end_offset_at(state.index) else { return Ok(()) };
-        let start = LogStart { index: state.index, term: state.term, offset, app: state.encode() };
+    fn truncate_machine_log(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+        let replica = &self.replicas[&group];
+        let index = replica.positions.applied;
+        let Some(offset) = replica.log.try_end_offset_at(index) else { return Ok(()) };
+        self.trim_log(group, index, offset)
+    }
+
+    /// Replaces the applied entries up to `index`, which end at `offset`, with the current state.
+    pub(super) fn trim_log(
+        &mut self,
+        group: ReplicaGroupId,
+        index: u64,
+        offset: i64,
+    ) -> Result<(), String> {
+        let Some(replica) = self.replicas.get(&group) else { return Ok(()) };
+        let term = replica.log.term_at(index).filter(|_| index > replica.log.start().index);
+        let Some(term) = term else { return Ok(()) };
+        let start = LogStart { index, term, offset, app: replica.state().encode() };
         self.store.borrow_mut().truncate_prefix(group, start).map_err(|e| e.to_string())
     }
 

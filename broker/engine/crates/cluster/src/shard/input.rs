@@ -20,6 +20,7 @@ use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
+use crate::policy::LogPosition;
 use crate::queue::{queue, Receiver, Sender, TrySendError};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
@@ -185,6 +186,22 @@ pub enum Input {
         gaps: Vec<Range<u64>>,
         /// In index order, without the oldest ones if all other replicas have deleted those.
         entries: Vec<LogEntry>,
+    },
+    /// Returns a partition's members and producers, encoded for [`Input::State`].
+    ReadState { group: ReplicaGroupId, reply: oneshot::Sender<Option<Bytes>> },
+    /// Another replica's state, for a replica that has lost its own.
+    State { group: ReplicaGroupId, state: Bytes },
+    /// Stops reporting a replica's lost offsets.
+    AcknowledgeLosses { group: ReplicaGroupId, reply: oneshot::Sender<Result<(), PartitionError>> },
+    /// Returns where an open replica's log ends, for [`Input::CompareLogs`].
+    LogPosition { group: ReplicaGroupId, reply: oneshot::Sender<Option<LogPosition>> },
+    /// Supplies an incomplete replica with the positions of all others.
+    CompareLogs {
+        group: ReplicaGroupId,
+        initial_members: ConfState,
+        others: Vec<LogPosition>,
+        /// Receives whether the replica was closed, so that [`Input::Open`] must follow.
+        reply: oneshot::Sender<bool>,
     },
     /// Prepares a scan for the recoverable part of a log.
     InspectLog {

@@ -126,11 +126,11 @@ impl Shard {
     }
 
     pub(super) fn round_done(&mut self, seq: u64, result: Result<(), String>) {
+        let groups = self.in_flight.take();
         if let Err(reason) = result {
-            self.poison(reason);
-            return;
+            return self.poison(reason);
         }
-        let Some(groups) = self.in_flight.take() else { return };
+        let Some(groups) = groups else { return };
         self.store.borrow_mut().round_done(seq);
         self.metrics.rounds.inc();
         self.update_backlog_gauge();

@@ -95,12 +95,28 @@ impl Shard {
             let Some(replica) = self.replicas.get(&group) else { continue };
             let goal = replica.settings.goal.as_ref().map_or(0, |goal| goal.version);
             match step {
-                Step::Change(change) => self.propose_membership(group, change, NO_GOAL),
+                Step::Change(change) => match self.prevent_replay(group) {
+                    Ok(()) => self.propose_membership(group, change, NO_GOAL),
+                    Err(reason) => return self.poison(reason),
+                },
                 Step::Finalize => {
                     self.propose_membership(group, Membership::AddVoter(peer_of(local_id)), goal)
                 }
                 Step::TransferLeadership(to) => self.begin_transfer(group, to, "reassignment"),
             }
+        }
+    }
+
+    /// Starts a log with fillers after its first entry, so that new replicas get a snapshot. They
+    /// would otherwise miss the membership changes and transaction markers that were lost.
+    fn prevent_replay(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+        let Some(replica) = self.replicas.get(&group) else { return Ok(()) };
+        let is_needed = replica.machine.is_none()
+            && replica.log.start().index == 0
+            && self.store.borrow().was_salvaged(group);
+        match is_needed && replica.log.end_offset_at(1) == 0 {
+            true => self.trim_log(group, 1, 0),
+            false => Ok(()),
         }
     }
 

@@ -8,6 +8,7 @@ mod boot;
 mod catch_up;
 mod compaction;
 mod deletion;
+mod election;
 mod files;
 mod handle;
 mod housekeeping;
@@ -25,6 +26,7 @@ mod replica;
 mod retention;
 mod source;
 mod space;
+mod startup;
 mod state;
 mod throttle;
 
@@ -38,7 +40,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::{Disk, Moment};
-use headrace_log::{CheckpointJob, CleanJob, FileJob, RepairJob, Round, Store};
+use headrace_log::{CheckpointJob, CleanJob, FileJob, RepairJob, Round, SpaceBudget, Store};
 use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role};
 use headrace_wire::batch::BatchHeader;
 
@@ -48,6 +50,7 @@ pub use input::{
     shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender,
 };
 pub use machine::StateMachine;
+pub(crate) use state::GroupState;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};
 
@@ -62,7 +65,7 @@ use crate::rpc::frame::MAX_FRAME_BYTES;
 use crate::MAX_REPLICATED_BATCH_BYTES;
 use quiescence::Quiescence;
 use replica::Replica;
-use state::{read_states, GroupState};
+use state::read_states;
 
 /// An outgoing frame is closed once it reaches this size.
 const FRAME_BYTES: usize = 8 << 20;
@@ -100,6 +103,8 @@ pub struct ShardConfig {
     pub states_interval_ms: i64,
     /// The replication throttle, shared by all shards of a node.
     pub throttle: Arc<Throttle>,
+    /// The disk space for compaction and repair, shared by all shards of a node.
+    pub space: Arc<SpaceBudget>,
 }
 
 impl ShardConfig {
@@ -145,6 +150,12 @@ pub enum ShardEvent {
         /// The index ranges of the unreadable entries.
         gaps: Vec<std::ops::Range<u64>>,
     },
+    /// A replica cannot open without another replica's state. [`Input::State`] supplies it.
+    StateNeeded { group: ReplicaGroupId },
+    /// A replica cannot vote as usual. If the group has no leader, [`Input::CompareLogs`] may help.
+    LogIncomplete { group: ReplicaGroupId },
+    /// A replica's unacknowledged losses have changed.
+    Losses { group: ReplicaGroupId, ranges: Vec<(i64, i64)> },
     /// The disk failed: all replicas of the shard are out of service until a restart.
     StoreFailed { reason: String },
 }
@@ -235,6 +246,7 @@ pub struct Shard {
     now: Moment,
     next_balance_ms: i64,
     next_members_ms: i64,
+    next_incomplete_report_ms: i64,
     next_states_ms: i64,
     saving_states: bool,
     catch_up: catch_up::CatchUp,
@@ -273,9 +285,7 @@ impl Shard {
             }
             Input::Unreachable { node } => self.unreachable(node),
             Input::Open { replica, on_open } => on_open(self.open_replica(*replica)),
-            Input::Remove { group, moved, reply } => {
-                let _ = reply.send(self.remove(group, moved));
-            }
+            Input::Remove { group, moved, reply } => drop(reply.send(self.remove(group, moved))),
             Input::Configure { group, settings } => {
                 self.touch(group);
                 self.store.borrow_mut().set_config(group, settings.log.clone());
@@ -283,12 +293,8 @@ impl Shard {
                     replica.settings = settings;
                 }
             }
-            Input::Transfer { group, to, reply } => {
-                let _ = reply.send(self.transfer(group, to));
-            }
-            Input::Progress { group, reply } => {
-                let _ = reply.send(self.progress(group));
-            }
+            Input::Transfer { group, to, reply } => drop(reply.send(self.transfer(group, to))),
+            Input::Progress { group, reply } => drop(reply.send(self.progress(group))),
             Input::Membership { group, change } => self.propose_membership(group, change, 0),
             Input::Draining(nodes) => self.draining = nodes,
             Input::FreeSpace(level) => self.free_space = level,
@@ -297,16 +303,10 @@ impl Shard {
                 self.cleaner.backoff_ms = cleaner_backoff_ms;
                 self.age_checks.interval_ms = retention_check_ms;
             }
-            Input::Producers { group, reply } => {
-                let _ = reply.send(self.producers(group));
-            }
+            Input::Producers { group, reply } => drop(reply.send(self.producers(group))),
             Input::Confirm { group, epoch, reply } => self.confirm(group, epoch, reply),
             Input::Verify { group, producer_id, producer_epoch, reply } => {
-                let guard = match self.replicas.get_mut(&group).and_then(|r| r.leader.as_mut()) {
-                    Some(leader) => leader.verify(producer_id, producer_epoch, now.monotonic_ms),
-                    None => Err(self.unavailable_error(group)),
-                };
-                let _ = reply.send(guard);
+                let _ = reply.send(self.verify(group, producer_id, producer_epoch));
             }
             Input::DeleteRecords { group, before_offset, reply } => {
                 self.delete_records(group, before_offset, reply);
@@ -318,17 +318,38 @@ impl Shard {
             Input::CleanDone(job) => self.clean_done(*job),
             Input::RepairDone(job) => self.repair_done(job),
             Input::Entries { group, gaps, entries } => self.receive_entries(group, &gaps, entries),
+            Input::ReadState { group, reply } => drop(reply.send(self.encoded_state(group))),
+            Input::AcknowledgeLosses { group, reply } => {
+                let _ = reply.send(self.acknowledge_losses(group));
+            }
+            Input::State { group, state } => self.receive_state(group, state),
+            Input::LogPosition { group, reply } => drop(reply.send(self.log_position(group))),
+            Input::CompareLogs { group, initial_members, others, reply } => {
+                let _ = reply.send(self.compare_logs(group, &initial_members, &others));
+            }
             Input::InspectLog { group, reply } => {
                 let _ = reply.send(self.store.borrow().inspect(group));
             }
             Input::ForceSingleMember { group, initial_members, above_term, reply } => {
-                let _ = reply.send(self.force_single_member(group, initial_members, above_term));
+                let _ = reply.send(self.force_single_member(group, &initial_members, above_term));
             }
             Input::StatesSaved(indices) => self.states_saved(indices),
             // The driver performs the shutdown.
             Input::Stop { reply } => {
                 let _ = reply.send(());
             }
+        }
+    }
+
+    fn verify(
+        &mut self,
+        group: ReplicaGroupId,
+        producer_id: i64,
+        producer_epoch: i16,
+    ) -> Result<Option<u64>, PartitionError> {
+        match self.replicas.get_mut(&group).and_then(|replica| replica.leader.as_mut()) {
+            Some(leader) => leader.verify(producer_id, producer_epoch, self.now.monotonic_ms),
+            None => Err(self.unavailable_error(group)),
         }
     }
 
@@ -476,7 +497,7 @@ impl Shard {
             machine.lost_leadership();
         }
         if self.poisoned.is_none() {
-            let mut states = read_states(self.disk.as_ref(), &self.config.dir);
+            let mut states = read_states(self.disk.as_ref(), &self.config.dir).unwrap_or_default();
             self.saved.extend(states.remove(&group).map(|state| (group, state)));
         }
         self.fenced.insert(group, (replica.shared.clone(), reason.clone()));

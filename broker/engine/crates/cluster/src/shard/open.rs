@@ -7,21 +7,22 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use headrace_env::Env;
-use headrace_log::{HardState, LogMeta, LogStart, RecoveryReport, Store, StoreConfig, StoreError};
+use headrace_log::{HardState, LogMeta, RecoveryReport, Store, StoreConfig, StoreError};
 use headrace_raft::{ConfState, GroupConfig, LostLog, PersistedState, RaftGroup};
 
 use super::boot::BootMarker;
 use super::compaction::Cleaner;
 use super::housekeeping::AgeChecks;
-use super::input::{NewReplica, OpenResult};
+use super::input::{NewReplica, OpenResult, ReplicaSettings};
 use super::machine::StateMachine;
 use super::positions::Positions;
 use super::quiescence::Quiescence;
 use super::replica::{AppState, Replica};
 use super::source::LogSource;
+use super::startup::StoredState;
 use super::state::{read_states, GroupState};
 use super::throttle::ReplicaThrottle;
-use super::{catching_panics, Outbox, Shard, ShardConfig};
+use super::{catching_panics, Outbox, Shard, ShardConfig, ShardEvent};
 use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
 use crate::metrics::Metrics;
@@ -50,15 +51,16 @@ impl Shard {
         store: StoreConfig,
         metrics: Arc<Metrics>,
     ) -> Result<(Shard, RecoveryReport), StoreError> {
-        let saved = read_states(env.disk.as_ref(), &config.dir);
+        let saved = read_states(env.disk.as_ref(), &config.dir)?;
         // The store derives the shard directory from the data directory.
         let data_dir = config.dir.parent().unwrap_or(Path::new(""));
-        let (store, report) = Store::open(env, data_dir, shard, store)?;
+        let (mut store, report) = Store::open(env, data_dir, shard, store)?;
+        store.set_space_budget(config.space.clone());
         let boot = BootMarker::open(env.disk.as_ref(), &config.dir)?;
         if boot.cache_lost {
             tracing::info!(dir = %config.dir.display(), "detected an unclean host shutdown");
         }
-        let shard = Shard {
+        let mut shard = Shard {
             disk: env.disk.clone(),
             random: env.random.clone(),
             store: Rc::new(RefCell::new(store)),
@@ -82,6 +84,7 @@ impl Shard {
             now: env.clock.moment(),
             next_balance_ms: 0,
             next_members_ms: 0,
+            next_incomplete_report_ms: 0,
             next_states_ms: 0,
             saving_states: false,
             catch_up: Default::default(),
@@ -93,6 +96,7 @@ impl Shard {
             age_checks: AgeChecks::default(),
             config,
         };
+        shard.stored_groups().into_iter().for_each(|group| shard.report_losses(group));
         Ok((shard, report))
     }
 
@@ -122,6 +126,7 @@ impl Shard {
         })?;
         let shared = replica.shared.clone();
         self.replicas.insert(group, replica);
+        self.report_losses(group);
         self.quiescence.add(group);
         self.dirty.insert(group);
         Ok(shared)
@@ -134,9 +139,11 @@ impl Shard {
             .borrow_mut()
             .create_log(group, meta, new.settings.log.clone())
             .map_err(|e| e.to_string())?;
-        self.check_unapplied(group, &new.name, &new.members)?;
-        let lost_log = self.lost_log(&new)?;
-        let (state, applied) = self.newest_state(group, new.members)?;
+        let lost_log = self.check_stored(&new)?;
+        let StoredState { state, applied, is_complete } = self.stored_state(group, &new.members)?;
+        if new.machine.is_some() && !is_complete {
+            return Err("the snapshot at the log start and its backup are both lost".into());
+        }
         let machine = new.machine.map(|machine| restored(machine, &state)).transpose()?;
         let aborted = Arc::new(AbortedTxns::default());
         let app = AppState::open(&state, machine.is_some(), aborted.clone())?;
@@ -144,26 +151,18 @@ impl Shard {
         let hard = self.store.borrow().hard_state(group);
         let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let source = LogSource { log: log.clone(), app: app.clone() };
-        let durable = PersistedState { hard_state: hard, members: state.members.clone(), applied };
-        // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
-        let in_doubt =
-            new.settings.config.write_caching && (self.boot.cache_lost || lost_log.is_some());
         let config = GroupConfig {
             broadcast_commit: new.broadcast_commit,
-            lost_log,
-            // Numbers in Raft messages have fewer than 64 bits.
-            doubt: in_doubt.then(|| self.random.next_u64() >> 16),
-            ..self.raft_config(group, new.name.clone())
+            ..self.raft_config(group, &new.name, &new.settings, lost_log)
         };
-        let mut raft =
-            RaftGroup::new(config, durable, Box::new(source)).map_err(|e| e.to_string())?;
+        let mut raft = self.open_raft(config, source, state.members.clone(), applied)?;
         if state.members.voters == [peer_of(self.config.node)] {
             // The only voter need not wait for an election timeout.
             raft.campaign();
         }
         let shared = Arc::new(PartitionShared::new(group, new.name.clone(), log.clone(), aborted));
         let eager = new.campaign && hard == HardState::default() && log.last_index() == 0;
-        let saved_state = self.saved.get(&group).map_or(0, |state| state.index);
+        let saved_state = self.saved.get(&group).map_or(0, |saved| saved.index.min(state.index));
         let positions =
             Positions::open(log.start().index, &raft.status(), hard.commit, saved_state);
         self.saved.remove(&group);
@@ -194,10 +193,19 @@ impl Shard {
         Ok(replica)
     }
 
-    pub(super) fn raft_config(&self, group: ReplicaGroupId, name: Arc<str>) -> GroupConfig {
+    fn raft_config(
+        &self,
+        group: ReplicaGroupId,
+        name: &Arc<str>,
+        settings: &ReplicaSettings,
+        lost_log: Option<LostLog>,
+    ) -> GroupConfig {
+        // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
+        let in_doubt =
+            settings.config.write_caching && (self.boot.cache_lost || lost_log.is_some());
         GroupConfig {
             group,
-            name,
+            name: name.clone(),
             peer: peer_of(self.config.node),
             election_ticks: self.config.election_ticks,
             heartbeat_ticks: self.config.heartbeat_ticks,
@@ -206,111 +214,50 @@ impl Shard {
             max_inflight_messages: MAX_INFLIGHT_MESSAGES,
             max_committed_bytes: MAX_COMMITTED_BYTES,
             broadcast_commit: false,
-            lost_log: None,
-            doubt: None,
+            lost_log,
+            // Numbers in Raft messages have fewer than 64 bits.
+            doubt: in_doubt.then(|| self.random.next_u64() >> 16),
         }
     }
 
-    /// Returns the newest state that is consistent with the log, and Raft's applied index.
-    pub(super) fn newest_state(
+    /// `members` are those of the application's state, which may be ahead of `applied`.
+    fn open_raft(
         &self,
-        group: ReplicaGroupId,
-        members: headrace_raft::ConfState,
-    ) -> Result<(GroupState, u64), String> {
-        let store = self.store.borrow();
-        let log = store.log(group).ok_or("log not found")?;
-        let start = store.start(group);
-        let at_start = match start.app.is_empty() {
-            true => {
-                let LogStart { index, term, app: payload, .. } = start;
-                GroupState { index, term, members, goal_version: 0, payload }
-            }
-            false => GroupState::decode(start.app.clone())
-                .map_err(|e| format!("the snapshot at the log start is corrupt: {e}"))?,
-        };
-        // A snapshot's state can be ahead of the log. It is still valid, but Raft's applied index
-        // must stay within the log.
-        let in_log = |state: &GroupState| log.term_at(state.index) == Some(state.term);
-        let newest = match self.saved.get(&group) {
-            // Prefer the saved state on a tie: after retention, the log start can have the same
-            // index but no state of its own.
-            Some(saved) if saved.index >= at_start.index && in_log(saved) => saved.clone(),
-            _ => at_start,
-        };
-        let applied = if in_log(&newest) { newest.index.max(start.index) } else { start.index };
-        Ok((newest, applied))
+        config: GroupConfig,
+        source: LogSource,
+        members: ConfState,
+        applied: u64,
+    ) -> Result<RaftGroup, String> {
+        let hard_state = self.store.borrow().hard_state(config.group);
+        let members_index = source.app.borrow().index;
+        let durable = PersistedState { hard_state, members, applied };
+        let mut raft =
+            RaftGroup::new(config, durable, Box::new(source)).map_err(|e| e.to_string())?;
+        raft.set_members_index(members_index);
+        Ok(raft)
     }
 
-    /// Marks the log as damaged from the first unreadable, unapplied entry. Such entries cannot be
-    /// repaired individually, because other replicas may have replaced them with a snapshot.
-    pub(super) fn check_unapplied(
-        &self,
+    /// Gives a running replica a new Raft peer, which knows whether its log is still incomplete.
+    pub(super) fn restart_raft(
+        &mut self,
         group: ReplicaGroupId,
-        partition: &str,
-        members: &ConfState,
+        lost_log: Option<LostLog>,
     ) -> Result<(), String> {
-        let (_, applied) = self.newest_state(group, members.clone())?;
-        let mut store = self.store.borrow_mut();
-        let log = store.log(group).ok_or("log not found")?.reader();
-        let (mut index, end) = (applied + 1, log.last_index() + 1);
-        while index < end {
-            match log.entries(index, end, MAX_COMMITTED_BYTES) {
-                Ok(entries) if !entries.is_empty() => index += entries.len() as u64,
-                // Fall back to single entries to find the first unreadable one.
-                _ if log.entries(index, index + 1, 1).is_ok_and(|entry| !entry.is_empty()) => {
-                    index += 1
-                }
-                _ => {
-                    tracing::error!(partition, index, "an entry cannot be read");
-                    return store.quarantine_from(group, index).map_err(|e| e.to_string());
-                }
-            }
-        }
+        let replica = &self.replicas[&group];
+        let config = GroupConfig {
+            broadcast_commit: replica.machine.is_some(),
+            ..self.raft_config(group, &replica.name, &replica.settings, lost_log)
+        };
+        let source = LogSource { log: replica.log.clone(), app: replica.app.clone() };
+        let applied = replica.positions.applied.min(replica.log.last_index());
+        let raft = self.open_raft(config, source, replica.raft.members().clone(), applied)?;
+        let commit = self.store.borrow().hard_state(group).commit;
+        let replica = self.replicas.get_mut(&group).expect("looked up above");
+        replica.positions = Positions::open(replica.log.start().index, &raft.status(), commit, 0);
+        (replica.raft, replica.lost_log) = (raft, true);
+        replica.withheld.clear();
+        self.touch(group);
         Ok(())
-    }
-
-    /// Determines whether the log is incomplete, because it is damaged or the replica is joining an
-    /// existing group. The condition persists across restarts until the replica catches up.
-    fn lost_log(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
-        let (group, partition) = (new.group, &*new.name);
-        if self.store.borrow().is_marked_lost(group) {
-            return Ok(Some(LostLog::default()));
-        }
-        let Some(end) = self.store.borrow().damage(group) else { return Ok(None) };
-        if new.provisional {
-            return Err("the log is damaged; waiting for the current replica assignment".into());
-        }
-        // The controller has no assignment: only its log shows that the cluster has grown.
-        let has_grown = new.sole_member
-            && new.machine.is_some()
-            && self
-                .other_peers(group, new.members.clone())?
-                .into_values()
-                .any(|is_member| is_member);
-        if new.sole_member && !has_grown {
-            self.store.borrow_mut().salvage(group).map_err(|e| e.to_string())?;
-            if !self.other_peers(group, new.members.clone())?.is_empty() {
-                // The entries that removed the former members, or their commit index, were lost.
-                self.salvage_as_single_member(group, new.members.clone(), 0)?;
-            }
-            let offsets = self.store.borrow().missing(group);
-            tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
-            return Ok(None);
-        }
-        tracing::warn!(partition, ?end, "the log is damaged; refetching from the leader");
-        Ok(Some(LostLog { end: Some((end.term, end.index)) }))
-    }
-
-    /// Starts marking the log of a replica that joins an existing group as lost. The replica must
-    /// not be opened before the file task has finished.
-    pub(super) fn mark_if_joining(&mut self, new: &NewReplica) {
-        let (group, mut store) = (new.group, self.store.borrow_mut());
-        let is_new = store.log(group).is_none_or(|log| log.last_index() == 0)
-            && store.hard_state(group) == HardState::default()
-            && !self.replicas.contains_key(&group);
-        if new.joining && is_new && !store.has_file_tasks(group) && !store.is_marked_lost(group) {
-            store.begin_mark_lost(group);
-        }
     }
 
     /// Removes a replica. If it `moved`, its term and vote are kept and its log is marked as lost,
@@ -331,8 +278,10 @@ impl Shard {
             replica.shared.fence("the partition was removed from this node");
         }
         self.fenced.remove(&group);
-        // A crash can undo a move until its files are removed, so its state is kept until then.
+        // A crash can undo a move until its files are removed, so its state is kept until then. Its
+        // losses are reported until they are acknowledged.
         if !moved {
+            self.events.push(ShardEvent::Losses { group, ranges: Vec::new() });
             self.saved.remove(&group);
         }
         let mut store = self.store.borrow_mut();
@@ -378,8 +327,6 @@ fn restored(
 ) -> Result<Box<dyn StateMachine>, String> {
     if !state.payload.is_empty() {
         machine.restore(&state.payload)?;
-    } else if state.index > 0 {
-        return Err("the snapshot at the log start and its backup are both lost".into());
     }
     Ok(machine)
 }

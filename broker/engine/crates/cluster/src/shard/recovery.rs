@@ -1,16 +1,15 @@
 //! Forced recovery of a group that has permanently lost its majority. An operator chooses the
 //! surviving replica, because Raft cannot determine which log is authoritative.
 
-use std::collections::BTreeMap;
+use headrace_log::{HardState, LogEntry, LogStart};
+use headrace_raft::{ConfState, Membership};
 
-use headrace_log::{HardState, LogEntry};
-use headrace_raft::{ConfState, Membership, PeerId};
-
-use super::replica::scan_after;
+use super::startup::StoredState;
 use super::{catching_panics, Shard};
 use crate::error::PartitionError;
-use crate::image::ReplicaGroupId;
+use crate::image::{ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::in_sync::peer_of;
+use crate::policy::Peers;
 
 /// Exceeds any term that unreachable members could plausibly have reached, so that a returning
 /// replica with an old log loses every election.
@@ -22,7 +21,7 @@ impl Shard {
     pub(super) fn force_single_member(
         &mut self,
         group: ReplicaGroupId,
-        initial_members: ConfState,
+        initial_members: &ConfState,
         above_term: u64,
     ) -> Result<(), PartitionError> {
         if let Some(reason) = &self.poisoned {
@@ -34,7 +33,15 @@ impl Shard {
         };
         self.close_replica(group);
         let forced = catching_panics(|| {
-            self.check_unapplied(group, &name, &initial_members)?;
+            let StoredState { state, applied, is_complete } =
+                self.stored_state(group, initial_members)?;
+            if !is_complete && group != CONTROLLER_GROUP {
+                // No other replica will supply the lost state, so the remaining log is replayed.
+                let mut store = self.store.borrow_mut();
+                let start = LogStart { app: state.encode(), ..store.start(group) };
+                store.truncate_prefix(group, start).map_err(|e| e.to_string())?;
+            }
+            self.check_unapplied(group, &name, applied, Peers::None)?;
             self.salvage_as_single_member(group, initial_members, above_term)?;
             self.store.borrow_mut().unmark_lost(group).map_err(|e| e.to_string())
         });
@@ -59,10 +66,10 @@ impl Shard {
     pub(super) fn salvage_as_single_member(
         &mut self,
         group: ReplicaGroupId,
-        initial_members: ConfState,
+        initial_members: &ConfState,
         above_term: u64,
     ) -> Result<(), String> {
-        self.store.borrow_mut().salvage(group).map_err(|e| e.to_string())?;
+        self.salvage(group, initial_members)?;
         let others = self.other_peers(group, initial_members)?;
         let mut store = self.store.borrow_mut();
         let hard = store.hard_state(group);
@@ -78,26 +85,5 @@ impl Shard {
         let commit = end.index + entries.len() as u64;
         let hard = HardState { term, vote: 0, commit };
         store.stage(group, entries, Some(hard)).map_err(|e| e.to_string())
-    }
-
-    /// Returns the other peers in the saved state and the subsequent log, each with whether it is
-    /// still a member at the log end.
-    pub(super) fn other_peers(
-        &self,
-        group: ReplicaGroupId,
-        initial_members: ConfState,
-    ) -> Result<BTreeMap<PeerId, bool>, String> {
-        let (state, _) = self.newest_state(group, initial_members)?;
-        let members = [state.members.voters, state.members.learners].concat();
-        let mut peers: BTreeMap<_, _> = members.into_iter().map(|peer| (peer, true)).collect();
-        let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
-        scan_after(&log, state.index, |batch| {
-            if let Some(change) = Membership::from_batch(batch) {
-                peers.insert(change.peer(), !matches!(change, Membership::Remove(_)));
-            }
-            Ok(())
-        })?;
-        peers.remove(&peer_of(self.config.node));
-        Ok(peers)
     }
 }

@@ -1,25 +1,31 @@
-//! Repairs mid-log corruption, detected by a read or a scrub, with entries from another replica.
+//! Repairs mid-log corruption, detected by a read or a scrub, as `policy.rs` decides.
 
 use std::ops::Range;
 
-use headrace_log::{LogEntry, RepairJob, RepairStatus};
-use headrace_raft::{GroupConfig, LostLog, PersistedState, RaftGroup};
+use headrace_log::{Gap, LogEntry, RepairJob, RepairStatus, Unreadable};
+use headrace_raft::LostLog;
+use headrace_wire::batch::BatchHeader;
 
-use super::positions::Positions;
-use super::source::LogSource;
+use super::replica::Replica;
 use super::{catching_panics, Shard, ShardEvent};
+use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
-use crate::partition::in_sync::peer_of;
+use crate::policy::{self, Cause, Decision, ForGaps, ForPrefix, Peers};
 
 /// How long to wait for the missing entries before retrying.
 const FETCH_TIMEOUT_MS: i64 = 5_000;
 
-/// A segment that waits for entries.
+/// A segment that waits for entries, or for its next attempt.
 #[derive(Debug)]
 pub(super) struct PendingRepair {
     job: Box<RepairJob>,
-    gaps: Vec<Range<u64>>,
+    /// The requested entries.
+    gaps: Vec<Gap>,
     since_ms: i64,
+}
+
+fn indexes(gaps: &[Gap]) -> Vec<Range<u64>> {
+    gaps.iter().map(|gap| gap.indexes.clone()).collect()
 }
 
 impl Shard {
@@ -35,113 +41,111 @@ impl Shard {
     }
 
     pub(super) fn repair_done(&mut self, job: Box<RepairJob>) {
-        let done = self.store.borrow_mut().repair_done(job);
-        let (mut job, gaps) = match done {
-            Ok(RepairStatus::Done) => return,
-            Ok(RepairStatus::NeedsEntries(job, gaps)) => (job, gaps),
-            Err(error) => return self.poison(error.to_string()),
-        };
         let group = job.log_id();
-        if let Err(reason) = self.replace_by_snapshot(group, &gaps) {
-            return self.poison(reason);
-        }
-        if self.should_skip_fetch(group, &gaps) {
-            job.fill_with_empty();
-            self.repair = Some(*job);
-            return;
-        }
-        // Other replicas may no longer have entries before the log start.
-        let first = self.first_index(group);
-        let gaps: Vec<Range<u64>> = gaps
-            .into_iter()
-            .map(|gap| gap.start.max(first)..gap.end)
-            .filter(|gap| !gap.is_empty())
-            .collect();
-        self.step_down_if_tail_unreadable(group, &gaps);
-        self.events.push(ShardEvent::RepairNeeded { group, gaps: gaps.clone() });
-        self.pending_repair = Some(PendingRepair { job, gaps, since_ms: self.now.monotonic_ms });
+        let done = self.store.borrow_mut().repair_done(job);
+        self.report_losses(group);
+        let handled = match done {
+            Ok(RepairStatus::Done) => Ok(()),
+            Ok(RepairStatus::NeedsEntries(job, unreadable)) => self.handle_gaps(job, unreadable),
+            Err(error) => Err(error.to_string()),
+        };
+        handled.unwrap_or_else(|reason| self.poison(reason));
     }
 
-    /// Returns whether the entries are no longer needed, or no other replica can supply them.
-    fn should_skip_fetch(&self, group: ReplicaGroupId, gaps: &[Range<u64>]) -> bool {
-        let Some(replica) = self.replicas.get(&group) else { return true };
-        let first = replica.log.first_index();
-        let local_id = peer_of(self.config.node);
-        let members = replica.raft.members();
-        let sole_member = members.voters == [local_id] && members.learners.is_empty();
-        gaps.iter().all(|gap| gap.end <= first) || (sole_member && replica.machine.is_none())
+    /// Counts a decision of the damage policy, and returns it.
+    pub(super) fn count<D: Decision>(&self, decision: D) -> D {
+        decision.action().inspect(|action| self.metrics.record_damage_action(action));
+        decision
+    }
+
+    /// Tells the node about a replica's lost offsets, if it has any.
+    pub(super) fn report_losses(&mut self, group: ReplicaGroupId) {
+        let ranges = self.store.borrow().unacknowledged_losses(group);
+        self.events.extend((!ranges.is_empty()).then_some(ShardEvent::Losses { group, ranges }));
+    }
+
+    pub(super) fn acknowledge_losses(
+        &mut self,
+        group: ReplicaGroupId,
+    ) -> Result<(), PartitionError> {
+        let written = self.store.borrow_mut().acknowledge_losses(group);
+        written.map_err(|error| PartitionError::Storage(error.to_string()))?;
+        self.events.push(ShardEvent::Losses { group, ranges: Vec::new() });
+        Ok(())
+    }
+
+    fn handle_gaps(
+        &mut self,
+        mut job: Box<RepairJob>,
+        unreadable: Unreadable,
+    ) -> Result<(), String> {
+        let (group, Unreadable { mut gaps, is_io_error }) = (job.log_id(), unreadable);
+        let since_ms = self.now.monotonic_ms;
+        // Entries that nothing needs any more are not worth fetching.
+        for Gap { indexes, offsets } in gaps.iter().rev() {
+            if self.decide_prefix(group, indexes.end, offsets.end) == ForPrefix::Trim {
+                self.count(ForPrefix::Trim);
+                self.trim_log(group, indexes.end - 1, offsets.end)?;
+                break;
+            }
+        }
+        let first = self.store.borrow().start(group).index + 1;
+        gaps.retain(|gap| gap.indexes.end > first);
+        let Some(oldest) = gaps.first_mut() else {
+            job.fill(Vec::new(), first);
+            self.repair = Some(*job);
+            return Ok(());
+        };
+        oldest.indexes.start = oldest.indexes.start.max(first);
+        let replica = self.replicas.get(&group);
+        let peers = replica.map_or(Peers::Unknown, |replica| self.peers_of(replica));
+        let cause = if is_io_error { Cause::IoError } else { Cause::Corruption };
+        let has_machine = replica.is_some_and(|replica| replica.machine.is_some());
+        match self.count(policy::for_gaps(peers, cause, has_machine)) {
+            ForGaps::GiveUp => {
+                job.give_up(replica.map(|r| r.app.borrow().abort_markers()).unwrap_or_default());
+                self.repair = Some(*job);
+                return Ok(());
+            }
+            ForGaps::Wait => gaps.clear(),
+            ForGaps::Fetch => {
+                self.step_down_if_tail_unreadable(group, &gaps);
+                self.events.push(ShardEvent::RepairNeeded { group, gaps: indexes(&gaps) });
+            }
+        }
+        self.pending_repair = Some(PendingRepair { job, gaps, since_ms });
+        Ok(())
+    }
+
+    /// A replica is alone only if both its log and the metadata say so.
+    fn peers_of(&self, replica: &Replica) -> Peers {
+        let alone = [self.config.node];
+        let is_assigned_alone =
+            replica.settings.goal.as_ref().is_none_or(|goal| goal.nodes == alone);
+        match replica.has_members(&alone) && is_assigned_alone {
+            true => Peers::None,
+            false => Peers::Some,
+        }
+    }
+
+    /// Decides about the entries before `index`, whose records end at `offset`.
+    fn decide_prefix(&self, group: ReplicaGroupId, index: u64, offset: i64) -> ForPrefix {
+        let Some(replica) = self.replicas.get(&group) else { return ForPrefix::Wait };
+        // A state machine's snapshot replaces all of its applied entries.
+        let is_deleted =
+            replica.machine.is_some() || offset <= replica.app.borrow().deleted_before();
+        policy::for_prefix(index <= replica.positions.applied + 1, is_deleted)
     }
 
     /// Steps down if uncommitted entries are unreadable. They may exist nowhere else, and a leader
     /// that cannot replicate them would block the group forever.
-    fn step_down_if_tail_unreadable(&mut self, group: ReplicaGroupId, gaps: &[Range<u64>]) {
+    fn step_down_if_tail_unreadable(&mut self, group: ReplicaGroupId, gaps: &[Gap]) {
         let Some(replica) = self.replicas.get_mut(&group) else { return };
         let commit = replica.raft.status().commit;
-        if gaps.iter().any(|gap| gap.end > commit + 1) {
+        if gaps.iter().any(|gap| gap.indexes.end > commit + 1) {
             replica.raft.step_down();
             self.touch(group);
         }
-    }
-
-    fn first_index(&self, group: ReplicaGroupId) -> u64 {
-        self.replicas.get(&group).map_or(0, |replica| replica.log.first_index())
-    }
-
-    fn has_machine(&self, group: ReplicaGroupId) -> bool {
-        self.replicas.get(&group).is_some_and(|replica| replica.machine.is_some())
-    }
-
-    /// Replaces unreadable entries that a state machine has already applied with its snapshot.
-    /// Merely skipping them would produce a different state on replay.
-    fn replace_by_snapshot(
-        &mut self,
-        group: ReplicaGroupId,
-        gaps: &[Range<u64>],
-    ) -> Result<(), String> {
-        let applied = self.replicas.get(&group).map_or(0, |replica| replica.app.borrow().index);
-        match gaps.iter().all(|gap| gap.end <= applied + 1) {
-            true => self.truncate_machine_log(group),
-            false => Ok(()),
-        }
-    }
-
-    /// Cuts a state machine's log before an unreadable entry that the other replicas have replaced
-    /// with a snapshot, so that the leader sends it. Does nothing while the replica is busy,
-    /// because the repair is retried.
-    fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), String> {
-        self.truncate_machine_log(group)?;
-        let Some(replica) = self.replicas.get(&group) else { return Ok(()) };
-        let (name, members) = (replica.name.clone(), replica.raft.members().clone());
-        let (applied, last) = (replica.positions.applied, replica.log.last_index());
-        let is_busy = replica.leader.is_some()
-            || !replica.unsynced.is_empty()
-            || self.store.borrow().has_file_tasks(group);
-        if is_busy || members.voters.len() < 2 || replica.log.start().index < applied {
-            return Ok(());
-        }
-        self.check_unapplied(group, &name, &members)?;
-        let store = self.store.borrow();
-        let Some(end) = store.damage(group).filter(|_| replica.log.last_index() < last) else {
-            return Ok(());
-        };
-        let end = (!store.is_marked_lost(group)).then_some((end.term, end.index));
-        let config = GroupConfig {
-            broadcast_commit: true,
-            lost_log: Some(LostLog { end }),
-            ..self.raft_config(group, name)
-        };
-        let hard_state = store.hard_state(group);
-        let source = LogSource { log: replica.log.clone(), app: replica.app.clone() };
-        let durable = PersistedState { hard_state, members, applied };
-        let raft = RaftGroup::new(config, durable, Box::new(source)).map_err(|e| e.to_string())?;
-        drop(store);
-        let replica = self.replicas.get_mut(&group).expect("looked up above");
-        let start = replica.log.start().index;
-        replica.positions = Positions::open(start, &raft.status(), hard_state.commit, 0);
-        (replica.raft, replica.lost_log) = (raft, true);
-        replica.withheld.clear();
-        self.touch(group);
-        Ok(())
     }
 
     /// Handles entries fetched from another replica.
@@ -152,21 +156,56 @@ impl Shard {
         entries: Vec<LogEntry>,
     ) {
         // A late response for other gaps would pass for a deletion of these.
-        let matches = |p: &mut PendingRepair| p.job.log_id() == group && p.gaps == gaps;
+        let matches = |p: &mut PendingRepair| p.job.log_id() == group && indexes(&p.gaps) == gaps;
         let Some(mut pending) = self.pending_repair.take_if(matches) else { return };
-        let first = entries.first().map(|entry| entry.index);
-        if self.has_machine(group) && first != gaps.first().map(|gap| gap.start) {
-            self.store.borrow_mut().repair_failed(&pending.job);
-            if let Err(reason) = catching_panics(|| self.refetch_unapplied(group)) {
-                self.fence(group, reason);
+        let last = pending.gaps.last().map(|gap| (gap.indexes.end, gap.offsets.end));
+        // The other replicas have deleted everything before this index and offset.
+        let supplied_from = match entries.first() {
+            Some(entry) => {
+                BatchHeader::parse(&entry.batch).ok().map(|h| (entry.index, h.base_offset))
             }
-            return;
+            None => last,
+        };
+        if let Some((index, offset)) = supplied_from.filter(|(index, _)| *index > gaps[0].start) {
+            let outcome = match self.count(self.decide_prefix(group, index, offset)) {
+                ForPrefix::Trim => self.trim_log(group, index - 1, offset),
+                ForPrefix::Refetch => {
+                    let refetching = catching_panics(|| self.refetch_unapplied(group));
+                    refetching.unwrap_or_else(|reason| self.fence(group, reason));
+                    return self.store.borrow_mut().repair_failed(&pending.job);
+                }
+                ForPrefix::Wait => return self.store.borrow_mut().repair_failed(&pending.job),
+            };
+            if let Err(reason) = outcome {
+                return self.poison(reason);
+            }
         }
-        // Retention has already deleted the entries before `first` on the other replicas.
-        match first {
-            Some(first) => pending.job.fill(entries, first),
-            None => pending.job.fill_with_empty(),
-        }
+        pending.job.fill(entries, self.store.borrow().start(group).index + 1);
         self.repair = Some(*pending.job);
+    }
+
+    /// Cuts the log before an unreadable entry that the other replicas have deleted, so that the
+    /// leader sends a snapshot. Does nothing while the replica is busy, because the repair is
+    /// retried.
+    fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+        let Some(replica) = self.replicas.get_mut(&group) else { return Ok(()) };
+        replica.raft.step_down();
+        self.touch(group);
+        let replica = &self.replicas[&group];
+        let is_busy = replica.leader.is_some()
+            || !replica.unsynced.is_empty()
+            || self.store.borrow().has_file_tasks(group);
+        if is_busy || replica.raft.members().voters.len() < 2 {
+            return Ok(());
+        }
+        let (applied, last) = (replica.positions.applied, replica.log.last_index());
+        self.check_unapplied(group, &replica.name, applied, Peers::Some)?;
+        let store = self.store.borrow();
+        let Some(end) = store.damage(group).filter(|_| replica.log.last_index() < last) else {
+            return Ok(());
+        };
+        let end = (!store.is_marked_lost(group)).then_some((end.term, end.index));
+        drop(store);
+        self.restart_raft(group, Some(LostLog { end }))
     }
 }

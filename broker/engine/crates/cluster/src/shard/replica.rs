@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::Moment;
-use headrace_log::{HardState, LogEntry, LogReader, LogStart, Store};
+use headrace_log::{HardState, LogEntry, LogReader, LogStart, Markers, Store};
 use headrace_raft::{
     Committed, ConfState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage, Role, Status,
     Token,
@@ -104,6 +104,12 @@ impl AppState {
         }
     }
 
+    /// Returns the markers of the aborted transactions.
+    pub fn abort_markers(&self) -> Markers {
+        let markers = |producers: &Producers| producers.abort_markers(&self.aborted.all());
+        self.producers.as_ref().map(markers).unwrap_or_default()
+    }
+
     /// Returns the log start offset visible to clients.
     pub fn log_start(&self, log: &LogReader) -> i64 {
         self.deleted_before.max(log.start_offset())
@@ -117,6 +123,10 @@ impl AppState {
     /// Returns the first offset of the oldest open transaction.
     fn first_unstable(&self) -> Option<i64> {
         self.producers.as_ref()?.first_unstable()
+    }
+
+    pub fn renew_producers(&mut self, now_ms: i64) {
+        self.producers.iter_mut().for_each(|producers| producers.renew(now_ms));
     }
 
     /// Removes producers inactive since before `before_ms` and aborted transactions below
@@ -230,6 +240,7 @@ impl Replica {
     pub fn install_snapshot(&mut self, snapshot: &InstallSnapshot) -> Result<(), String> {
         let (start, state) = snapshot_start(snapshot)?;
         assert!(self.is_empty_at(&start), "the log must be reset first");
+        self.raft.set_members_index(state.index);
         let aborted = self.shared.aborted().clone();
         *self.app.borrow_mut() = AppState::open(&state, self.machine.is_some(), aborted)?;
         if let Some(machine) = &mut self.machine {
@@ -272,6 +283,13 @@ impl Replica {
     /// # Errors
     /// If the store fails. The replica must then be fenced.
     pub fn finish_recovery(&mut self, store: &mut Store) -> Result<(), String> {
+        if !self.lost_log && self.raft.lost_log() {
+            tracing::error!(
+                partition = &*self.name,
+                "the log is stale; refetching from the leader"
+            );
+            self.lost_log = true;
+        }
         if !self.lost_log || self.waits_for_files || self.raft.lost_log() || self.raft.in_doubt() {
             return Ok(());
         }

@@ -4,9 +4,9 @@
 //! snapshot) at one index. It is sent in Raft snapshots, stored at the start of a truncated log
 //! (`LogStart::app`), and periodically saved for all of a shard's partitions in the `states` file.
 //!
-//! A saved state is used only if its index and term match the log, and later entries are replayed,
-//! so a lost file costs only time. Entries removed by retention cannot be replayed, however. The
-//! previous file is therefore kept, and logs are truncated only as far as both files cover.
+//! Entries after a saved state are replayed, so a lost file costs only time. Entries removed by
+//! retention cannot be replayed, however. The previous file is therefore kept, and logs are
+//! truncated only as far as both files cover. `startup.rs` handles the loss of both.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -14,6 +14,7 @@ use std::path::Path;
 
 use bytes::Bytes;
 use headrace_env::{Disk, OpenMode};
+use headrace_log::StoreError;
 use headrace_raft::{ConfState, DecodeError, FrameDecoder, FrameWriter};
 
 use crate::image::ReplicaGroupId;
@@ -29,6 +30,8 @@ const BACKUP_NAME: &str = "states.before";
 const TEMPORARY_NAME: &str = "states.new";
 /// Larger files are treated as corrupt.
 const MAX_FILE_BYTES: u64 = 1 << 30;
+
+type States = BTreeMap<ReplicaGroupId, GroupState>;
 
 /// A group's members and application state as of an index.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -105,7 +108,7 @@ pub struct StatesFile {
 }
 
 impl StatesFile {
-    pub(crate) fn new(states: &BTreeMap<ReplicaGroupId, GroupState>) -> StatesFile {
+    pub(crate) fn new(states: &States) -> StatesFile {
         let mut out = FrameWriter::new();
         out.put_varint(states.len() as u64);
         for (&group, state) in states {
@@ -143,40 +146,45 @@ impl StatesFile {
 }
 
 /// Returns each group's newest state from the two files in `dir`.
-pub(crate) fn read_states(disk: &dyn Disk, dir: &Path) -> BTreeMap<ReplicaGroupId, GroupState> {
-    let mut states = read_or_empty(disk, &dir.join(BACKUP_NAME));
-    states.append(&mut read_or_empty(disk, &dir.join(FILE_NAME)));
-    states
+///
+/// # Errors
+/// If an I/O error leaves neither file usable. The states may still be intact.
+pub(crate) fn read_states(disk: &dyn Disk, dir: &Path) -> Result<States, StoreError> {
+    match [BACKUP_NAME, FILE_NAME].map(|name| read_if_valid(disk, &dir.join(name))) {
+        [Ok(Some(mut older)), Ok(Some(mut newer))] => {
+            older.append(&mut newer);
+            Ok(older)
+        }
+        [Ok(Some(states)), _] | [_, Ok(Some(states))] => Ok(states),
+        [older, newer] => newer.and(older).map(Option::unwrap_or_default),
+    }
 }
 
-/// Returns an empty map if the file is missing or corrupt.
-fn read_or_empty(disk: &dyn Disk, path: &Path) -> BTreeMap<ReplicaGroupId, GroupState> {
+/// Returns `None` if the file is missing or corrupt.
+fn read_if_valid(disk: &dyn Disk, path: &Path) -> Result<Option<States>, StoreError> {
     if !disk.exists(path) {
-        return BTreeMap::new();
+        return Ok(None);
     }
-    match read_file(disk, path)
-        .and_then(|bytes| parse(&bytes).ok_or(io::ErrorKind::InvalidData.into()))
-    {
-        Ok(states) => states,
-        Err(error) => {
-            tracing::warn!(path = %path.display(), %error, "ignoring an unreadable states file");
-            BTreeMap::new()
-        }
+    let read = read_file(disk, path).map(|bytes| parse(&bytes));
+    if !matches!(read, Ok(Some(_))) {
+        let error = read.as_ref().err().map_or("it is corrupt".to_owned(), io::Error::to_string);
+        tracing::warn!(path = %path.display(), error, "ignoring an unreadable states file");
     }
+    read.map_err(|source| StoreError::Io { action: "read", path: path.to_path_buf(), source })
 }
 
 fn read_file(disk: &dyn Disk, path: &Path) -> io::Result<Bytes> {
     let file = disk.open(path, OpenMode::Read)?;
     let len = file.len()?;
     if len > MAX_FILE_BYTES {
-        return Err(io::ErrorKind::InvalidData.into());
+        return Ok(Bytes::new());
     }
     let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
     file.read_exact_at(&mut bytes, 0)?;
     Ok(bytes.into())
 }
 
-fn parse(bytes: &Bytes) -> Option<BTreeMap<ReplicaGroupId, GroupState>> {
+fn parse(bytes: &Bytes) -> Option<States> {
     let head = bytes.get(..FILE_HEADER_BYTES)?;
     let format = u32::from_le_bytes(head[8..12].try_into().ok()?);
     let crc = u32::from_le_bytes(head[12..16].try_into().ok()?);
@@ -228,14 +236,14 @@ mod tests {
         let disk = sim.env.disk.as_ref();
         let dir = Path::new("/shard-0");
         disk.create_dir_all(dir).unwrap();
-        assert!(read_states(disk, dir).is_empty());
+        assert!(read_states(disk, dir).unwrap().is_empty());
         let states: BTreeMap<_, _> = (1..4).map(|g| (g, state(g * 10))).collect();
         let file = StatesFile::new(&states);
         assert_eq!(file.indices, [(1, 10), (2, 20), (3, 30)]);
         file.write(disk, dir).unwrap();
-        assert_eq!(read_states(disk, dir), states);
+        assert_eq!(read_states(disk, dir).unwrap(), states);
         let handle = disk.open(&dir.join(FILE_NAME), OpenMode::ReadWrite).unwrap();
         handle.write_all_at(b"x", 100).unwrap();
-        assert!(read_states(disk, dir).is_empty());
+        assert!(read_states(disk, dir).unwrap().is_empty());
     }
 }

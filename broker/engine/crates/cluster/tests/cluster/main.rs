@@ -1,5 +1,6 @@
 //! Integration tests of nodes and shards. All but those in `real` run on simulated time.
 
+mod damage;
 mod harness;
 mod membership;
 mod network_partitions;
@@ -9,3 +10,4 @@ mod repair;
 mod replication;
 mod shards;
 mod tls;
+mod verify;

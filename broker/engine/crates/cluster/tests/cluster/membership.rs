@@ -288,7 +288,7 @@ fn deleting_a_topic_removes_its_files_and_frees_its_name() {
 }
 
 /// Reassigns the topic's first partition.
-async fn reassign(cluster: &Cluster, index: usize, topic: &str, replicas: Vec<i32>) {
+pub async fn reassign(cluster: &Cluster, index: usize, topic: &str, replicas: Vec<i32>) {
     let change = Reassignment { topic: topic.into(), partition: 0, replicas: Some(replicas) };
     let command = ControllerCommand::AlterReassignments {
         changes: vec![change],
@@ -300,7 +300,7 @@ async fn reassign(cluster: &Cluster, index: usize, topic: &str, replicas: Vec<i3
 }
 
 /// Waits until exactly these nodes host the topic's first partition.
-async fn wait_for_reassignment(cluster: &Cluster, topic: &str, group: u64, replicas: &[i32]) {
+pub async fn wait_for_reassignment(cluster: &Cluster, topic: &str, group: u64, replicas: &[i32]) {
     cluster
         .until("the replicas to have moved", |c| {
             let converged = |node: &Node| {
@@ -336,6 +336,36 @@ fn replicas_move_to_other_nodes_and_back() {
         cluster.append(group, batch("back")).await;
         cluster.caught_up(group).await;
         assert_eq!(cluster.read_all(group).await.len(), 22);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn reverted_reassignment_lasts_until_the_removed_voters_are_back() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        cluster.append(group, batch("x")).await;
+        let leader = cluster.leader(group).await;
+        let node = cluster.node(leader);
+        let all = node.image().partition("t", 0).expect("exists").replicas.clone();
+        let voters = async || {
+            let members = node.progress(group).await.expect("a leader").members;
+            members.iter().filter(|member| member.voter).count()
+        };
+        reassign(&cluster, leader, "t", vec![node.node_id().expect("has one")]).await;
+        while voters().await == 3 {
+            tokio::time::sleep(Duration::from_millis(1)).await;
+        }
+        // Unlike a cancellation, this is also valid if the removal has just finished.
+        reassign(&cluster, leader, "t", all.clone()).await;
+        let is_over = |_: &Cluster| {
+            let image = node.image();
+            let partition = image.partition("t", 0)?;
+            (!partition.is_reassigning() && partition.replicas == all).then_some(())
+        };
+        cluster.until("the end of the reassignment", is_over).await;
+        assert_eq!(voters().await, 3);
         cluster.stop_all().await;
     });
 }
@@ -560,6 +590,51 @@ fn a_cluster_that_shrank_to_one_node_starts_without_its_journal() {
         cluster.start(0);
         cluster.ready().await;
         assert_eq!(cluster.read_all(group).await, ["before"]);
+        cluster.stop_all().await;
+    });
+}
+
+async fn one_of_two_replicas_loses_its_journal(is_leader: bool) {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
+    cluster.append(group, batch("before")).await;
+    let leader = cluster.leader(group).await;
+    let follows = |&n: &usize| n != leader && cluster.node(n).partition(group).is_some();
+    let follower = (0..3).find(follows).expect("it has acknowledged a write");
+    let victim = if is_leader { leader } else { follower };
+    cluster.stop(leader).await;
+    cluster.stop(follower).await;
+    lose_journals(&cluster, victim);
+    [leader, follower].into_iter().for_each(|node| cluster.start(node));
+    cluster.append(group, batch("after")).await;
+    assert_eq!(cluster.read_all(group).await, ["before", "after"]);
+    cluster.stop_all().await;
+}
+
+#[test]
+fn the_leader_of_two_replicas_loses_its_journal() {
+    simulate(one_of_two_replicas_loses_its_journal(true));
+}
+
+#[test]
+fn the_follower_of_two_replicas_loses_its_journal() {
+    simulate(one_of_two_replicas_loses_its_journal(false));
+}
+
+#[test]
+fn the_only_voter_loses_its_journal_during_a_reassignment() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
+        cluster.append(group, batch("before")).await;
+        let voter = cluster.leader(group).await;
+        cluster.stop(voter).await;
+        lose_journals(&cluster, voter);
+        reassign(&cluster, (voter + 1) % 3, "t", vec![0, 1, 2]).await;
+        cluster.start(voter);
+        cluster.append(group, batch("after")).await;
+        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+        assert_eq!(cluster.read_all(group).await, ["before", "after"]);
         cluster.stop_all().await;
     });
 }

@@ -137,8 +137,15 @@ fn follower_behind_the_log_start_catches_up_from_a_snapshot() {
     });
 }
 
+pub const EAGER_COMPACTION: [(&str, &str); 4] = [
+    ("cleanup.policy", "compact"),
+    ("delete.retention.ms", "1"),
+    ("segment.ms", "500"),
+    ("min.cleanable.dirty.ratio", "0.01"),
+];
+
 /// Returns the offsets of the records that compaction has left on this node.
-fn remaining_offsets(node: &Node, group: u64) -> Vec<i64> {
+pub fn remaining_offsets(node: &Node, group: u64) -> Vec<i64> {
     let replica = node.partition(group).expect("is hosted");
     let (mut offsets, mut next) = (Vec::new(), 0);
     while next < replica.offsets().high_watermark {
@@ -151,14 +158,14 @@ fn remaining_offsets(node: &Node, group: u64) -> Vec<i64> {
     offsets
 }
 
-async fn put(cluster: &Cluster, group: u64, key: &[u8], value: Option<&[u8]>) -> i64 {
+pub async fn put(cluster: &Cluster, group: u64, key: &[u8], value: Option<&[u8]>) -> i64 {
     let mut builder = BatchBuilder::new();
     builder.push(now_ms(), Some(key), value, &[]);
     cluster.append(group, builder.build().expect("builds")).await.base_offset
 }
 
 /// Writes another key until compaction has removed `offset` on every running node.
-async fn compact_away(cluster: &Cluster, group: u64, offset: i64) {
+pub async fn compact_away(cluster: &Cluster, group: u64, offset: i64) {
     for _ in 0..300 {
         put(cluster, group, b"filler", Some(b"value")).await;
         if cluster.up().all(|node| !remaining_offsets(node, group).contains(&offset)) {
@@ -173,13 +180,7 @@ async fn compact_away(cluster: &Cluster, group: u64, offset: i64) {
 fn a_tombstone_is_kept_until_every_replica_has_it() {
     simulate(async {
         let mut cluster = Cluster::started(3).await;
-        let eager = [
-            ("cleanup.policy", "compact"),
-            ("delete.retention.ms", "1"),
-            ("segment.ms", "500"),
-            ("min.cleanable.dirty.ratio", "0.01"),
-        ];
-        let group = cluster.create_topic(0, "t", 1, 3, &eager).await[0];
+        let group = cluster.create_topic(0, "t", 1, 3, &EAGER_COMPACTION).await[0];
         cluster
             .until("the topic", |c| c.up().all(|n| n.partition(group).is_some()).then_some(()))
             .await;

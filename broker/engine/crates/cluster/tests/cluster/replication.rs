@@ -3,6 +3,7 @@
 use std::io::ErrorKind;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use headrace_cluster::{
     Acks, AppendOptions, Isolation, NodeConfig, PartitionError, ReplicaGroupId,
@@ -187,7 +188,7 @@ fn deleted_records_stay_deleted_on_every_replica() {
 }
 
 /// A clock that is one week fast.
-struct SkewedClock(Arc<dyn Clock>);
+pub struct SkewedClock(pub Arc<dyn Clock>);
 
 impl Clock for SkewedClock {
     fn now_ms(&self) -> i64 {
@@ -312,7 +313,8 @@ fn a_node_whose_journal_failed_is_not_ready() {
             assert!(metrics.contains(line), "{metrics}");
         }
         assert!(!metrics.contains("headrace_fenced_replicas_total 0"), "{metrics}");
-        cluster.stop_all().await;
+        let stopped = tokio::time::timeout(Duration::from_secs(5), cluster.stop_all()).await;
+        stopped.expect("the node does not wait for the failed round");
     });
 }
 

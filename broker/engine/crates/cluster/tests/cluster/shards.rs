@@ -49,6 +49,7 @@ fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
         idle_ms: 100,
         max_quiescence_ms: 300_000,
         states_interval_ms: 10_000,
+        space: Default::default(),
         throttle: Arc::default(),
     };
     let store =

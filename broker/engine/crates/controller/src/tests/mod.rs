@@ -28,6 +28,10 @@ pub(super) struct Cluster {
 impl Cluster {
     /// Registers nodes 0, 1, 2, … in the given racks. `-` means no rack.
     pub fn with_racks(racks: &[&str]) -> Cluster {
+        Cluster::at_level(FEATURE_LEVEL_MAX, racks)
+    }
+
+    pub fn at_level(level: i32, racks: &[&str]) -> Cluster {
         let mut cluster = Cluster { state: State::new(), next_id: 1 };
         let seed_nodes = i32::try_from(racks.len()).unwrap();
         let cluster_uuid = Uuid::from_u128(0xC1);
@@ -40,7 +44,7 @@ impl Cluster {
             let rack = (*rack != "-").then(|| (*rack).to_string());
             cluster.ok(ControllerCommand::RegisterNode(registration(id, rack)));
         }
-        cluster.ok(ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX });
+        cluster.ok(ControllerCommand::SetFeatureLevel { level });
         cluster
     }
 

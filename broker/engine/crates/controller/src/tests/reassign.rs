@@ -3,7 +3,7 @@
 use super::Cluster;
 use crate::command::Reassignment;
 use crate::image::NodeId;
-use crate::{ControllerCommand, ControllerReply, State};
+use crate::{ControllerCommand, ControllerReply, State, FEATURE_LEVEL_MAX};
 
 fn reassign(cluster: &mut Cluster, replicas: Option<&[NodeId]>, allow_factor_change: bool) -> i16 {
     let change = Reassignment {
@@ -31,7 +31,11 @@ fn assignment(cluster: &Cluster) -> [Vec<NodeId>; 4] {
 
 /// Five nodes and `t` on 0, 1 and 2.
 fn setup() -> (Cluster, u64) {
-    let mut cluster = Cluster::with_racks(&["-"; 5]);
+    setup_at_level(FEATURE_LEVEL_MAX)
+}
+
+fn setup_at_level(level: i32) -> (Cluster, u64) {
+    let mut cluster = Cluster::at_level(level, &["-"; 5]);
     let mut topic = cluster.topic("t", -1, -1);
     let replicas = vec![0, 1, 2];
     topic.assignments = vec![crate::command::Assignment { partition: 0, replicas }];
@@ -78,8 +82,47 @@ fn reassignment_can_be_replaced_or_canceled() {
     let next = [vec![0, 1, 4, 3, 2], vec![4], vec![3, 2], vec![0, 1, 2]];
     assert_eq!(assignment(&cluster), next, "node 3 may have joined, so it must be removed");
     assert_eq!(reassign(&mut cluster, None, true), 0);
-    let reverted = [vec![0, 1, 2, 4, 3], vec![], vec![4, 3], vec![0, 1, 2]];
+    let reverted = [vec![0, 1, 2, 4, 3], vec![2], vec![4, 3], vec![0, 1, 2]];
     assert_eq!(assignment(&cluster), reverted, "reverts to the original replicas");
+}
+
+#[test]
+fn replicas_whose_removal_is_abandoned_are_added_until_the_leader_reports_them() {
+    let (all, reordered) = (&[0, 1, 2][..], &[2, 1, 0][..]);
+    for (next, target, adding) in [
+        (None, all, &[1, 2][..]),
+        (Some(all), all, &[1, 2][..]),
+        (Some(reordered), reordered, &[2, 1][..]),
+        (Some(&[0, 1][..]), &[0, 1][..], &[1][..]),
+    ] {
+        let (mut cluster, group) = setup();
+        assert_eq!(reassign(&mut cluster, Some(&[0]), true), 0);
+        for _repeated in 0..2 {
+            assert_eq!(reassign(&mut cluster, next, true), 0);
+            assert_eq!(assignment(&cluster)[1], adding, "{next:?}");
+        }
+        assert!(finish(&mut cluster, group, target));
+        assert_eq!(assignment(&cluster), [target, &[], &[], all].map(<[NodeId]>::to_vec));
+    }
+}
+
+#[test]
+fn recommissioned_node_is_added_again() {
+    let (mut cluster, group) = setup();
+    cluster.ok(ControllerCommand::Decommission { node_id: 2, on: true });
+    assert_eq!(reassign(&mut cluster, Some(&[0, 1]), true), 0);
+    cluster.ok(ControllerCommand::Decommission { node_id: 2, on: false });
+    assert_eq!(assignment(&cluster), [vec![0, 1, 2], vec![2], vec![], vec![0, 1, 2]]);
+    assert!(finish(&mut cluster, group, &[0, 1, 2]));
+}
+
+/// Release 0.3.0 applies the same commands at this level.
+#[test]
+fn canceled_removal_adds_nothing_at_level_3() {
+    let (mut cluster, _) = setup_at_level(3);
+    assert_eq!(reassign(&mut cluster, Some(&[0]), true), 0);
+    assert_eq!(reassign(&mut cluster, None, true), 0);
+    assert_eq!(assignment(&cluster), [vec![0, 1, 2], vec![], vec![], vec![0, 1, 2]]);
 }
 
 #[test]

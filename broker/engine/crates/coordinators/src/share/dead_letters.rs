@@ -23,6 +23,10 @@ const ENABLE: &str = "errors.deadletterqueue.group.enable";
 const BATCH_BYTES: usize = 1 << 20;
 /// An upper bound on a dead letter's framing, header names, numbers and cause.
 const OVERHEAD_BYTES: usize = 320;
+/// An upper bound on the numbers and separators in a generated key.
+const KEY_OVERHEAD_BYTES: usize = 40;
+/// Topics accept this timestamp whatever their leader's clock shows.
+const NO_TIMESTAMP: i64 = -1;
 
 /// Why dead letters were not written.
 pub(super) enum Failure {
@@ -30,6 +34,8 @@ pub(super) enum Failure {
     Unavailable(String),
     /// The configuration does not allow the write, or the topic rejects it.
     Refused(String),
+    /// The topic rejects something in this batch, but may accept other letters.
+    Invalid(ErrorCode, String),
 }
 
 impl Failure {
@@ -38,6 +44,11 @@ impl Failure {
             Ok(code) if code.retriable() => Failure::Unavailable(message),
             // Too few nodes are alive for the default replication factor.
             Ok(ErrorCode::InvalidReplicationFactor) => Failure::Unavailable(message),
+            Ok(
+                code @ (ErrorCode::InvalidRecord
+                | ErrorCode::InvalidTimestamp
+                | ErrorCode::MessageTooLarge),
+            ) => Failure::Invalid(code, message),
             _ => Failure::Refused(message),
         }
     }
@@ -45,11 +56,13 @@ impl Failure {
 
 impl ShareService {
     /// Writes one batch with the first of `letters`. Returns how many the outcome applies to.
+    ///
+    /// If the topic rejects the timestamp, or the record of a single letter, it is left out.
     pub(super) async fn write_dead_letters(
         &self,
         key: &StateKey,
         handle: &PartitionHandle,
-        letters: &[DeadLetter],
+        mut letters: &[DeadLetter],
     ) -> (usize, Result<(), Failure>) {
         if let Err(failure) = self.create_dead_letter_topic(&key.group).await {
             return (letters.len(), Err(failure));
@@ -60,23 +73,35 @@ impl ShareService {
             Err(failure) => return (letters.len(), Err(failure)),
         };
         let copy = image.group_property(&key.group, "errors.deadletterqueue.copy.record.enable");
+        let mut copy = copy == Some("true");
         let source_topic = image.topic_by_id(key.topic);
-        let envelope = Envelope {
+        let mut envelope = Envelope {
             key: key.clone(),
             topic: source_topic.map_or_else(|| key.topic.to_string(), |t| t.name.to_string()),
-            now_ms: self.env.clock.now_ms(),
+            timestamp_ms: self.node.cluster_time().now_ms,
+            needs_key: topic.config.cleanup_policy.compact,
             max_bytes: topic.config.max_message_bytes as usize,
         };
-        let source = (copy == Some("true")).then(|| Source { handle: handle.clone(), batch: None });
-        let pending = letters.to_vec();
-        let build = move || envelope.build(&pending, source);
-        let builder = self.disk.run(Ipv4Addr::UNSPECIFIED.into(), build).await;
-        let count = builder.len();
-        let outcome = match builder.build() {
-            Ok(batch) => self.produce(&image, topic, key.partition, batch).await,
-            Err(error) => Err(Failure::Refused(error.to_string())),
-        };
-        (count, outcome)
+        loop {
+            let source = copy.then(|| Source { handle: handle.clone(), batch: None });
+            let (template, pending) = (envelope.clone(), letters.to_vec());
+            let build = move || template.build(&pending, source);
+            let builder = self.disk.run(Ipv4Addr::UNSPECIFIED.into(), build).await;
+            letters = &letters[..builder.len()];
+            let outcome = match builder.build() {
+                Ok(batch) => self.produce(&image, topic, key.partition, batch).await,
+                Err(error) => Err(Failure::Refused(error.to_string())),
+            };
+            match outcome {
+                Err(Failure::Invalid(ErrorCode::InvalidTimestamp, _))
+                    if envelope.timestamp_ms != NO_TIMESTAMP =>
+                {
+                    envelope.timestamp_ms = NO_TIMESTAMP;
+                }
+                Err(Failure::Invalid(..)) if copy && letters.len() == 1 => copy = false,
+                outcome => return (letters.len(), outcome),
+            }
+        }
     }
 
     /// Creates the group's dead-letter topic if it is missing and the cluster allows that.
@@ -155,11 +180,14 @@ fn target<'i>(image: &'i Image, group: &str) -> Result<&'i Topic, Failure> {
 }
 
 /// What the dead letters of one batch have in common.
+#[derive(Clone)]
 struct Envelope {
     key: StateKey,
     /// The name of the source topic.
     topic: String,
-    now_ms: i64,
+    timestamp_ms: i64,
+    /// Whether the dead-letter topic is compacted.
+    needs_key: bool,
     /// `max.message.bytes` of the dead-letter topic.
     max_bytes: usize,
 }
@@ -169,7 +197,9 @@ impl Envelope {
     /// for the topic is not copied.
     fn build(&self, letters: &[DeadLetter], mut source: Option<Source>) -> BatchBuilder {
         let mut builder = BatchBuilder::new();
-        let bare_bytes = OVERHEAD_BYTES + self.topic.len() + self.key.group.len();
+        let names_bytes = self.topic.len() + self.key.group.len();
+        let key_bytes = if self.needs_key { KEY_OVERHEAD_BYTES + names_bytes } else { 0 };
+        let bare_bytes = OVERHEAD_BYTES + names_bytes + key_bytes;
         let size = |record: &Record| {
             [&record.key, &record.value].into_iter().flatten().map(Bytes::len).sum::<usize>()
         };
@@ -180,10 +210,16 @@ impl Envelope {
             if !builder.is_empty() && total > self.max_bytes.min(BATCH_BYTES) {
                 break;
             }
-            let (key, value) = record.map_or((None, None), |record| (record.key, record.value));
+            let (mut key, mut value) = record.map_or((None, None), |r| (r.key, r.value));
+            if self.needs_key && key.is_none() {
+                // Compaction keeps a record that has a unique key and is not a tombstone.
+                let StateKey { group, partition, .. } = &self.key;
+                key = Some(format!("{group}:{}:{partition}:{}", self.topic, letter.offset).into());
+                value.get_or_insert_default();
+            }
             let headers = self.headers(letter);
             let headers = headers.each_ref().map(|(name, value)| (*name, Some(value.as_bytes())));
-            builder.push(self.now_ms, key.as_deref(), value.as_deref(), &headers);
+            builder.push(self.timestamp_ms, key.as_deref(), value.as_deref(), &headers);
         }
         builder
     }

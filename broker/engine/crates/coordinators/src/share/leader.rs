@@ -120,7 +120,7 @@ impl ShareService {
                     OffsetReset::Latest => offsets.high_watermark,
                     OffsetReset::Earliest => offsets.log_start,
                     OffsetReset::ByDuration { age_ms } => {
-                        let since_ms = self.now_ms().saturating_sub(age_ms);
+                        let since_ms = self.node.cluster_time().now_ms.saturating_sub(age_ms);
                         let (log, isolation) = (handle.clone(), config.isolation);
                         let find = move || {
                             log.check_leader().and_then(|()| log.list_offset(since_ms, isolation))
@@ -137,7 +137,10 @@ impl ShareService {
                 self.read_state(key, offsets.epoch).await?.ok_or(ErrorCode::UnknownServerError)?
             }
         };
-        let start = state.start_offset.max(offsets.log_start);
+        // Trimming keeps the pending dead letters of records that have been deleted.
+        let mut window = SharePartition::new(config.limits, state.start_offset, &state.batches);
+        window.trim(offsets.log_start);
+        let start = window.start();
         tracing::info!(group = %key.group, topic = %key.topic, partition = key.partition, start,
             "share partition loaded");
         Ok(Arc::new(LeaderPartition {
@@ -145,7 +148,7 @@ impl ShareService {
             handle,
             epoch: offsets.epoch,
             state_epoch: state.state_epoch,
-            window: Mutex::new(SharePartition::new(config.limits, start, &state.batches)),
+            window: Mutex::new(window),
             writing: tokio::sync::Mutex::new(()),
             changed: watch::channel(()).0,
             fenced: AtomicBool::new(false),
@@ -188,14 +191,23 @@ impl ShareService {
     async fn archive(&self, partition: &LeaderPartition) {
         let StateKey { group, topic, partition: index } = &partition.key;
         let mut backoff = MIN_BACKOFF;
+        // The letters of an invalid batch are written one by one, up to this offset.
+        let mut isolate_until = -1;
         while partition.is_current() {
-            let letters: Vec<_> = lock(&partition.window).dead_letters().collect();
+            let mut letters: Vec<_> = lock(&partition.window).dead_letters().collect();
             let Some(offset) = letters.first().map(|letter| letter.offset) else { return };
+            if offset <= isolate_until {
+                letters.truncate(1);
+            }
             let (count, outcome) =
                 self.write_dead_letters(&partition.key, &partition.handle, &letters).await;
             match outcome {
                 Ok(()) => {}
-                Err(Failure::Refused(reason)) => {
+                Err(Failure::Invalid(..)) if count > 1 => {
+                    isolate_until = letters[count - 1].offset;
+                    continue;
+                }
+                Err(Failure::Refused(reason) | Failure::Invalid(_, reason)) => {
                     tracing::warn!(%group, %topic, partition = index, offset, count, %reason,
                         "records archived without dead letters");
                 }

@@ -81,7 +81,7 @@ impl ShareService {
         lock(&self.sessions)
     }
 
-    /// Returns Unix time based on the monotonic clock.
+    /// Returns the time for acquisition locks. It never jumps, and may differ from Unix time.
     pub fn now_ms(&self) -> i64 {
         self.clock.now_ms()
     }

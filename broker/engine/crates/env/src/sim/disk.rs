@@ -61,6 +61,7 @@ struct State {
     fail_sync_in: Option<u64>,
     fail_write_in: Option<u64>,
     failing_dirs: BTreeMap<PathBuf, io::ErrorKind>,
+    unreadable: Option<PathBuf>,
     power_off_in: Option<u64>,
     failure_seed: u64,
     stats: SimDiskStats,
@@ -157,6 +158,26 @@ impl SimDisk {
         self.state().fail_write_in = Some(nth);
     }
 
+    /// Fails reads of the file `path`, or of all files below it, even after a crash.
+    pub fn set_unreadable(&self, path: Option<&Path>) {
+        self.state().unreadable = path.map(Path::to_path_buf);
+    }
+
+    /// Changes both the cached and the durable contents of a file, if it exists.
+    pub fn tamper(&self, path: &Path, change: impl Fn(&mut Vec<u8>)) {
+        let mut state = self.state();
+        if let Some(&Node::File(id)) = state.names.get(path) {
+            state.files.get_mut(&id).into_iter().for_each(|file| file.tamper(&change));
+        }
+    }
+
+    /// Returns the paths of all files below `dir`, in order.
+    pub fn files(&self, dir: &Path) -> Vec<PathBuf> {
+        let state = self.state();
+        let files = state.below(dir).filter(|(_, node)| **node != Node::Dir);
+        files.map(|(path, _)| path.clone()).collect()
+    }
+
     /// Blocks or unblocks reads and free-space queries. Writes are unaffected.
     pub fn hang_reads(&self, hang: bool) {
         *self.hang.0.lock().unwrap_or_else(PoisonError::into_inner) = hang;
@@ -209,6 +230,11 @@ impl State {
         self.fail_sync_in = None;
         self.fail_write_in = None;
         self.failing_dirs.clear();
+    }
+
+    /// Returns the entries at or below `path`.
+    fn below<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Node)> {
+        self.names.range(path.to_path_buf()..).take_while(move |(name, _)| name.starts_with(path))
     }
 
     fn used_bytes(&self) -> u64 {
@@ -502,6 +528,10 @@ impl DiskFile for SimFile {
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
         self.disk.hang.wait();
         self.with(|state, id| {
+            let has_file = |path| state.below(path).any(|(_, node)| *node == Node::File(id));
+            if state.unreadable.as_deref().is_some_and(has_file) {
+                return Err(io::Error::other("simulated read failure"));
+            }
             let read = state.files.get(&id).ok_or_else(file_missing)?.read_at(buf, position);
             state.stats.read_bytes += read as u64;
             Ok(read)

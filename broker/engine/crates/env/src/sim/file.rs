@@ -51,6 +51,11 @@ impl FileData {
         Ok(())
     }
 
+    pub(super) fn tamper(&mut self, change: impl Fn(&mut Vec<u8>)) {
+        change(&mut self.current);
+        change(&mut self.durable);
+    }
+
     pub(super) fn sync(&mut self) {
         for change in std::mem::take(&mut self.unsynced) {
             match change {

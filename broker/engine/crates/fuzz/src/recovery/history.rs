@@ -205,7 +205,7 @@ impl Writer {
         let bounds = Cleanable {
             upto_index: end.index,
             upto_offset: end.offset,
-            replicated_offset: end.offset,
+            tombstones_from: end.offset,
             is_aborted: Arc::new(|_| false),
         };
         let mut next = self.store.take_clean(NOW_MS, &|_| Some(bounds.clone()));

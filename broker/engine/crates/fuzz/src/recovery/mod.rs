@@ -9,7 +9,9 @@ use std::fmt::Arguments;
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use headrace_log::{HardState, LogEnd, LogEntry, LogStart, RecoveryReport, Store, StoreError};
+use headrace_log::{
+    HardState, LogEnd, LogEntry, LogStart, Markers, RecoveryReport, Store, StoreError,
+};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::{read_all, Record};
 
@@ -142,7 +144,8 @@ fn is_copy(entry: &LogEntry, written: &LogEntry, history: &History) -> bool {
 
 /// A salvaged log serves only records that were written, at their original offsets.
 fn check_salvage(store: &mut Store, history: &History, faults: &Faults) {
-    memory::within(RECOVERY_BYTES, || store.salvage(LOG)).expect("a damaged log can be salvaged");
+    memory::within(RECOVERY_BYTES, || store.salvage(LOG, &Markers::new(), 0))
+        .expect("a damaged log can be salvaged");
     history::sync(store);
     let written: Vec<Record> = history.written.iter().flat_map(|e| records(&e.batch)).collect();
     let salvaged = observe(store).expect("the log exists");

@@ -101,7 +101,7 @@ impl Group {
                 return false;
             }
             match value.expire_timestamp_ms {
-                Some(expires_ms) => now_ms >= expires_ms,
+                Some(expires_ms) => now_ms >= expires_ms && retention_ms != i64::MAX,
                 None => {
                     let from_ms = value.commit_timestamp_ms.max(since_ms);
                     now_ms.saturating_sub(from_ms) >= retention_ms

@@ -99,6 +99,9 @@ impl Coordinator {
 
     /// Finishes loading. Members get a new session because this node has not seen their heartbeats.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
+        // The replay may have begun while the clock was ahead.
+        let interval_ms = self.context.config.offsets_retention_check_interval_ms;
+        self.next_expiry_ms = self.next_expiry_ms.min(now_ms.saturating_add(interval_ms));
         let limit = self.context.config.max_group_members;
         let ids: Vec<String> = self.groups.keys().cloned().collect();
         for id in ids {

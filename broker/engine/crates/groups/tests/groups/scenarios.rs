@@ -6,6 +6,8 @@
 use std::fs;
 use std::path::PathBuf;
 
+use headrace_groups::{Config, Coordinator};
+
 use crate::script::Script;
 
 fn scenario_dir() -> PathBuf {
@@ -65,4 +67,11 @@ fn scenarios_match_recorded_output() {
         ));
     }
     assert!(record || mismatches.is_empty(), "{}", mismatches.join("\n"));
+}
+
+#[test]
+fn expiry_is_not_postponed_by_the_clock_at_which_the_replay_began() {
+    let mut coordinator = Coordinator::new(Config::default(), 30 * 86_400_000);
+    coordinator.loaded(0);
+    assert_eq!(coordinator.next_tick_ms(), Coordinator::new(Config::default(), 0).next_tick_ms());
 }

@@ -212,7 +212,13 @@ fn check_batch<'i>(
         return Err(ApiError::new(ErrorCode::PolicyViolation, reason).into());
     }
     let link = cx.broker.links.partition(image, topic, index, &handle).map_err(partition_error)?;
-    let checked = batch_check::check(header, batch, target, now_ms)?;
+    let checked = match batch_check::check(header, batch.clone(), target, now_ms) {
+        // It may be this node's clock that is wrong.
+        Err(_) if cx.node().cluster_time().contradicts(now_ms) => {
+            batch_check::check(header, batch, target, cx.node().cluster_time().now_ms)
+        }
+        checked => checked,
+    }?;
     let transaction_v2 = transactional && cx.version >= TRANSACTION_V2_SINCE;
     let rules = ProducerChecks { transaction_v2, ..ProducerChecks::default() };
     let options = AppendOptions::new(params.acks).at_end(expected_end).with_producer_checks(rules);

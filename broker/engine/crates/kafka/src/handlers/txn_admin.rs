@@ -137,7 +137,7 @@ pub(crate) async fn list_transactions(
             return ListTransactionsResponse { error_code: cx.code(code), ..Default::default() };
         }
     };
-    let now_ms = cx.broker.env.clock.now_ms();
+    let now_ms = cx.node().cluster_time().now_ms;
     let matches = |listed: &TransactionListing| {
         let states =
             filters.is_empty() || filters.iter().any(|name| listed.state.name() == &**name);

@@ -124,7 +124,7 @@ fn append_marker(
     }
     let handle = lookup::replica(cx, group)?;
     let options = AppendOptions::new(Acks::All).with_producer_checks(rules);
-    let now_ms = cx.broker.env.clock.now_ms();
+    let now_ms = cx.node().cluster_time().now_ms;
     let appended = handle.append(marker.batch(now_ms), options);
     Ok(Box::pin(async move {
         match appended.await {

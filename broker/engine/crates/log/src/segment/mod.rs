@@ -5,6 +5,9 @@
 //! corrupt, the segment is scanned.
 
 mod index;
+mod lenient;
+mod rewrite;
+mod walk;
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -17,11 +20,12 @@ use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::BatchHeader;
 
 use crate::codec::{self, Decoded, Malformed};
-use crate::damage::LenientReader;
-use crate::pack::{Pack, StoredBatches};
-use crate::walk::{Frame, LogCursor, Next, Walker};
+use crate::pack::StoredBatches;
 use crate::{LogMeta, StoreError};
 pub(crate) use index::{IndexEntry, SegmentState, TermStart};
+pub(crate) use lenient::LenientReader;
+pub(crate) use rewrite::{remove_leftovers, Purpose, Replacement, Rewrite};
+pub(crate) use walk::{Frame, LocatedBatch, LogCursor, Next, Walker};
 
 const MAGIC: &[u8; 8] = b"HRSEGMNT";
 const VERSION: u16 = 1;
@@ -57,6 +61,15 @@ impl Header {
         out.put_uint(self.cleaned_ms.min(CLEANED_MS_MAX), 6);
         assert_eq!(out.len(), HEADER_BYTES as usize - 4, "the checksum takes the last 4 bytes");
         codec::with_checksum(out)
+    }
+
+    /// Returns `None` if the header is corrupt or incomplete.
+    fn read(file: &dyn DiskFile, path: &Path) -> Result<Option<Header>, StoreError> {
+        match file.read_vec_at(HEADER_BYTES as usize, 0) {
+            Ok(head) => Ok(Header::decode(Bytes::from(head)).ok()),
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(None),
+            Err(error) => Err(StoreError::io("read", path)(error)),
+        }
     }
 
     fn decode(data: Bytes) -> Decoded<Header> {
@@ -136,71 +149,16 @@ impl<'a> InPlaceWriter<'a> {
     }
 }
 
-/// Extension of the temporary file written by compaction or repair.
-pub(crate) const REWRITE_SUFFIX: &str = "cleaned";
 /// Write buffer size.
 const REWRITE_BYTES: usize = 1 << 20;
 
-/// Writes the compacted or repaired version of a segment.
-pub(crate) struct Rewrite {
-    /// Has the final path, not the temporary one.
-    segment: Segment,
-    pending: Vec<StoredBatches>,
-    pending_bytes: usize,
-    pack: Pack,
-}
-
-impl Rewrite {
-    /// Appends the next batch.
-    pub(crate) fn put(&mut self, batch: Bytes) -> Result<(), StoreError> {
-        let header = BatchHeader::parse(&batch);
-        let header = header.map_err(|e| StoreError::batch(&self.segment.path, 0, &e))?;
-        if let Some(batch) = self.try_pack(batch, header) {
-            self.end_pack();
-            // It may begin the next pack.
-            if let Some(batch) = self.try_pack(batch, header) {
-                self.pending_bytes += batch.len();
-                self.pending.push(StoredBatches::single(batch, header));
-            }
-        }
-        if self.pending_bytes >= REWRITE_BYTES {
-            self.write()?;
-        }
-        Ok(())
-    }
-
-    /// Returns the batch if it cannot be packed. Only compacted segments use packs.
-    fn try_pack(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
-        match self.segment.header.cleaned_ms {
-            0 => Some(batch),
-            _ => self.pack.try_push(batch, header),
-        }
-    }
-
-    fn end_pack(&mut self) {
-        let stored = self.pack.finish();
-        self.pending_bytes += stored.iter().map(|stored| stored.bytes.len()).sum::<usize>();
-        self.pending.extend(stored);
-    }
-
-    fn write(&mut self) -> Result<(), StoreError> {
-        self.pending_bytes = 0;
-        self.segment.append_stored(&std::mem::take(&mut self.pending))
-    }
-
-    /// Flushes and syncs the file.
-    pub(crate) fn finish(mut self) -> Result<Segment, StoreError> {
-        self.end_pack();
-        self.write()?;
-        self.segment.sync()?;
-        self.segment.take_dirty();
-        Ok(self.segment)
-    }
-
-    /// Deletes the temporary file.
-    pub(crate) fn abandon(self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let path = Segment::rewrite_path(&self.segment.path);
-        disk.remove_file(&path).map_err(StoreError::io("remove", &path))
+/// Returns the contents of a small file, or `None` if it does not exist.
+pub(crate) fn read_file(disk: &dyn Disk, path: &Path) -> Result<Option<Bytes>, StoreError> {
+    let read = |file: Arc<dyn DiskFile>| file.read_vec_at(file.len()? as usize, 0);
+    match disk.open(path, OpenMode::Read).and_then(read) {
+        Ok(data) => Ok(Some(data.into())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(StoreError::io("read", path)(error)),
     }
 }
 
@@ -323,11 +281,7 @@ impl Segment {
     ) -> Result<(Segment, ScanResult), StoreError> {
         let file = disk.open(path, OpenMode::ReadWrite).map_err(StoreError::io("open", path))?;
         let file_len = file.len().map_err(StoreError::io("read", path))?;
-        let mut head = vec![0; HEADER_BYTES as usize];
-        let header = match file.read_exact_at(&mut head, 0) {
-            Ok(()) => Header::decode(Bytes::from(head)).ok(),
-            Err(_) => None,
-        };
+        let header = Header::read(&*file, path)?;
         let corrupt = |reason: &str| StoreError::Corrupt {
             path: path.to_path_buf(),
             position: 0,
@@ -338,7 +292,8 @@ impl Segment {
             return Err(corrupt("the segment belongs to another partition"));
         }
         let index_file = Self::index_path(path);
-        let covered = Self::read_index(disk, &index_file).filter(|body| body.len <= file_len);
+        let covered = Self::read_index(disk, &index_file).ok().flatten();
+        let covered = covered.filter(|body| body.len <= file_len);
         let synced = covered.as_ref().is_some_and(|body| body.len == file_len);
         let body = covered.unwrap_or_else(|| SegmentState::empty(&header, interval_bytes));
         let segment = Segment::new(path.to_path_buf(), file, header, body);
@@ -351,31 +306,30 @@ impl Segment {
         Ok((segment, opened))
     }
 
-    pub(crate) fn stored_meta(disk: &dyn Disk, path: &Path) -> Option<LogMeta> {
-        Self::stored_header(disk, path).map(|header| header.meta)
-    }
-
-    pub(crate) fn stored_header(disk: &dyn Disk, path: &Path) -> Option<Header> {
-        let mut head = vec![0; HEADER_BYTES as usize];
-        disk.open(path, OpenMode::Read).ok()?.read_exact_at(&mut head, 0).ok()?;
-        Header::decode(Bytes::from(head)).ok()
+    pub(crate) fn stored_header(
+        disk: &dyn Disk,
+        path: &Path,
+    ) -> Result<Option<Header>, StoreError> {
+        let file = disk.open(path, OpenMode::Read).map_err(StoreError::io("open", path))?;
+        Header::read(&*file, path)
     }
 
     /// Returns the term of the first batch of an uncompacted segment. The term in the header can be
     /// stale if a crash partly undid a truncation.
     pub(crate) fn first_term(disk: &dyn Disk, path: &Path) -> Option<u64> {
-        Self::stored_header(disk, path).filter(|header| header.cleaned_ms == 0)?;
+        Self::stored_header(disk, path).ok()?.filter(|header| header.cleaned_ms == 0)?;
         let file = disk.open(path, OpenMode::Read).ok()?;
         let end = file.len().ok()?;
         let first = Walker::new(path, file, HEADER_BYTES, end, 4 << 10).next().ok()??;
         u64::try_from(first.header.leader_epoch).ok()
     }
 
-    pub(crate) fn read_index(disk: &dyn Disk, index_file: &Path) -> Option<SegmentState> {
-        let index_file = disk.open(index_file, OpenMode::Read).ok()?;
-        let mut data = vec![0; usize::try_from(index_file.len().ok()?).ok()?];
-        index_file.read_exact_at(&mut data, 0).ok()?;
-        SegmentState::decode(Bytes::from(data)).ok()
+    /// Returns `None` if the index file is missing or corrupt.
+    pub(crate) fn read_index(
+        disk: &dyn Disk,
+        index_file: &Path,
+    ) -> Result<Option<SegmentState>, StoreError> {
+        Ok(read_file(disk, index_file)?.and_then(|data| SegmentState::decode(data).ok()))
     }
 
     /// Validates and rewrites the data after the synced prefix. After a failed sync the kernel
@@ -506,22 +460,29 @@ impl Segment {
         Ok(())
     }
 
-    /// Copies the valid prefix of a quarantined segment back to its original path.
-    pub(crate) fn copy_valid_prefix(&self, disk: &dyn Disk) -> Result<Segment, StoreError> {
-        let body = self.body();
+    /// Copies the entries before `index` of a quarantined segment back to its original path.
+    pub(crate) fn copy_prefix(&self, disk: &dyn Disk, index: u64) -> Result<Segment, StoreError> {
+        let (body, rest) = match index < self.next_index() {
+            true => self.prefix(index)?,
+            false => (self.body(), Vec::new()),
+        };
         let copy = || {
             let file = disk.open(&self.path, OpenMode::Create)?;
             file.set_len(0)?;
-            let mut position = 0;
+            file.write_all_at(&self.header.encode(), 0)?;
+            let mut position = HEADER_BYTES;
             while position < body.len {
                 let part = (body.len - position).min(REWRITE_BYTES as u64);
                 file.write_all_at(&self.file.read_vec_at(part as usize, position)?, position)?;
                 position += part;
             }
-            file.sync_data().map(|()| file)
+            Ok(file)
         };
         let file = copy().map_err(StoreError::io("write", &self.path))?;
-        Segment::new(self.path.clone(), file, self.header, body).with_mtime_of(self)
+        let segment = Segment::new(self.path.clone(), file, self.header, body);
+        segment.append_located(rest)?;
+        segment.file.sync_data().map_err(StoreError::io("sync", &self.path))?;
+        segment.with_mtime_of(self)
     }
 
     /// Copies the modification time of `old`, so that records without timestamps keep their age.
@@ -531,29 +492,29 @@ impl Segment {
         Ok(self)
     }
 
-    pub(crate) fn rewrite_path(path: &Path) -> PathBuf {
-        path.with_extension(REWRITE_SUFFIX)
-    }
-
-    /// Starts writing a replacement for this segment to a temporary file.
-    pub(crate) fn rewrite(&self, disk: &dyn Disk, cleaned_ms: u64) -> Result<Rewrite, StoreError> {
-        let path = Self::rewrite_path(&self.path);
-        let header = Header { cleaned_ms, ..self.header };
-        let file = disk.open(&path, OpenMode::Create).map_err(StoreError::io("create", &path))?;
-        let written = file.set_len(0).and_then(|()| file.write_all_at(&header.encode(), 0));
-        written.map_err(StoreError::io("write", &path))?;
-        let interval = self.with(|body| body.interval_bytes);
-        let interval = u32::try_from(interval).unwrap_or(u32::MAX);
-        let body = SegmentState::empty(&header, interval);
-        let segment = Segment::new(self.path.clone(), file, header, body);
-        Ok(Rewrite { segment, pending: Vec::new(), pending_bytes: 0, pack: Pack::default() })
-    }
-
     /// Removes the entries from `index` onward. The index file is removed first, so that it never
     /// covers overwritten bytes.
     pub(crate) fn truncate(&self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
         self.dirty.store(true, Ordering::Release);
         self.remove_index(disk)?;
+        let (kept, rest) = self.prefix(index)?;
+        // Sync now. Recovery keeps valid batches beyond the journal, so a power loss could
+        // otherwise restore truncated batches after their replacements.
+        self.set_len(kept.len)?;
+        self.sync()?;
+        *self.body.write().expect("lock poisoned") = kept;
+        self.append_located(rest)
+    }
+
+    fn append_located(&self, batches: Vec<LocatedBatch>) -> Result<(), StoreError> {
+        let (parts, headers): (Vec<_>, Vec<_>) =
+            batches.into_iter().map(|entry| (entry.batch, entry.header)).unzip();
+        self.append(&parts, &headers)
+    }
+
+    /// Returns the state of the file up to `index`. If that splits a pack, the state ends before
+    /// the pack, and the pack's earlier batches are returned too.
+    fn prefix(&self, index: u64) -> Result<(SegmentState, Vec<LocatedBatch>), StoreError> {
         let entry = self.body().seek(|mark| mark.index <= index);
         let body = self.body();
         let mut kept = SegmentState::empty(&self.header, 1);
@@ -568,7 +529,6 @@ impl Segment {
             kept.terms = body.terms.iter().filter(|t| t.index < mark.index).copied().collect();
         }
         let mut walker = Walker::new(&self.path, self.file.clone(), kept.len, body.len, 256 << 10);
-        // Batches to keep when the truncation splits a pack.
         let mut rest = Vec::new();
         while kept.next_index + (rest.len() as u64) < index {
             let next = match walker.next_frame(usize::MAX) {
@@ -598,14 +558,7 @@ impl Segment {
         }
         // Keep the in-memory terms, because the epochs just read are not covered by a CRC.
         kept.terms = body.terms.iter().filter(|t| t.index < kept.next_index).copied().collect();
-        // Sync now. Recovery keeps valid batches beyond the journal, so a power loss could
-        // otherwise restore truncated batches after their replacements.
-        self.set_len(kept.len)?;
-        self.sync()?;
-        *self.body.write().expect("lock poisoned") = kept;
-        let rest: Vec<_> = rest.into_iter().map(|entry| (entry.batch, entry.header)).collect();
-        let (parts, headers): (Vec<_>, Vec<_>) = rest.into_iter().unzip();
-        self.append(&parts, &headers)
+        Ok((kept, rest))
     }
 
     /// Counts a corrupt batch as one entry and flags it for repair. Returns the position of the

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::OpenMode;
 use headrace_log::{
-    CleanJob, Cleanable, Compaction, HardState, LogConfig, LogEntry, LogMeta, Removable, Store,
-    StoreConfig,
+    CleanJob, Cleanable, Compaction, HardState, LogConfig, LogEntry, LogMeta, Removable,
+    SpaceBudget, Store, StoreConfig,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::compression::Codec;
@@ -87,7 +87,7 @@ impl Log {
         let cleanable = Cleanable {
             upto_index: self.next_index - 1,
             upto_offset: self.next_offset,
-            replicated_offset: i64::MAX,
+            tombstones_from: i64::MAX,
             is_aborted: Arc::new(move |header| aborted.contains(&header.base_offset)),
         };
         let first = self.store.take_clean(now_ms, &|_| Some(cleanable.clone()));
@@ -147,7 +147,7 @@ impl Log {
 
 fn cleanable_upto(upto_index: u64, upto_offset: i64) -> Cleanable {
     let is_aborted = Arc::new(|_: &BatchHeader| false);
-    Cleanable { upto_index, upto_offset, replicated_offset: i64::MAX, is_aborted }
+    Cleanable { upto_index, upto_offset, tombstones_from: i64::MAX, is_aborted }
 }
 
 fn batch(mut builder: BatchBuilder, records: &[(&str, Option<&str>)]) -> Bytes {
@@ -405,4 +405,55 @@ fn emptied_batches_use_almost_no_space() {
     log.store = open(&log.sim);
     assert_eq!(log.dump(), format!("0:kept=1 {offset}:z=9"));
     assert_eq!(log.positions()[..2_000], positions[..2_000]);
+}
+
+impl Log {
+    /// Closes a segment of 200 records, whose keys repeat after `keys`.
+    fn with_one_segment(keys: usize) -> Log {
+        let mut log = Log::new();
+        let value = "v".repeat(1_000);
+        (0..200).for_each(|n| log.put(&[(&(n % keys).to_string(), Some(&value))]));
+        log.close_segment();
+        log
+    }
+
+    fn temporary_files(&self) -> usize {
+        let files = self.sim.disk.files(std::path::Path::new("/data"));
+        files.iter().filter(|path| path.extension().is_some_and(|e| e == "cleaned")).count()
+    }
+}
+
+#[test]
+fn compaction_runs_only_if_its_result_fits_above_the_reserve() {
+    for (keys, remaining) in [(5, 5), (150, 200)] {
+        let mut log = Log::with_one_segment(keys);
+        let budget = Arc::new(SpaceBudget::default());
+        budget.set_floor(500_000);
+        log.store.set_space_budget(budget.clone());
+        log.sim.disk.set_capacity_bytes(Some(log.sim.disk.used_bytes() + 600_000));
+        log.clean(5_000, &[]);
+        assert_eq!((log.read().len(), log.temporary_files()), (remaining, 0));
+        assert_eq!(budget.reserved_bytes(), 0);
+
+        log.sim.disk.set_capacity_bytes(None);
+        log.clean(6_000, &[]);
+        assert_eq!(log.read().len(), remaining, "a log waits after a failed pass");
+        log.clean(100_000, &[]);
+        assert_eq!(log.read().len(), keys);
+    }
+}
+
+#[test]
+fn a_failed_pass_leaves_no_file() {
+    let faults: [fn(&SimEnv); 3] = [
+        |sim| sim.disk.fail_write_after(0),
+        |sim| sim.disk.fail_write_after(1),
+        |sim| sim.disk.fail_sync_after(0),
+    ];
+    for fault in faults {
+        let mut log = Log::with_one_segment(150);
+        fault(&log.sim);
+        log.clean(5_000, &[]);
+        assert_eq!((log.read().len(), log.temporary_files()), (200, 0));
+    }
 }

@@ -255,7 +255,10 @@ impl Run {
             let expected = self.reset.contains(&damage.log_id);
             assert!(expected, "unexpected damage: {damage:?} {:?}", report.journal);
         }
-        report.damaged.into_iter().map(|damage| damage.log_id).collect()
+        for id in &report.unlisted {
+            assert!(!self.durable.contains_key(id) || self.reset.contains(id), "{id} is unlisted");
+        }
+        report.damaged.into_iter().map(|damage| damage.log_id).chain(report.unlisted).collect()
     }
 
     fn store(&mut self) -> &mut Store {
@@ -461,7 +464,7 @@ impl Run {
             Some(Cleanable {
                 upto_index: committed.get(&id).copied().unwrap_or_default(),
                 upto_offset: i64::MAX,
-                replicated_offset: i64::MAX,
+                tombstones_from: i64::MAX,
                 is_aborted: std::sync::Arc::new(|_| false),
             })
         };

@@ -6,15 +6,15 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode};
 use headrace_log::{
-    HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, RecoveryReport, RepairStatus, Store,
-    StoreConfig,
+    HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, Markers, RecoveryReport,
+    RepairStatus, Store, StoreConfig,
 };
 use headrace_wire::batch::{stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, RecordIter};
 
-const LOG: u64 = 9;
+pub const LOG: u64 = 9;
 const ENTRIES: u64 = 60;
-const TERM: u64 = 3;
+pub const TERM: u64 = 3;
 
 /// Builds an entry with two records whose value is `index`.
 fn entry(index: u64, offset: i64) -> LogEntry {
@@ -27,18 +27,18 @@ fn entry(index: u64, offset: i64) -> LogEntry {
     LogEntry { index, term: TERM, batch: Bytes::from(batch) }
 }
 
-fn open(sim: &SimEnv) -> (Store, RecoveryReport) {
+pub fn open(sim: &SimEnv) -> (Store, RecoveryReport) {
     let (mut store, report) =
         Store::open(&sim.env, Path::new("/d"), 0, StoreConfig::default()).unwrap();
     store.set_config(LOG, config());
     (store, report)
 }
 
-fn config() -> LogConfig {
+pub fn config() -> LogConfig {
     LogConfig { segment_bytes: 3_000, index_interval_bytes: 300, ..LogConfig::default() }
 }
 
-fn round(store: &mut Store) {
+pub fn round(store: &mut Store) {
     if let Some(round) = store.take_round().unwrap() {
         round.write_and_sync().unwrap();
         store.round_done(round.seq());
@@ -47,7 +47,7 @@ fn round(store: &mut Store) {
 }
 
 /// Writes `ENTRIES` entries across several segments and closes the store cleanly.
-fn populated_env() -> SimEnv {
+pub fn populated_env() -> SimEnv {
     let sim = SimEnv::new(1);
     let (mut store, _) = open(&sim);
     store.create_log(LOG, LogMeta::default(), config()).unwrap();
@@ -61,11 +61,11 @@ fn populated_env() -> SimEnv {
     sim
 }
 
-fn log_dir() -> PathBuf {
+pub fn log_dir() -> PathBuf {
     PathBuf::from(format!("/d/shard-0/groups/{LOG:016x}"))
 }
 
-fn segments(sim: &SimEnv) -> Vec<PathBuf> {
+pub fn segments(sim: &SimEnv) -> Vec<PathBuf> {
     let names = sim.disk.list(&log_dir()).unwrap();
     names.iter().filter(|name| name.ends_with(".log")).map(|name| log_dir().join(name)).collect()
 }
@@ -76,7 +76,7 @@ fn cut(sim: &SimEnv, path: &Path, bytes: u64) {
     file.set_len(len - bytes).and_then(|()| file.sync_data()).unwrap();
 }
 
-fn flip(sim: &SimEnv, path: &Path, position: u64) {
+pub fn flip(sim: &SimEnv, path: &Path, position: u64) {
     let file = sim.disk.open(path, OpenMode::ReadWrite).unwrap();
     let mut byte = [0];
     file.read_exact_at(&mut byte, position).unwrap();
@@ -84,7 +84,7 @@ fn flip(sim: &SimEnv, path: &Path, position: u64) {
 }
 
 /// Returns the offset and value of every readable record.
-fn records(store: &Store) -> Vec<(i64, u64)> {
+pub fn records(store: &Store) -> Vec<(i64, u64)> {
     let log = store.log(LOG).unwrap();
     let (mut offset, end, mut all) = (log.start_offset(), log.end_offset(), Vec::new());
     while offset < end {
@@ -105,12 +105,12 @@ fn records(store: &Store) -> Vec<(i64, u64)> {
 }
 
 /// Returns the expected records, excluding the entries that match `is_lost`.
-fn all_but(is_lost: impl Fn(u64) -> bool) -> Vec<(i64, u64)> {
+pub fn all_but(is_lost: impl Fn(u64) -> bool) -> Vec<(i64, u64)> {
     let records_of = |index| [0, 1].map(|n| (2 * (index as i64 - 1) + n, index));
     (1..=ENTRIES).filter(|&index| !is_lost(index)).flat_map(records_of).collect()
 }
 
-const END: LogEnd = LogEnd { index: ENTRIES, term: TERM, offset: 2 * ENTRIES as i64 };
+pub const END: LogEnd = LogEnd { index: ENTRIES, term: TERM, offset: 2 * ENTRIES as i64 };
 
 #[test]
 fn truncated_segment_keeps_valid_prefix_until_repaired() {
@@ -130,6 +130,8 @@ fn truncated_segment_keeps_valid_prefix_until_repaired() {
     store.stage(LOG, vec![last], None).unwrap();
     store.begin_mark_recovered(LOG).unwrap();
     store.run_file_tasks().unwrap();
+    assert!(sim.disk.exists(&log_dir().join("damage")), "the staged entry is not durable yet");
+    round(&mut store);
     assert_eq!((records(&store), store.damage(LOG)), (all_but(|_| false), None));
     let names = sim.disk.list(&log_dir()).unwrap();
     assert!(!names.iter().any(|name| name.contains("aside")), "{names:?}");
@@ -146,7 +148,7 @@ fn salvage_restores_segments_after_a_missing_one() {
     let prefix = records(&store);
     assert!(prefix.len() > 10 && all_but(|_| false).starts_with(&prefix), "{prefix:?}");
     // A sole replica salvages the remaining segments.
-    store.salvage(LOG).unwrap();
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
     let missing = store.missing(LOG);
     assert_eq!(missing.len(), 1, "{missing:?}");
     let (from, upto) = missing[0];
@@ -174,7 +176,7 @@ fn salvage_loses_only_the_corrupt_batch() {
     flip(&sim, &last, 64 + 300 + 120);
     let (mut store, report) = open(&sim);
     assert_eq!(report.damaged.len(), 1, "{report:?}");
-    store.salvage(LOG).unwrap();
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
     let missing = store.missing(LOG);
     assert_eq!(missing.iter().map(|(from, upto)| upto - from).sum::<i64>(), 2, "{missing:?}");
     let is_lost = |index: u64| 2 * (index as i64 - 1) == missing[0].0;
@@ -182,7 +184,7 @@ fn salvage_loses_only_the_corrupt_batch() {
 }
 
 /// Parses a segment's base index from its name.
-fn first_index(path: &Path) -> u64 {
+pub fn first_index(path: &Path) -> u64 {
     let name = path.file_stem().and_then(|name| name.to_str()).unwrap();
     name.split('-').nth(1).and_then(|index| index.parse().ok()).unwrap()
 }
@@ -213,7 +215,7 @@ fn corrupt_epoch_is_detected_without_index_file() {
         let kept = store.log(LOG).unwrap().last_index();
         assert!(kept < corrupt_index, "{kept} entries are kept, and {corrupt_index} is wrong");
         // The records themselves are intact.
-        store.salvage(LOG).unwrap();
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
         assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
     }
 }
@@ -241,10 +243,10 @@ fn log_can_be_truncated_after_a_corrupt_batch() {
 
         let mut job = Box::new(store.take_repair(0).unwrap());
         job.run();
-        let Ok(RepairStatus::NeedsEntries(mut job, gaps)) = store.repair_done(job) else {
+        let Ok(RepairStatus::NeedsEntries(mut job, unreadable)) = store.repair_done(job) else {
             panic!("{damaged}")
         };
-        let missing: Vec<u64> = gaps.into_iter().flatten().collect();
+        let missing: Vec<u64> = unreadable.gaps.into_iter().flat_map(|gap| gap.indexes).collect();
         assert_eq!(missing, [corrupt_index]);
         job.fill(vec![entry(corrupt_index, 2 * (corrupt_index as i64 - 1))], 1);
         job.run();
@@ -268,10 +270,10 @@ fn repair_skips_entries_before_log_start() {
     assert!(store.log(LOG).unwrap().read(2 * first as i64 + 2, 1, END.offset, true).is_err());
     let mut job = Box::new(store.take_repair(0).unwrap());
     job.run();
-    let Ok(RepairStatus::NeedsEntries(mut job, gaps)) = store.repair_done(job) else {
+    let Ok(RepairStatus::NeedsEntries(mut job, unreadable)) = store.repair_done(job) else {
         panic!("expected a gap")
     };
-    let missing: Vec<u64> = gaps.into_iter().flatten().collect();
+    let missing: Vec<u64> = unreadable.gaps.into_iter().flat_map(|gap| gap.indexes).collect();
     assert!(missing.starts_with(&[first + 1, first + 2, first + 3]), "{missing:?}");
     let available = missing.into_iter().filter(|&index| index > first + 1);
     job.fill(available.map(|index| entry(index, 2 * (index as i64 - 1))).collect(), first + 2);
@@ -345,7 +347,7 @@ fn logs_survive_a_lost_or_corrupt_journal() {
     let (mut store, report) = open(&sim);
     assert!(report.journal.is_some_and(|reason| reason.contains("damaged at byte")));
     assert_eq!(records(&store), all_but(|_| false), "the segments are intact");
-    store.salvage(LOG).unwrap();
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
     assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
     round(&mut store);
     drop(store);
@@ -356,7 +358,7 @@ fn logs_survive_a_lost_or_corrupt_journal() {
 }
 
 /// Stages the entries from `first` on in `term`, one per round.
-fn write_term(store: &mut Store, first: u64, term: u64) {
+pub fn write_term(store: &mut Store, first: u64, term: u64) {
     for index in first..=ENTRIES {
         let offset = 2 * (index as i64 - 1);
         let mut batch = entry(index, offset).batch.to_vec();
@@ -416,7 +418,7 @@ fn overwrite(sim: &SimEnv, path: &Path, position: u64, data: &[u8]) {
 }
 
 /// Returns the journal files that are in use. The others have a blank header.
-fn live_journal_files(sim: &SimEnv) -> Vec<PathBuf> {
+pub fn live_journal_files(sim: &SimEnv) -> Vec<PathBuf> {
     let dir = Path::new("/d/shard-0/journal");
     let paths = sim.disk.list(dir).unwrap().into_iter().map(|name| dir.join(name));
     let first_byte = |path: &Path| sim.disk.open(path, OpenMode::Read)?.read_vec_at(1, 0);
@@ -516,7 +518,7 @@ fn replay_does_not_overwrite_entries_that_bypassed_the_journal() {
     flip(&sim, &segments(&sim)[0], 500);
     let (mut store, _) = open(&sim);
     assert_eq!(store.damage(LOG), Some(END));
-    store.salvage(LOG).unwrap();
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
     assert_eq!(records(&store), all_but(|index| index == 2));
 }
 
@@ -580,7 +582,7 @@ fn salvage_does_not_trust_the_base_offset_after_a_corrupt_batch() {
         let garbage = [&[0xff; 4][..], &wrong_offset.to_be_bytes()].concat();
         overwrite(&sim, &path, epoch_at(&sim, &path, 2) - 16, &garbage);
         let (mut store, _) = open(&sim);
-        store.salvage(LOG).unwrap();
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
         assert_eq!(store.log(LOG).unwrap().end_offset(), END.offset);
         let missing = store.missing(LOG);
         let is_lost = |index: u64| (missing[0].0..missing[0].1).contains(&(2 * (index as i64 - 1)));
@@ -635,4 +637,26 @@ fn a_new_log_is_damaged_if_a_power_loss_and_a_lost_journal_leave_no_entries() {
         store.create_log(LOG, LogMeta::default(), LogConfig::default()).unwrap();
         assert!(store.damage(LOG).is_some(), "seed {seed}");
     }
+}
+
+#[test]
+fn salvage_keeps_entries_of_a_term_that_the_index_does_not_know() {
+    let sim = populated_env();
+    let (mut store, _) = open(&sim);
+    store.set_config(LOG, LogConfig::default());
+    let mut batch = entry(ENTRIES + 1, 0).batch.to_vec();
+    stamp(&mut batch, END.offset, TERM as i32 + 1);
+    let later = LogEntry { index: ENTRIES + 1, term: TERM + 1, batch: batch.into() };
+    store.stage(LOG, vec![later], Some(HardState { term: TERM + 1, vote: 1, commit: 0 })).unwrap();
+    round(&mut store);
+    drop(store);
+    sim.disk.kill();
+    // Retention had deleted the first segment, and only the journal knew.
+    sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+    sim.disk.remove_file(&segments(&sim)[0]).unwrap();
+    let deleted_before = 2 * (first_index(&segments(&sim)[0]) as i64 - 1);
+    let (mut store, _) = open(&sim);
+    store.salvage(LOG, &Markers::new(), deleted_before).unwrap();
+    assert_eq!(records(&store).last(), Some(&(END.offset + 1, ENTRIES + 1)));
+    assert_eq!(store.missing(LOG), []);
 }

@@ -6,3 +6,4 @@ mod damage;
 mod reads;
 #[path = "../../../sim/tests/common/seeds.rs"]
 mod seeds;
+mod suspect;

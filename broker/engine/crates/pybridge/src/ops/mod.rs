@@ -16,6 +16,7 @@ mod schemas;
 mod size_cache;
 mod transforms;
 mod users;
+mod verify;
 mod views;
 
 use std::future::Future;
@@ -34,6 +35,7 @@ use serde::{Deserialize, Serialize};
 use crate::errors::{Code, Failure};
 pub use result_schema::result_schema;
 pub use size_cache::SizeCache;
+pub use verify::PausedVerifications;
 
 pub struct Context {
     pub node: Node,
@@ -45,6 +47,7 @@ pub struct Context {
     pub transforms: Transforms,
     pub links: headrace_links::Links,
     pub size_cache: Arc<SizeCache>,
+    pub verifications: Arc<PausedVerifications>,
     /// The earliest expiry of a Kafka listener's certificate, in Unix seconds.
     pub certificate_expires: Option<i64>,
     /// The largest request that this node reads from a client.
@@ -97,6 +100,8 @@ operations! {
     "maintenance" => reassignments::maintenance,
     "copies" => recovery::inspect_replicas,
     "go_alone" => recovery::force_single_member,
+    "acknowledge_loss" => recovery::acknowledge_loss,
+    "verify_partition" => verify::verify_partition,
     "reassign" => reassignments::reassign,
     "propose" => reassignments::propose,
     "reassign_each" => reassignments::reassign_each,

@@ -33,6 +33,15 @@ pub struct SingleMember {
     above_term: u64,
 }
 
+/// A partition. Without `topic`, the controller.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Group {
+    topic: Option<String>,
+    #[serde(default)]
+    partition: i32,
+}
+
 #[derive(Default, Serialize, JsonSchema)]
 pub struct ReplicaLog {
     #[serde(flatten)]
@@ -75,4 +84,11 @@ pub async fn force_single_member(context: &Context, args: SingleMember) -> Outco
         Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id))
     })?;
     done()
+}
+
+/// Returns the losses that are no longer reported.
+pub async fn acknowledge_loss(context: &Context, args: Group) -> Outcome {
+    let group = group(context, args.topic.as_deref(), args.partition)?;
+    let acknowledged = context.node.acknowledge_losses(group).await;
+    to_json(&acknowledged.map_err(|reason| Failure::new(Code::Refused, reason))?)
 }

@@ -3,7 +3,7 @@
 use headrace_cluster::controller::{health, partition_map};
 use schemars::generate::SchemaSettings;
 
-use super::{access, links, lists, quotas, reassignments, recovery, users, views};
+use super::{access, links, lists, quotas, reassignments, recovery, users, verify, views};
 
 /// Returns a schema that defines the listed types and all types that they contain.
 pub fn result_schema() -> String {
@@ -20,6 +20,7 @@ pub fn result_schema() -> String {
     generator.subschema_for::<quotas::Quota>();
     generator.subschema_for::<recovery::ReplicaLog>();
     generator.subschema_for::<users::UserSummary>();
+    generator.subschema_for::<verify::VerificationStep>();
     generator.subschema_for::<views::Broker<'_>>();
     generator.subschema_for::<views::ClusterInfo>();
     generator.subschema_for::<views::Replica>();

@@ -262,8 +262,11 @@ pub async fn topic(context: &Context, args: Topic) -> Outcome {
 }
 
 pub async fn health(context: &Context, args: Limit) -> Outcome {
+    let mut lost_offsets = context.node.lost_offsets().await;
+    lost_offsets.truncate(args.limit);
     let view = NodeView::of(context);
-    to_json(&run_blocking(|| health::overview(&view, args.limit)))
+    let overview = run_blocking(|| health::overview(&view, args.limit));
+    to_json(&health::HealthOverview { lost_offsets, ..overview })
 }
 
 /// Runs a potentially long scan of all partitions without blocking the runtime's other tasks.

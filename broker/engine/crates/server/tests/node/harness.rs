@@ -3,12 +3,13 @@
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::atomic::{AtomicI32, Ordering};
+use std::sync::atomic::{AtomicI32, AtomicI64, Ordering};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::{HostPort, Listener, Node, NodeConfig};
-use headrace_env::{Env, OnClose, Socket};
+use headrace_env::{Clock, Env, OnClose, Socket};
 use headrace_server::{ListenerConfig, Server, ServerConfig};
 use headrace_sim_runtime::network::ip;
 use headrace_sim_runtime::process::Process;
@@ -30,6 +31,32 @@ pub const TIMEOUT: Duration = Duration::from_secs(20);
 /// Older records are read from disk.
 pub const TAIL_CACHE_BYTES: usize = 64 << 10;
 
+/// A wall clock that a test can set.
+pub struct SkewedClock {
+    clock: Arc<dyn Clock>,
+    ahead_ms: AtomicI64,
+}
+
+impl SkewedClock {
+    pub fn new(ahead_ms: i64) -> Arc<SkewedClock> {
+        Arc::new(SkewedClock { clock: headrace_env::real().clock, ahead_ms: ahead_ms.into() })
+    }
+
+    pub fn set(&self, ahead_ms: i64) {
+        self.ahead_ms.store(ahead_ms, Ordering::Relaxed);
+    }
+}
+
+impl Clock for SkewedClock {
+    fn now_ms(&self) -> i64 {
+        self.clock.now_ms() + self.ahead_ms.load(Ordering::Relaxed)
+    }
+
+    fn monotonic_ns(&self) -> u64 {
+        self.clock.monotonic_ns()
+    }
+}
+
 /// Where a node runs.
 pub struct Machine {
     env: Env,
@@ -47,6 +74,12 @@ impl Machine {
             kafka_port: 9092,
             data_dir: format!("/node-{host}").into(),
         }
+    }
+
+    pub fn with_clock(clock: Arc<SkewedClock>) -> Machine {
+        let mut machine = Machine::simulated();
+        machine.env.clock = clock;
+        machine
     }
 
     /// The machine that runs the test, for tests that need real threads.
@@ -95,7 +128,10 @@ impl TestBroker {
 
     /// Starts three nodes of one cluster, on the hosts 0, 1 and 2.
     pub async fn start_three() -> [TestBroker; 3] {
-        let machines = [(); 3].map(|()| Machine::simulated());
+        Self::start_three_on([(); 3].map(|()| Machine::simulated())).await
+    }
+
+    pub async fn start_three_on(machines: [Machine; 3]) -> [TestBroker; 3] {
         let seeds = machines.each_ref().map(|machine| machine.rpc.clone());
         let [a, b, c] = machines.map(|m| Self::start_seed(m, &seeds, ServerConfig::default()));
         tokio::join!(a, b, c).into()

@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod authorization;
+mod clocks;
 mod dead_letters;
 mod disk;
 mod edges;

@@ -14,7 +14,7 @@ const ID: &str = "id";
 const CONCURRENT: i16 = 51;
 
 /// Sends a request until it returns anything but a retriable coordinator error.
-async fn call_with_retries<Q: headrace_wire::Request>(
+pub async fn call_with_retries<Q: headrace_wire::Request>(
     client: &mut Client,
     version: i16,
     request: &Q,
@@ -30,7 +30,7 @@ async fn call_with_retries<Q: headrace_wire::Request>(
     panic!("retries exhausted");
 }
 
-async fn init(client: &mut Client) -> (i64, i16) {
+pub async fn init(client: &mut Client) -> (i64, i16) {
     let find = FindCoordinatorRequest {
         key_type: 1,
         coordinator_keys: vec![Str::from(ID)],
@@ -58,14 +58,14 @@ pub fn batch_of((id, epoch): (i64, i16), sequence: i32, value: &str) -> Bytes {
     builder.build().expect("a record")
 }
 
-async fn write(client: &mut Client, producer: (i64, i16), sequence: i32, value: &str) -> i16 {
+pub async fn write(client: &mut Client, producer: (i64, i16), sequence: i32, value: &str) -> i16 {
     let batch = batch_of(producer, sequence, value);
     let mut request = produce_request("t", 0, batch, -1);
     request.transactional_id = Some(Str::from(ID));
     produced(&client.call(12, &request).await).error_code
 }
 
-async fn end(client: &mut Client, producer: (i64, i16), committed: bool) -> (i16, (i64, i16)) {
+pub async fn end(client: &mut Client, producer: (i64, i16), committed: bool) -> (i16, (i64, i16)) {
     let request = EndTxnRequest {
         transactional_id: Str::from(ID),
         producer_id: producer.0,
@@ -82,7 +82,7 @@ async fn committed(client: &mut Client) -> fetch::PartitionData {
 }
 
 /// Waits for the last stable offset, since markers are written after the EndTxn response.
-async fn stable(client: &mut Client, offset: i64) -> fetch::PartitionData {
+pub async fn stable(client: &mut Client, offset: i64) -> fetch::PartitionData {
     for _ in 0..200 {
         let data = committed(client).await;
         if data.last_stable_offset == offset {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_env::{Network, OnClose, Socket};
-use headrace_sim_runtime::network::{ip, Host};
+use headrace_sim_runtime::network::ip;
 use headrace_sim_runtime::system::{pick, random, sleep_between};
 use headrace_wire::messages::{
     FindCoordinatorRequest, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader,
@@ -14,6 +14,7 @@ use headrace_wire::messages::{
 use headrace_wire::{api, ErrorCode, Message, Reader, Request, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
+use uuid::Uuid;
 
 use super::TopicPartition;
 use crate::machine::KAFKA_PORT;
@@ -108,7 +109,7 @@ impl Client {
         requests: &[Q],
         responses: &mut Vec<Q::Response>,
     ) -> Option<()> {
-        let host = ip(node as Host).to_string();
+        let host = ip(self.recorder.host(node)).to_string();
         let mut socket = match self.sockets.remove(&node) {
             Some(socket) => socket,
             None => {
@@ -163,6 +164,15 @@ impl Client {
             self.metadata = self.call(self.any_node(), 12, &request).await.unwrap_or_default();
         }
         &self.metadata
+    }
+
+    /// Returns a topic's ID, and the leader of its first partition or else any node.
+    pub(super) async fn locate(&mut self, name: &str) -> Option<(Uuid, i32)> {
+        let any_node = self.any_node();
+        let topics = &self.metadata().await.topics;
+        let topic = topics.iter().find(|topic| topic.name.as_deref() == Some(name))?;
+        let leader = topic.partitions.iter().find(|p| p.partition_index == 0)?.leader_id;
+        Some((topic.topic_id, if leader < 0 { any_node } else { leader }))
     }
 
     /// Returns a partition's leader, if it has one, and its replicas.

@@ -6,10 +6,12 @@ use headrace_history::{Action, Read};
 use headrace_sim_runtime::system::{between, one_in, pick, sleep_between};
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
-use headrace_wire::messages::FetchRequest;
+use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
+use headrace_wire::messages::{FetchRequest, ListOffsetsRequest};
 use headrace_wire::records::{batches, RecordIter};
+use headrace_wire::ErrorCode;
 
-use super::{Client, TopicPartition};
+use super::{Client, TopicPartition, RETENTION_BYTES, VALIDATED};
 
 /// Follows all partitions, and sometimes reads old records again.
 pub async fn run(mut client: Client, read_committed: bool) {
@@ -40,6 +42,7 @@ pub(super) async fn read(
     read_committed: bool,
 ) -> Option<i64> {
     let start = client.recorder.now();
+    let from = from.max(client.recorder.first_kept(&partition.to_string()));
     let mut read = Read {
         partition: partition.to_string(),
         read_committed,
@@ -67,20 +70,27 @@ pub async fn read_all_replicas(mut client: Client, skipped_topics: Vec<&str>) {
 
 async fn read_replicas(client: &mut Client, partition: TopicPartition) -> Option<()> {
     let (leader, replicas) = client.placement(partition).await;
+    let from = client.recorder.first_kept(&partition.to_string());
     let empty = Read {
         partition: partition.to_string(),
+        from,
+        to: from,
         read_committed: true,
         is_final: true,
         ..Read::default()
     };
     let end = fetch(client, leader?, partition, &mut empty.clone(), 1).await?.high_watermark;
     for node in replicas {
-        let (start, mut read) = (client.recorder.now(), empty.clone());
+        let (start, mut read, mut bytes) = (client.recorder.now(), empty.clone(), 0);
         while read.to < end {
             // An open transaction or a lagging replica makes the caller try again.
             let data = fetch(client, node, partition, &mut read, 1 << 20).await?;
             (data.last_stable_offset >= end).then_some(())?;
+            bytes += data.records.unwrap_or_default().into_bytes().len();
         }
+        // Retention also counts headers and Raft's own entries, which no fetch returns.
+        let is_trimmed = partition.topic == VALIDATED && from > 0;
+        assert!(!is_trimmed || bytes >= RETENTION_BYTES / 2, "retention kept {bytes} bytes");
         client.recorder.observe(
             &format!("{} of node {node}", client.name),
             start,
@@ -88,6 +98,28 @@ async fn read_replicas(client: &mut Client, partition: TopicPartition) -> Option
         );
     }
     Some(())
+}
+
+/// Returns the high watermark, according to the leader.
+pub(super) async fn high_watermark(client: &mut Client, partition: TopicPartition) -> Option<i64> {
+    let to = client.recorder.first_kept(&partition.to_string());
+    let (leader, mut read) = (client.leader(partition).await, Read { to, ..Read::default() });
+    Some(fetch(client, leader, partition, &mut read, 1).await?.high_watermark)
+}
+
+/// Records what retention has deleted. The audit checks that it has kept enough.
+async fn follow_retention(client: &mut Client, partition: TopicPartition) -> Option<()> {
+    let earliest = ListOffsetsPartition {
+        partition_index: partition.index,
+        timestamp: -2,
+        ..Default::default()
+    };
+    let topics = vec![ListOffsetsTopic { name: partition.name(), partitions: vec![earliest] }];
+    let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+    let leader = client.leader(partition).await;
+    let start = client.call(leader, 7, &request).await?.topics.pop()?.partitions.pop()?.offset;
+    let is_new = start > client.recorder.first_kept(&partition.to_string());
+    is_new.then(|| client.recorder.begin_deletion("retention", partition.to_string(), start))
 }
 
 /// Fetches from `read.to` and extends `read`.
@@ -119,6 +151,9 @@ async fn fetch(
     let data = client.call(node, 12, &request).await?.responses.pop()?.partitions.pop()?;
     if data.error_code != 0 {
         tracing::debug!(client.name, node, %partition, data.error_code, "fetch failed");
+        if partition.topic == VALIDATED && data.error_code == ErrorCode::OffsetOutOfRange.code() {
+            follow_retention(client, partition).await;
+        }
         client.backoff().await;
         return None;
     }

@@ -8,7 +8,10 @@ mod connection;
 pub mod consumer;
 mod consumer_group;
 mod offsets;
+pub mod probe;
 mod producer;
+mod share_group;
+mod topic_churn;
 mod transactional;
 
 use std::future::Future;
@@ -25,8 +28,9 @@ use headrace_sim_runtime::system::{between, sample};
 const EVENTS: &str = "events";
 /// Compacted.
 pub const TABLE: &str = "table";
-/// Validates schema IDs, so that some appends wait for the registry.
+/// Validates schema IDs, so that some appends wait for the registry. Retention may limit its size.
 const VALIDATED: &str = "validated";
+const RETENTION_BYTES: usize = 8 << 10;
 pub const TOPICS: [(&str, i32); 3] = [(EVENTS, 3), (TABLE, 1), (VALIDATED, 1)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -79,8 +83,12 @@ pub fn workload() -> Vec<(&'static str, Run)> {
     let sometimes: Vec<(_, Run)> = vec![
         ("rival-v1", |client| Box::pin(transactional::run_rival(client, "one", V1))),
         ("rival-v2", |client| Box::pin(transactional::run_rival(client, "two", V2))),
+        ("deleter", |client| Box::pin(admin::run_deletions(client))),
+        ("retention", |client| Box::pin(admin::run_retention(client))),
+        ("share", |client| Box::pin(share_group::run(client))),
+        ("topic-churn", |client| Box::pin(topic_churn::run(client))),
     ];
-    always.into_iter().chain(sample(sometimes, between(0, 2))).collect()
+    always.into_iter().chain(sample(sometimes, between(0, 6))).collect()
 }
 
 /// Returns the clients that have moved to the target of a link.

@@ -11,6 +11,7 @@ use headrace_wire::messages::produce::{
 use headrace_wire::messages::{InitProducerIdRequest, ProduceRequest};
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::ErrorCode;
+use uuid::Uuid;
 
 use super::connection::error_code;
 use super::{Client, TopicPartition, TABLE};
@@ -73,7 +74,10 @@ impl Batch {
             let tombstone = key.is_some() && one_in(3);
             // Each value begins with the magic byte and a schema ID, some of which are rare.
             let mut value = vec![0, 0, 0, 0, pick(&[1, between(2, 255) as u8])];
-            value.resize(pick(&[5, 20, 20, 600]), id as u8);
+            // A large batch exceeds the tail cache, the disk reserve or a whole segment.
+            let size =
+                if one_in(1_000) { between(20_000, 300_000) } else { pick(&[5, 20, 20, 600]) };
+            value.resize(size as usize, id as u8);
             builder.push(
                 START_MS + now_ms() as i64,
                 key.as_deref().map(str::as_bytes),
@@ -122,6 +126,23 @@ pub fn request<'a>(batches: impl IntoIterator<Item = &'a Batch>) -> ProduceReque
         topic_data: batches.into_iter().map(topic).collect(),
         ..Default::default()
     }
+}
+
+/// Writes one record outside of the history, and returns its offset if it is acknowledged.
+pub(super) async fn write(
+    client: &mut Client,
+    node: i32,
+    (topic_id, index): (Uuid, i32),
+    value: &[u8],
+) -> Option<i64> {
+    let mut builder = BatchBuilder::new();
+    builder.push(START_MS + now_ms() as i64, None, Some(value), &[]);
+    let records = Some(builder.build().expect("not empty").into());
+    let partition_data = vec![PartitionProduceData { index, records }];
+    let topic_data = vec![TopicProduceData { topic_id, partition_data, ..Default::default() }];
+    let response = client.call(node, 13, &ProduceRequest { topic_data, ..request([]) }).await?;
+    let response = &response.responses[0].partition_responses[0];
+    (response.error_code == 0).then_some(response.base_offset)
 }
 
 /// Returns a leader and all the partitions that it leads.

@@ -206,9 +206,15 @@ impl Coordinator {
     }
 
     /// Finishes loading. Resends the markers of prepared transactions; open ones keep their
-    /// deadlines.
+    /// deadlines, but get at most one timeout from now.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
         assert!(self.writes.is_empty(), "loading must precede all writes");
+        // Times in the future come from a clock that was ahead.
+        self.next_expiry_ms =
+            self.next_expiry_ms.min(now_ms.saturating_add(time::EXPIRY_INTERVAL_MS));
+        for txn in self.transactions.values_mut() {
+            txn.metadata.start_ms = txn.metadata.start_ms.min(now_ms);
+        }
         for id in self.ids_where(|txn| txn.metadata.state.is_prepared()) {
             self.write_markers(now_ms, &id);
         }

@@ -1,7 +1,7 @@
 //! Each request in each state, for both transaction versions.
 
 use crate::harness::{add, end, partitions, rejected, Harness, ID};
-use headrace_txn::{Producer, Request, Response, State, WriteError};
+use headrace_txn::{Config, Coordinator, Producer, Request, Response, State, WriteError};
 use headrace_wire::ErrorCode;
 
 const V1: bool = false;
@@ -144,6 +144,28 @@ fn marker_wait_times_out() {
     assert_eq!(harness.coordinator.next_tick_ms(), 2 * due_ms, "the timeout restarts");
     harness.fail_over();
     assert_eq!(harness.responses.remove(&retry), Some(rejected(ErrorCode::NotCoordinator)));
+}
+
+#[test]
+fn transaction_that_starts_in_the_future_gets_one_timeout_after_a_failover() {
+    let mut harness = Harness::new();
+    harness.now_ms = 1_800_000;
+    let producer = harness.init_producer();
+    assert_eq!(harness.add(producer, &[0], V2), Response::Added);
+    harness.now_ms = 0;
+    harness.fail_over();
+    for (now_ms, state) in [(999, State::Ongoing), (1_000, State::PrepareAbort)] {
+        harness.tick(now_ms);
+        harness.flush();
+        assert_eq!(harness.coordinator.state(ID), Some(state));
+    }
+}
+
+#[test]
+fn expiry_is_not_postponed_by_the_clock_at_which_the_replay_began() {
+    let mut coordinator = Coordinator::new(Config::default(), 30 * 86_400_000);
+    coordinator.loaded(0);
+    assert_eq!(coordinator.next_tick_ms(), Coordinator::new(Config::default(), 0).next_tick_ms());
 }
 
 #[test]

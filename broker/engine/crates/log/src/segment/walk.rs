@@ -8,8 +8,8 @@ use bytes::{Buf, Bytes};
 use headrace_env::DiskFile;
 use headrace_wire::batch::{BatchError, BatchHeader, HEADER_BYTES};
 
+use super::TermStart;
 use crate::pack::{self, StoredBatches};
-use crate::segment::TermStart;
 use crate::StoreError;
 
 pub(crate) struct LocatedBatch {
@@ -204,8 +204,10 @@ impl Walker {
     fn fill(&mut self, need: usize, max_bytes: usize) -> Result<(), StoreError> {
         let remaining = usize::try_from(self.end - self.position).unwrap_or(usize::MAX);
         let len = self.chunk_bytes.min(max_bytes).max(need).min(remaining);
+        // A bad sector further on must not make this batch unreadable.
         let read = self.file.read_vec_at(len, self.position);
-        self.chunk = Bytes::from(read.map_err(StoreError::io("read", &self.path))?);
+        let read = read.or_else(|_| self.file.read_vec_at(need, self.position));
+        self.chunk = Bytes::from(read.map_err(StoreError::read(&self.path, self.position))?);
         Ok(())
     }
 }

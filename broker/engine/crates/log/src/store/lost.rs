@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use headrace_env::{Disk, OpenMode};
 
-use crate::store::Task;
+use super::Task;
 use crate::{HardState, LogId, LogStart, Store, StoreError};
 
 /// Creates the marker durably.
@@ -52,8 +52,10 @@ impl Store {
     /// Starts removing the quarantined files and the markers of a log that is complete again.
     /// [`Store::files_done`] reports the log once that is durable.
     pub fn begin_mark_recovered(&mut self, id: LogId) -> Result<(), StoreError> {
-        self.begin_clear_damage(id)?;
-        self.files.push(id, self.done_round, Task::UnmarkLost(self.lost_marker(id)));
+        // A staged term must be durable first, because the markers are what prevents a second vote.
+        let round = self.next_round - u64::from(self.staged.is_empty());
+        self.begin_clear_damage(id, round)?;
+        self.files.push(id, round, Task::UnmarkLost(self.lost_marker(id)));
         Ok(())
     }
 
@@ -63,16 +65,16 @@ impl Store {
         if !self.is_marked_lost(id) {
             self.begin_mark_lost(id);
         }
-        self.begin_clear_damage(id)?;
+        self.begin_clear_damage(id, self.done_round)?;
         let hard = HardState { commit: 0, ..self.hard_state(id) };
         self.begin_reset(id, LogStart::default(), hard)
     }
 
-    fn begin_clear_damage(&mut self, id: LogId) -> Result<(), StoreError> {
+    fn begin_clear_damage(&mut self, id: LogId, round: u64) -> Result<(), StoreError> {
         self.check_usable()?;
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         if log.damage.take().is_some() {
-            self.files.push(id, self.done_round, Task::ClearDamage(log.dir.clone()));
+            self.files.push(id, round, Task::ClearDamage(log.dir.clone()));
         }
         Ok(())
     }

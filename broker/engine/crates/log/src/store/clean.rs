@@ -5,7 +5,6 @@
 //! syncs the previous step's replacement, so a pass ends with a step that only syncs.
 
 use std::collections::{HashMap, VecDeque};
-use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
@@ -15,7 +14,8 @@ use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::{retain, Record, RecordIter};
 
 use crate::log::Renamed;
-use crate::segment::{Segment, REWRITE_SUFFIX};
+use crate::segment::{Purpose, Replacement, Rewrite, Segment, HEADER_BYTES};
+use crate::space::SpaceBudget;
 use crate::types::{Cleanable, Compaction, LogMeta};
 use crate::{LogId, Store, StoreError};
 
@@ -24,6 +24,8 @@ const OFFSET_MAP_BYTES: usize = 32 << 20;
 /// Per-key overhead in the offset map.
 const KEY_OVERHEAD_BYTES: usize = 96;
 const CHUNK_BYTES: usize = 1 << 20;
+/// How long a log waits after a failed pass, so that the other logs get their turn.
+const RETRY_MS: i64 = 60_000;
 
 /// Segments, oldest first, with their generation at the start of the pass.
 type SegmentQueue = VecDeque<(Arc<Segment>, u64)>;
@@ -32,6 +34,7 @@ type SegmentQueue = VecDeque<(Arc<Segment>, u64)>;
 pub struct CleanJob {
     pub(crate) log_id: LogId,
     disk: Arc<dyn Disk>,
+    space: Arc<SpaceBudget>,
     config: Compaction,
     cleanable: Cleanable,
     now_ms: i64,
@@ -44,7 +47,7 @@ pub struct CleanJob {
     /// The previous step's replacement.
     renamed: Option<Renamed>,
     poisoned: Arc<AtomicBool>,
-    result: Option<Result<Option<Segment>, StoreError>>,
+    result: Option<Result<Option<Replacement>, StoreError>>,
 }
 
 impl std::fmt::Debug for CleanJob {
@@ -60,7 +63,7 @@ impl CleanJob {
         self.result = Some(self.step());
     }
 
-    fn step(&mut self) -> Result<Option<Segment>, StoreError> {
+    fn step(&mut self) -> Result<Option<Replacement>, StoreError> {
         let poisoned = self.poisoned.clone();
         let poison = |_: &StoreError| poisoned.store(true, Ordering::Release);
         if let Some(renamed) = self.renamed.take() {
@@ -134,10 +137,38 @@ impl CleanJob {
         &self,
         segment: &Arc<Segment>,
         latest: &HashMap<Bytes, i64>,
-    ) -> Result<Option<Segment>, StoreError> {
-        let cleaned_ms = segment.header.cleaned_ms;
+    ) -> Result<Option<Replacement>, StoreError> {
+        let reserve = |bytes| self.space.reserve(&*self.disk, &segment.path, bytes);
+        let reservation = match reserve(segment.len()) {
+            // A disk that is nearly full needs compaction most, and the result may be much smaller.
+            Err(StoreError::NoSpace { .. }) => {
+                let mut bytes = HEADER_BYTES;
+                self.clean_batches(segment, latest, |batch| {
+                    bytes += batch.len() as u64;
+                    Ok(())
+                })?;
+                reserve(bytes)?
+            }
+            reserved => reserved?,
+        };
         let covered = segment.with(|body| body.next_offset) <= self.upto_offset;
-        let first_time = covered && cleaned_ms == 0;
+        let first_time = covered && segment.header.cleaned_ms == 0;
+        let now_ms = u64::try_from(self.now_ms).unwrap_or(0).max(1);
+        let cleaned_ms = if first_time { now_ms } else { segment.header.cleaned_ms };
+        let purpose = Purpose::Compaction;
+        let mut out = Rewrite::start(&self.disk, segment, purpose, cleaned_ms, reservation)?;
+        let changed = self.clean_batches(segment, latest, |batch| out.put(batch))?;
+        (changed || first_time).then(|| out.finish(segment)).transpose()
+    }
+
+    /// Passes each batch to `put` without its obsolete records. Returns whether there were any.
+    fn clean_batches(
+        &self,
+        segment: &Segment,
+        latest: &HashMap<Bytes, i64>,
+        mut put: impl FnMut(Bytes) -> Result<(), StoreError>,
+    ) -> Result<bool, StoreError> {
+        let cleaned_ms = segment.header.cleaned_ms;
         let retention_ms = self.config.delete_retention_ms;
         let cleaned_at_ms = i64::try_from(cleaned_ms).unwrap_or(i64::MAX);
         let tombstones_expired =
@@ -149,12 +180,10 @@ impl CleanJob {
             // Records without a key are dropped, as in Apache Kafka.
             let Some(key) = &record.key else { return false };
             let newest = latest.get(key).is_none_or(|&offset| offset <= record.offset);
-            let expired = tombstones_expired && record.offset < self.cleanable.replicated_offset;
+            let expired = tombstones_expired && record.offset < self.cleanable.tombstones_from;
             newest && !(record.value.is_none() && expired)
         };
-        let now_ms = u64::try_from(self.now_ms).unwrap_or(0).max(1);
-        let mut out = segment.rewrite(&*self.disk, if first_time { now_ms } else { cleaned_ms })?;
-        let mut changed = first_time;
+        let mut changed = false;
         let (_, mut walker) = segment.walk(|_| false, CHUNK_BYTES);
         while let Some(entry) = walker.next()? {
             let cleaned = match entry.header.is_control() {
@@ -167,12 +196,9 @@ impl CleanJob {
                 }
             };
             changed |= cleaned.is_some();
-            out.put(cleaned.unwrap_or(entry.batch))?;
+            put(cleaned.unwrap_or(entry.batch))?;
         }
-        match changed {
-            true => out.finish()?.with_mtime_of(segment).map(Some),
-            false => out.abandon(&*self.disk).map(|()| None),
-        }
+        Ok(changed)
     }
 }
 
@@ -196,7 +222,9 @@ impl Store {
                 continue;
             }
             let Some(config) = self.logs[&id].config.compaction else { continue };
-            if self.logs[&id].truncating_to.is_some() {
+            let is_recent = |then_ms: i64| (0..RETRY_MS).contains(&now_ms.saturating_sub(then_ms));
+            let has_failed = self.logs[&id].clean_failed_ms.is_some_and(is_recent);
+            if has_failed || self.logs[&id].truncating_to.is_some() {
                 continue;
             }
             let Some(cleanable) = bounds(id) else { continue };
@@ -209,6 +237,7 @@ impl Store {
                 let job = CleanJob {
                     log_id: id,
                     disk: self.disk.clone(),
+                    space: self.space.clone(),
                     config,
                     cleanable,
                     now_ms,
@@ -292,6 +321,7 @@ impl Store {
                 }
             }
             Err(error) => {
+                log.clean_failed_ms = Some(job.now_ms);
                 let LogMeta { topic_id, partition } = log.meta;
                 tracing::warn!(%topic_id, partition, %error, "compaction pass failed; will retry");
                 return Ok(None);
@@ -299,22 +329,12 @@ impl Store {
         }
         if job.pending.is_empty() {
             let log = self.logs.get_mut(&job.log_id).expect("looked up above");
-            log.cleaned_before = job.upto_offset;
+            // A repair during the pass may have restored old records.
+            if log.cleaned_before == job.from_offset {
+                log.set_compacted(job.upto_offset);
+            }
         }
         self.cleaning = !job.pending.is_empty() || job.renamed.is_some();
         Ok(self.cleaning.then_some(job))
     }
-}
-
-/// Removes temporary files left by an interrupted pass.
-pub(crate) fn remove_leftovers(
-    disk: &dyn Disk,
-    dir: &Path,
-    names: &[String],
-) -> Result<(), StoreError> {
-    for name in names.iter().filter(|name| name.ends_with(REWRITE_SUFFIX)) {
-        let path = dir.join(name);
-        disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
-    }
-    Ok(())
 }

@@ -15,10 +15,10 @@ use std::sync::Arc;
 
 use headrace_env::Disk;
 
+use super::lost;
+use super::{QueuedTask, Reset, Task, Truncation};
 use crate::frame::Change;
-use crate::log::{remove_log_files, truncate_segments, TruncationMarker};
-use crate::store::{QueuedTask, Reset, Task, Truncation};
-use crate::{damage, lost};
+use crate::log::{damage, remove_log_files, truncate_segments, TruncationMarker};
 use crate::{HardState, LogEnd, LogEntry, LogId, LogStart, Store, StoreError};
 
 /// Tasks per job. Small, so that the first logs resume before the last are truncated.

@@ -3,6 +3,15 @@
 //! After [`Store::open`], each journal round calls [`Store::stage`], [`Store::take_round`],
 //! [`Round::write_and_sync`] (on the journal thread) and [`Store::round_done`].
 
+mod checkpoint;
+mod clean;
+mod damage;
+mod files;
+mod lost;
+mod maintain;
+mod repair;
+mod salvage;
+
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,15 +21,20 @@ use bytes::Bytes;
 use headrace_env::{Disk, Env};
 use headrace_wire::batch::BatchHeader;
 
-use crate::checkpoint::CheckpointJob;
 use crate::frame::{Change, Summary};
 use crate::journal::{JournalFile, Prerequisites, Round};
 use crate::log::{log_dir, Log, Renamed, TruncationMarker};
-use crate::repair::Scrub;
 use crate::segment::Segment;
+use crate::space::SpaceBudget;
 use crate::sync_cost::SyncCost;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
 use crate::{recovery, LogId, RecoveryReport, StoreError};
+pub use checkpoint::CheckpointJob;
+pub use clean::CleanJob;
+pub use files::{FileJob, Resumable};
+use repair::Scrub;
+pub use repair::{Gap, RepairJob, RepairStatus, Unreadable};
+pub use salvage::InspectJob;
 
 /// Maximum number of full journal files awaiting a checkpoint. Beyond it, the shard blocks on the
 /// checkpoint, which applies backpressure.
@@ -111,6 +125,7 @@ pub struct Store {
     /// Whether a compaction pass is running.
     pub(crate) cleaning: bool,
     pub(crate) scrub: Scrub,
+    pub(crate) space: Arc<SpaceBudget>,
     pub(crate) poisoned: Arc<AtomicBool>,
     /// Log ID, index and size of every cached batch, oldest first.
     tail: VecDeque<(LogId, u64, usize)>,
@@ -183,6 +198,7 @@ impl Store {
             checkpoint_in_flight: false,
             cleaning: false,
             scrub: Scrub::default(),
+            space: Arc::default(),
             poisoned: Arc::new(AtomicBool::new(false)),
             tail: VecDeque::new(),
             tail_bytes: 0,
@@ -196,6 +212,11 @@ impl Store {
             store.disk.sync_dir(&journal).map_err(StoreError::io("sync", &journal))?;
         }
         Ok((store, recovered.report))
+    }
+
+    /// Makes compaction and repair share their disk space with the volume's other stores.
+    pub fn set_space_budget(&mut self, space: Arc<SpaceBudget>) {
+        self.space = space;
     }
 
     /// Returns the log IDs in ascending order.
@@ -468,8 +489,9 @@ impl Store {
             }
         }
         // Recovery learns of a truncation only from the appends that caused it.
-        let only_appended = |id: &LogId| self.logs[id].barrier_round < self.next_round;
-        runs.retain(|id, bytes| *bytes >= min_bytes && only_appended(id));
+        let may_bypass =
+            |log: &Log| log.config.may_bypass_journal && log.barrier_round < self.next_round;
+        runs.retain(|id, bytes| *bytes >= min_bytes && may_bypass(&self.logs[id]));
         staged
             .retain(|(id, change)| !matches!(change, Change::Append(_)) || !runs.contains_key(id));
         for (id, bytes) in runs {

@@ -3,64 +3,28 @@
 //! Preconditions are asserted before the state's write lock is taken, so that a panic does not
 //! poison it.
 
+pub(crate) mod damage;
+mod metadata;
+
 use std::io::ErrorKind;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, RwLock, Weak};
 
-use bytes::{BufMut, Bytes, BytesMut};
-use headrace_env::{Disk, OpenMode};
+use bytes::{Bytes, BytesMut};
+use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
 use crate::reader::{LogReader, LogState, TailBatch};
-use crate::segment::{Header, Segment, SegmentState, TermStart};
+use crate::segment::{remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart};
 use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
-use crate::{clean, codec, damage};
-use crate::{LogId, StoreError};
+use crate::{codec, LogId, StoreError};
+pub(crate) use metadata::{MetadataFile, TruncationMarker};
 
 /// Holds the log start and application state after a checkpoint.
 const START_FILE: &str = "start";
 /// A second copy, written when there is application state, which cannot be rebuilt.
 const START_COPY_FILE: &str = "start-copy";
-/// Holds the latest [`TruncationMarker`].
-const TRUNCATION_FILE: &str = "cut";
-
-/// Records that a conflict truncates the log at `index` in journal round `round`. It is synced
-/// before the truncation, so that recovery does not mistake the missing, uncommitted entries for
-/// damage if a crash loses the round.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct TruncationMarker {
-    pub(crate) index: u64,
-    pub(crate) round: u64,
-}
-
-impl TruncationMarker {
-    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<TruncationMarker> {
-        let mut data = MetadataFile::read(disk, &dir.join(TRUNCATION_FILE))?;
-        Some(TruncationMarker {
-            index: codec::u64(&mut data).ok()?,
-            round: codec::u64(&mut data).ok()?,
-        })
-    }
-
-    /// Writes the marker durably.
-    pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
-        let mut out = BytesMut::new();
-        out.put_u64(self.index);
-        out.put_u64(self.round);
-        MetadataFile::new(dir, TRUNCATION_FILE, codec::with_checksum(out)).write(disk)?;
-        disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
-    }
-
-    /// Removes the marker if it exists. The caller syncs the directory.
-    pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
-        let path = dir.join(TRUNCATION_FILE);
-        match disk.exists(&path) {
-            true => disk.remove_file(&path).map_err(StoreError::io("remove", &path)),
-            false => Ok(()),
-        }
-    }
-}
 
 /// A segmented log. Dereferences to [`LogReader`] for reads; writes go through the store.
 pub struct Log {
@@ -75,6 +39,8 @@ pub struct Log {
     pub(crate) start_dirty: bool,
     /// Compaction has mapped all keys below this offset. Segment headers may cover more.
     pub(crate) cleaned_before: i64,
+    /// When the last compaction pass failed, if it did.
+    pub(crate) clean_failed_ms: Option<i64>,
     truncation: Option<TruncationMarker>,
     /// The end that baselines record while another thread truncates or resets the log. Until it has
     /// finished, nothing may change the list of segments.
@@ -86,8 +52,8 @@ pub struct Log {
     durably_named: Weak<Segment>,
     /// The previous log end, while the log is damaged.
     pub(crate) damage: Option<LogEnd>,
-    /// Offset ranges that are permanently lost.
-    pub(crate) missing: Vec<(i64, i64)>,
+    /// Offset ranges that are permanently lost. `None` if the log was never salvaged or filled.
+    pub(crate) missing: Option<Vec<(i64, i64)>>,
 }
 
 impl std::fmt::Debug for Log {
@@ -131,6 +97,7 @@ impl Log {
             terms: Vec::new(),
             last_index: 0,
             end_offset: 0,
+            compacted_offset: 0,
             tail: Default::default(),
             evicted: Default::default(),
         };
@@ -150,39 +117,41 @@ impl Log {
             dirty: true,
             start_dirty: false,
             cleaned_before: 0,
+            clean_failed_ms: None,
             truncation: None,
             truncating_to: None,
             barrier_round: 0,
             durably_named: Weak::new(),
             damage: None,
-            missing: Vec::new(),
+            missing: None,
         };
-        log.read_damage(disk);
+        log.read_damage(disk)?;
         Ok(log)
     }
 
     /// Loads the start file and all contiguous segments, and removes segments entirely before the
-    /// start. `choose_start` receives the stored start and returns the one to use.
+    /// start. `choose_start` receives the stored start, unless that is before `min_start_index`,
+    /// and returns the one to use.
     pub(crate) fn open(
         disk: &dyn Disk,
         log_id: LogId,
         dir: PathBuf,
         meta: LogMeta,
-        config: LogConfig,
+        min_start_index: u64,
         choose_start: impl FnOnce(Option<LogStart>) -> LogStart,
     ) -> Result<(Log, OpenedLog), StoreError> {
-        let mut log = Log::create(disk, log_id, dir, meta, config)?;
+        let mut log = Log::create(disk, log_id, dir, meta, LogConfig::default())?;
         let mut opened = OpenedLog {
             truncation: TruncationMarker::read(disk, &log.dir),
             ..OpenedLog::default()
         };
-        let stored = log.read_start(disk);
+        let stored = log.read_start(disk, min_start_index)?;
         let start = choose_start(stored.clone());
         let start_index = start.index;
         let start_dirty = start != stored.unwrap_or_default();
         log.set_empty(start.clone());
         let names = disk.list(&log.dir).map_err(StoreError::io("list", &log.dir))?;
-        clean::remove_leftovers(disk, &log.dir, &names)?;
+        remove_leftovers(disk, &log.dir, &names)?;
         let names: Vec<&String> = names.iter().filter(|name| name.ends_with(".log")).collect();
         let base = |name: &str| name.get(21..41).and_then(|digits| digits.parse::<u64>().ok());
         let before_start = names
@@ -267,8 +236,9 @@ impl Log {
     /// Reads the topic-partition from the segment headers in `dir`.
     pub(crate) fn stored_meta(disk: &dyn Disk, dir: &Path) -> Result<Option<LogMeta>, StoreError> {
         let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-        let mut segments = names.iter().filter(|name| name.ends_with(".log"));
-        Ok(segments.find_map(|name| Segment::stored_meta(disk, &dir.join(name))))
+        let segments = names.iter().filter(|name| name.ends_with(".log"));
+        let mut headers = segments.map(|name| Segment::stored_header(disk, &dir.join(name)));
+        Ok(headers.find_map(Result::transpose).transpose()?.map(|header| header.meta))
     }
 
     fn push_segment(&mut self, segment: Segment) {
@@ -284,7 +254,20 @@ impl Log {
             state.last_index = next_index - 1;
             state.end_offset = next_offset;
         }
+        let follows_compacted = state
+            .segments
+            .last()
+            .is_none_or(|last| last.with(|body| body.next_offset) == state.compacted_offset);
+        if follows_compacted && segment.header.cleaned_ms > 0 {
+            state.compacted_offset = next_offset;
+        }
         state.segments.push(Arc::new(segment));
+    }
+
+    /// Records that compaction has mapped all keys below `offset`, and removed their older records.
+    pub(crate) fn set_compacted(&mut self, offset: i64) {
+        self.cleaned_before = offset;
+        self.write().compacted_offset = offset;
     }
 
     fn write(&mut self) -> std::sync::RwLockWriteGuard<'_, LogState> {
@@ -292,6 +275,7 @@ impl Log {
     }
 
     fn set_empty(&mut self, start: LogStart) {
+        self.set_compacted(0);
         let mut state = self.write();
         state.last_index = start.index;
         state.end_offset = start.offset;
@@ -465,7 +449,9 @@ impl Log {
         }
         let (next_index, next_offset) = last.with(|body| (body.next_index, body.next_offset));
         self.dirty = true;
+        self.cleaned_before = self.cleaned_before.min(next_offset);
         let mut state = self.write();
+        state.compacted_offset = state.compacted_offset.min(next_offset);
         state.segments = segments;
         state.terms.retain(|term| term.index < index);
         state.last_index = next_index - 1;
@@ -483,8 +469,14 @@ impl Log {
         self.set_empty(start);
         self.dirty = true;
         self.start_dirty = true;
-        self.cleaned_before = 0;
         self.truncation = None;
+    }
+
+    /// Returns a segment's position, unless it was truncated or removed since `generation`.
+    pub(crate) fn position_of(&self, old: &Arc<Segment>, generation: u64) -> Option<usize> {
+        let position =
+            self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
+        position.filter(|_| old.generation() == generation && self.truncating_to.is_none())
     }
 
     /// Replaces a closed segment with its rewritten version. Returns `None` if the segment
@@ -495,20 +487,11 @@ impl Log {
         disk: &dyn Disk,
         old: &Arc<Segment>,
         generation: u64,
-        new: Segment,
+        new: Replacement,
     ) -> Result<Option<Renamed>, StoreError> {
-        let position =
-            self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
-        let is_current = old.generation() == generation && self.truncating_to.is_none();
-        let position = position.filter(|_| is_current);
-        let Some(position) = position else {
-            // A reset has already removed the file.
-            let _ = disk.remove_file(&Segment::rewrite_path(&new.path));
-            return Ok(None);
-        };
+        let Some(position) = self.position_of(old, generation) else { return Ok(None) };
         old.remove_index(disk)?;
-        let renamed = disk.rename(&Segment::rewrite_path(&new.path), &new.path);
-        renamed.map_err(StoreError::io("rename", &new.path))?;
+        let new = new.install()?;
         let (body, generation, next_index) = (new.body(), new.generation(), new.next_index());
         let segment = Arc::new(new);
         self.dirty = true;
@@ -609,13 +592,25 @@ impl Log {
         self.write().tail.clear();
     }
 
-    fn read_start(&self, disk: &dyn Disk) -> Option<LogStart> {
-        let read = |name| codec::start(&mut self.read_file(disk, name)?).ok();
-        read(START_FILE).or_else(|| read(START_COPY_FILE))
+    /// Returns the start in the start file, or in its copy if that is invalid or before `index`.
+    fn read_start(&self, disk: &dyn Disk, index: u64) -> Result<Option<LogStart>, StoreError> {
+        let read = |name| {
+            let data = self.read_file(disk, name)?;
+            let start = data.and_then(|mut data| codec::start(&mut data).ok());
+            Ok(start.filter(|start| start.index >= index))
+        };
+        match read(START_FILE) {
+            Ok(Some(start)) => Ok(Some(start)),
+            first => read(START_COPY_FILE)?.map_or(first, |copy| Ok(Some(copy))),
+        }
     }
 
     /// Reads a metadata file. Returns `None` if it is missing or corrupt.
-    pub(crate) fn read_file(&self, disk: &dyn Disk, name: &str) -> Option<Bytes> {
+    pub(crate) fn read_file(
+        &self,
+        disk: &dyn Disk,
+        name: &str,
+    ) -> Result<Option<Bytes>, StoreError> {
         MetadataFile::read(disk, &self.dir.join(name))
     }
 
@@ -697,44 +692,6 @@ impl Renamed {
             Err(error) => Err(StoreError::io("sync", dir)(error)),
             Ok(()) => self.segment.write_index(disk, &self.body, self.generation),
         }
-    }
-}
-
-/// A small metadata file that is written atomically.
-pub(crate) struct MetadataFile {
-    dir: PathBuf,
-    name: &'static str,
-    content: Bytes,
-}
-
-impl MetadataFile {
-    pub(crate) fn new(dir: &Path, name: &'static str, content: Bytes) -> MetadataFile {
-        MetadataFile { dir: dir.to_path_buf(), name, content }
-    }
-
-    fn read(disk: &dyn Disk, path: &Path) -> Option<Bytes> {
-        let file = disk.open(path, OpenMode::Read).ok()?;
-        let mut data = vec![0; usize::try_from(file.len().ok()?).ok()?];
-        file.read_exact_at(&mut data, 0).ok()?;
-        codec::verify_checksum(Bytes::from(data)).ok()
-    }
-
-    pub(crate) fn dir(&self) -> &Path {
-        &self.dir
-    }
-
-    /// Writes, syncs and renames the file. The caller syncs the directory.
-    pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let path = self.dir.join(self.name);
-        let temporary = path.with_extension("tmp");
-        let write = || {
-            let file = disk.open(&temporary, OpenMode::Create)?;
-            file.set_len(0)?;
-            file.write_all_at(&self.content, 0)?;
-            file.sync_data()?;
-            disk.rename(&temporary, &path)
-        };
-        write().map_err(StoreError::io("write", &path))
     }
 }
 

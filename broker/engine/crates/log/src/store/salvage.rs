@@ -1,26 +1,27 @@
 //! Salvages a damaged log that no other replica can repair. [`Store::salvage`] appends all readable
 //! quarantined entries to the valid prefix; [`Store::inspect`] previews the result.
 
-use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
-use crate::damage::{
-    encode_ranges, parse_quarantine_name, LenientReader, CHUNK_BYTES, DAMAGE_FILE, MISSING_FILE,
-    UNKNOWN_TERM,
-};
+use crate::filler::{self, Markers};
 use crate::frame::Change;
+use crate::log::damage::{self, DAMAGE_FILE};
 use crate::log::Log;
-use crate::types::{HardState, LogEnd, LogEntry, SalvagePreview};
+use crate::types::{HardState, LogEnd, LogEntry, SalvagePreview, UNKNOWN_TERM};
 use crate::{LogId, LogReader, Store, StoreError};
+
+/// Size of each write.
+const CHUNK_BYTES: usize = 1 << 20;
 
 /// Appends recovered entries and fills the gaps between them with empty batches.
 struct Salvager<'a> {
     /// A new term for all salvaged entries, so that they never match another replica's entries.
     term: u64,
+    markers: &'a Markers,
     write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
     entries: Vec<LogEntry>,
     bytes: usize,
@@ -33,10 +34,11 @@ impl<'a> Salvager<'a> {
     fn new(
         from: LogEnd,
         term: u64,
+        markers: &'a Markers,
         write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
     ) -> Salvager<'a> {
         let (entries, missing) = (Vec::new(), Vec::new());
-        Salvager { term, write, entries, bytes: 0, end: from, missing, newest_ms: -1 }
+        Salvager { term, markers, write, entries, bytes: 0, end: from, missing, newest_ms: -1 }
     }
 
     /// Restores the quarantined entries in `dir` and pads the log to `end`. Returns the files that
@@ -47,21 +49,14 @@ impl<'a> Salvager<'a> {
         dir: &Path,
         end: LogEnd,
     ) -> Result<Vec<PathBuf>, StoreError> {
-        let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-        let mut quarantined: Vec<_> = names
-            .into_iter()
-            .filter_map(|name| Some((parse_quarantine_name(&name)?, name)))
-            .collect();
-        // If two files start at the same entry, the newer one wins.
-        quarantined.sort_by_key(|((offset, index, generation), _)| {
-            (*offset, *index, Reverse(*generation))
-        });
         let mut obsolete = Vec::new();
-        for ((offset, index, _), name) in quarantined {
-            let mut reader = LenientReader::open(disk, dir.join(name), (offset, index))?;
+        for reader in damage::quarantined(disk, dir)? {
+            let mut reader = reader?;
             while let Some((index, header, batch)) = reader.next() {
+                reader.check_io()?;
                 self.put(index, &header, &batch)?;
             }
+            reader.check_io()?;
             if reader.intact {
                 obsolete.push(reader.path);
             }
@@ -86,16 +81,9 @@ impl<'a> Salvager<'a> {
         if offset > self.end.offset {
             self.missing.push((self.end.offset, offset));
         }
-        while self.end.offset < offset {
-            let from = self.end.offset;
-            let offsets = i32::try_from(offset - from).unwrap_or(i32::MAX);
-            self.push(batch::emptied(from, 0, offsets), from + i64::from(offsets))?;
-        }
-        while self.end.index + 1 < index {
-            let from = self.end.offset;
-            self.push(batch::raft_only(from, 0, -1, batch::NO_CHANGE), from)?;
-        }
-        Ok(())
+        let (indexes, offsets) = (self.end.index + 1..index, self.end.offset..offset);
+        let mut fillers = filler::batches(indexes, offsets, self.markers).into_iter();
+        fillers.try_for_each(|(batch, next_offset)| self.push(batch, next_offset))
     }
 
     fn push(&mut self, mut bytes: Vec<u8>, next_offset: i64) -> Result<(), StoreError> {
@@ -147,7 +135,8 @@ impl InspectJob {
         };
         if let Some(damage) = self.damage {
             let mut discard = |_: &[LogEntry]| Ok(());
-            let mut salvager = Salvager::new(end, end.term, &mut discard);
+            let markers = Markers::new();
+            let mut salvager = Salvager::new(end, end.term, &markers, &mut discard);
             salvager.build(&*self.disk, &self.dir, damage)?;
             remaining.end_offset = salvager.end.offset;
             remaining.end_index = salvager.end.index;
@@ -173,15 +162,36 @@ impl Store {
     }
 
     /// Restores all readable quarantined entries, blocking until they are durable. The offsets of
-    /// lost records are never reused; see [`Store::missing`].
-    pub fn salvage(&mut self, id: LogId) -> Result<(), StoreError> {
+    /// lost records are never reused; see [`Store::missing`]. Those below `deleted_before` are not
+    /// recorded as lost.
+    pub fn salvage(
+        &mut self,
+        id: LogId,
+        markers: &Markers,
+        deleted_before: i64,
+    ) -> Result<(), StoreError> {
         self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         let Some(end) = log.damage else { return Ok(()) };
         let last_term = if end.term == UNKNOWN_TERM { log.last_term() } else { end.term };
         let term = log.hard.term.max(last_term) + 1;
-        let salvaged = log.salvage(&*disk, end, term);
+        // A dry run meets read errors and a lack of space before anything has changed.
+        let mut bytes = 0;
+        let mut count = |entries: &[LogEntry]| {
+            bytes += entries.iter().map(|entry| entry.batch.len() as u64).sum::<u64>();
+            Ok(())
+        };
+        let mut dry_run = Salvager::new(log.end(), term, markers, &mut count);
+        dry_run.build(&*disk, &log.dir, end)?;
+        let missing = dry_run.missing.into_iter().filter(|&(_, upto)| upto > deleted_before);
+        let missing: Vec<_> =
+            missing.map(|(from, upto)| (from.max(deleted_before), upto)).collect();
+        let _reservation = self.space.reserve(&*disk, &log.dir, bytes)?;
+        // The losses are recorded first, because a second attempt would not find the filled gaps.
+        let salvaged = (log.record_missing(&*disk, missing))
+            .and_then(|()| disk.sync_dir(&log.dir).map_err(StoreError::io("sync", &log.dir)))
+            .and_then(|()| log.salvage(&*disk, end, term, markers));
         self.poison_on_io_error(salvaged)?;
         let log = self.logs.get_mut(&id).expect("looked up above");
         log.hard = HardState { term, vote: 0, ..log.hard };
@@ -192,7 +202,13 @@ impl Store {
 }
 
 impl Log {
-    fn salvage(&mut self, disk: &dyn Disk, end: LogEnd, term: u64) -> Result<(), StoreError> {
+    fn salvage(
+        &mut self,
+        disk: &dyn Disk,
+        end: LogEnd,
+        term: u64,
+        markers: &Markers,
+    ) -> Result<(), StoreError> {
         let (dir, from) = (self.dir.clone(), self.end());
         let mut write = |entries: &[LogEntry]| {
             let headers = self.check(entries)?;
@@ -201,23 +217,20 @@ impl Log {
             self.clear_cache();
             Ok(())
         };
-        let mut salvager = Salvager::new(from, term, &mut write);
-        let mut obsolete = salvager.build(disk, &dir, end)?;
-        let missing = salvager.missing;
+        let mut obsolete = Salvager::new(from, term, markers, &mut write).build(disk, &dir, end)?;
         for segment in self.with(|state| state.segments.clone()) {
             if segment.is_dirty() {
                 segment.sync()?;
             }
         }
         disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;
-        self.missing.extend(missing);
-        self.metadata_file(MISSING_FILE, encode_ranges(&self.missing)).write(disk)?;
         obsolete.push(dir.join(DAMAGE_FILE));
         for path in obsolete {
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }
         self.damage = None;
         self.dirty = true;
-        disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))
+        disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;
+        damage::retire_quarantined(disk, &dir)
     }
 }

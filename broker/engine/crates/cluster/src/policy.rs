@@ -1,0 +1,275 @@
+//! The damage policy: what a replica does about what it has found. It is pure, and opening,
+//! scrubbing and repair all follow it.
+//!
+//! Data is given up only if no other replica can have it, and only if it is known to be corrupt.
+
+use headrace_raft::PeerId;
+use serde::{Deserialize, Serialize};
+
+/// Whether the group has other replicas.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Peers {
+    /// The replica is not open, or the node's metadata may be stale.
+    Unknown,
+    None,
+    Some,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum LogHealth {
+    Whole,
+    /// It has lost durable entries. What remains of them is quarantined.
+    Damaged,
+    /// The replica is joining its group, or returning to it.
+    Lost,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AtOpen {
+    Serve,
+    /// Stay closed, and try again later.
+    Wait,
+    /// Stay closed until another replica has supplied the members and producers.
+    FetchState,
+    /// Open without campaigning, and fetch the missing entries from the leader.
+    Refetch,
+    /// Keep everything that is readable, and record the rest as lost.
+    Salvage,
+}
+
+/// `has_state` is false if no saved state reaches the log start, so that the entries which defined
+/// the members and producers cannot be replayed.
+pub(crate) fn at_open(peers: Peers, log: LogHealth, has_state: bool) -> AtOpen {
+    match (peers, log, has_state) {
+        (Peers::Unknown, _, false) | (Peers::Unknown, LogHealth::Damaged, _) => AtOpen::Wait,
+        (Peers::Some, _, false) => AtOpen::FetchState,
+        (_, LogHealth::Lost, _) | (Peers::Some, LogHealth::Damaged, _) => AtOpen::Refetch,
+        (Peers::None, LogHealth::Damaged, _) => AtOpen::Salvage,
+        (_, LogHealth::Whole, _) => AtOpen::Serve,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Cause {
+    Corruption,
+    /// The disk failed a read. The stored bytes may be intact.
+    IoError,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ForGaps {
+    Wait,
+    /// Request the entries from the other replicas.
+    Fetch,
+    /// Write fillers, and record the offsets as lost.
+    GiveUp,
+}
+
+/// Decides about unreadable entries of a replica that is running. A state machine cannot skip
+/// entries, because it would then replay to a different state.
+pub(crate) fn for_gaps(peers: Peers, cause: Cause, has_machine: bool) -> ForGaps {
+    match (peers, cause, has_machine) {
+        (Peers::Some, ..) => ForGaps::Fetch,
+        (Peers::None, Cause::Corruption, false) => ForGaps::GiveUp,
+        (Peers::None | Peers::Unknown, ..) => ForGaps::Wait,
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ForPrefix {
+    /// Start the log after the entries, with the current state in their place.
+    Trim,
+    /// Cut the log before the entries, so that the leader sends a snapshot.
+    Refetch,
+    /// The entry that deletes their records has not been applied yet.
+    Wait,
+}
+
+/// Decides about unreadable entries that the other replicas no longer have. A filler would hide
+/// their membership changes and transaction markers from whoever replays them.
+pub(crate) fn for_prefix(is_applied: bool, is_deleted: bool) -> ForPrefix {
+    match (is_applied, is_deleted) {
+        (false, _) => ForPrefix::Refetch,
+        (true, true) => ForPrefix::Trim,
+        (true, false) => ForPrefix::Wait,
+    }
+}
+
+/// Where a replica's log ends, and what that says about its group.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// The term and index of the last readable entry.
+    pub(crate) end: (u64, u64),
+    /// The last index that the log is known to have reached.
+    pub(crate) reached: u64,
+    /// The highest term that the replica has seen.
+    pub(crate) term: u64,
+    pub(crate) health: LogHealth,
+    /// Whether the replica can campaign, if its log is whole.
+    pub(crate) is_voter: bool,
+    /// The voters after the last entry, in order.
+    pub(crate) voters: Vec<PeerId>,
+    /// The version of the assignment in the node's metadata, and of the last one that the log has
+    /// completed.
+    pub(crate) assigned_version: u64,
+    pub(crate) completed_version: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ForElection {
+    Wait,
+    /// Vote for a candidate whose log reaches this term and index.
+    VoteFor((u64, u64)),
+    /// No other log is as long, so this one has every committed entry.
+    Resume,
+    /// Keep everything that is readable, and continue as the only member.
+    Salvage,
+}
+
+/// Decides for an incomplete replica whose group has no leader, given all other replicas. With one
+/// or two voters, no election succeeds without it.
+///
+/// Another replica has every committed entry, unless this one was the only voter. Two damaged logs
+/// may both have lost an entry, so an operator decides then.
+pub(crate) fn for_election(peer: PeerId, own: &LogPosition, others: &[LogPosition]) -> ForElection {
+    let Some(best) = others.iter().map(|other| other.end).max() else { return ForElection::Wait };
+    if others.iter().any(|other| other.health == LogHealth::Damaged) {
+        return ForElection::Wait;
+    }
+    let can_lead = |other: &&LogPosition| {
+        other.health == LogHealth::Whole && other.is_voter && other.voters != [peer]
+    };
+    let mut candidates = others.iter().filter(can_lead).peekable();
+    if candidates.peek().is_none() {
+        let has_everything = own.health == LogHealth::Damaged && own.end >= best;
+        return if has_everything { ForElection::Salvage } else { ForElection::Wait };
+    }
+    // Later entries are uncommitted only if they cannot have removed the candidate.
+    let is_complete = |other: &LogPosition| {
+        let is_current = other.completed_version == own.assigned_version;
+        let has_same_voters = own.end <= best || own.voters == other.voters;
+        let is_known = has_same_voters && own.reached <= own.end.1.max(best.1);
+        other.end == best && (is_current || is_known)
+    };
+    match (candidates.any(is_complete), own.end > best) {
+        (false, _) => ForElection::Wait,
+        (true, false) => ForElection::VoteFor(best),
+        (true, true) => ForElection::Resume,
+    }
+}
+
+/// Names each decision for the metric `headrace_damage_actions_total`.
+pub const DAMAGE_ACTIONS: [&str; 13] = [
+    "wait_for_assignment",
+    "fetch_state",
+    "refetch_log",
+    "salvage",
+    "retry_entries",
+    "fetch_entries",
+    "write_fillers",
+    "trim_prefix",
+    "fetch_snapshot",
+    "wait_for_deletion",
+    "vote_for_complete_log",
+    "resume_longest_log",
+    "continue_alone",
+];
+
+/// A decision that is counted, unless nothing was wrong or nothing can be done.
+pub(crate) trait Decision: Copy {
+    fn action(self) -> Option<&'static str>;
+}
+
+impl Decision for AtOpen {
+    fn action(self) -> Option<&'static str> {
+        match self {
+            AtOpen::Serve => None,
+            AtOpen::Wait => Some("wait_for_assignment"),
+            AtOpen::FetchState => Some("fetch_state"),
+            AtOpen::Refetch => Some("refetch_log"),
+            AtOpen::Salvage => Some("salvage"),
+        }
+    }
+}
+
+impl Decision for ForGaps {
+    fn action(self) -> Option<&'static str> {
+        Some(match self {
+            ForGaps::Wait => "retry_entries",
+            ForGaps::Fetch => "fetch_entries",
+            ForGaps::GiveUp => "write_fillers",
+        })
+    }
+}
+
+impl Decision for ForPrefix {
+    fn action(self) -> Option<&'static str> {
+        Some(match self {
+            ForPrefix::Trim => "trim_prefix",
+            ForPrefix::Refetch => "fetch_snapshot",
+            ForPrefix::Wait => "wait_for_deletion",
+        })
+    }
+}
+
+impl Decision for ForElection {
+    fn action(self) -> Option<&'static str> {
+        match self {
+            ForElection::Wait => None,
+            ForElection::VoteFor(_) => Some("vote_for_complete_log"),
+            ForElection::Resume => Some("resume_longest_log"),
+            ForElection::Salvage => Some("continue_alone"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_incomplete_replica_ends_a_stalled_election_only_if_nothing_can_be_lost() {
+        use {ForElection::*, LogHealth::*};
+        let log = |health, index, voters: &[PeerId]| LogPosition {
+            end: (1, index),
+            reached: index,
+            term: 1,
+            health,
+            is_voter: voters.len() > 1,
+            voters: voters.to_vec(),
+            assigned_version: 2,
+            completed_version: 1,
+        };
+        let (alone, both) = (&[1][..], &[1, 2][..]);
+        let decide = |own, other| for_election(1, &own, &[other]);
+        assert_eq!(decide(log(Damaged, 5, both), log(Whole, 7, both)), VoteFor((1, 7)));
+        assert_eq!(decide(log(Damaged, 9, both), log(Whole, 7, both)), Resume);
+        assert_eq!(decide(log(Damaged, 9, alone), log(Lost, 7, alone)), Salvage);
+        assert_eq!(decide(log(Damaged, 5, alone), log(Whole, 7, alone)), Wait, "it has more");
+        assert_eq!(decide(log(Damaged, 9, alone), log(Whole, 7, both)), Wait, "it is stale");
+        assert_eq!(decide(log(Damaged, 5, both), log(Damaged, 7, both)), Wait);
+        assert_eq!(decide(log(Lost, 0, alone), log(Lost, 0, alone)), Wait);
+        let cut = LogPosition { reached: 9, ..log(Damaged, 5, both) };
+        assert_eq!(decide(cut.clone(), log(Whole, 7, both)), Wait, "it may have continued alone");
+        let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };
+        assert_eq!(decide(cut, current), VoteFor((1, 7)));
+    }
+
+    #[test]
+    fn data_is_given_up_only_by_a_known_only_replica() {
+        for peers in [Peers::Unknown, Peers::Some] {
+            for flag in [false, true] {
+                for log in [LogHealth::Whole, LogHealth::Damaged, LogHealth::Lost] {
+                    let action = at_open(peers, log, flag);
+                    assert_ne!(action, AtOpen::Salvage);
+                    assert_eq!(action == AtOpen::Serve, log == LogHealth::Whole && flag);
+                }
+                for cause in [Cause::Corruption, Cause::IoError] {
+                    assert_ne!(for_gaps(peers, cause, flag), ForGaps::GiveUp);
+                }
+            }
+        }
+        assert_eq!(for_gaps(Peers::None, Cause::IoError, false), ForGaps::Wait);
+    }
+}

@@ -1,0 +1,107 @@
+//! Lets a group elect a leader when that needs a replica whose log is incomplete. The node collects
+//! the positions of all other replicas, and `policy.rs` decides.
+
+use headrace_log::HardState;
+use headrace_raft::{ConfState, LostLog, Membership};
+
+use super::replica::{scan_after, Replica};
+use super::{catching_panics, Shard, ShardEvent};
+use crate::image::ReplicaGroupId;
+use crate::partition::in_sync::peer_of;
+use crate::policy::{self, ForElection, LogHealth, LogPosition};
+
+/// Longer than an election that needs no help.
+const REPORT_INTERVAL_MS: i64 = 5_000;
+
+impl Shard {
+    pub(super) fn report_incomplete_logs(&mut self, now_ms: i64) {
+        if now_ms < self.next_incomplete_report_ms {
+            return;
+        }
+        self.next_incomplete_report_ms = now_ms + REPORT_INTERVAL_MS;
+        // The metadata cannot be trusted to name all replicas of the controller.
+        let is_incomplete = |replica: &&Replica| replica.lost_log && replica.machine.is_none();
+        let incomplete = self.replicas.values().filter(is_incomplete);
+        self.events.extend(incomplete.map(|r| ShardEvent::LogIncomplete { group: r.group }));
+    }
+
+    /// Returns `None` if the replica is closed, busy or unreadable.
+    pub(super) fn log_position(&self, group: ReplicaGroupId) -> Option<LogPosition> {
+        let (replica, store) = (self.replicas.get(&group)?, self.store.borrow());
+        let (end, members) = (replica.log.end(), replica.raft.members());
+        if store.has_file_tasks(group) || replica.raft.status().last_index != end.index {
+            return None;
+        }
+        let mut voters = members.voters.clone();
+        let scanned = scan_after(&replica.log, replica.app.borrow().index, |batch| {
+            if let Some(change) = Membership::from_batch(batch) {
+                voters.retain(|&voter| voter != change.peer());
+                voters.extend(matches!(change, Membership::AddVoter(_)).then(|| change.peer()));
+            }
+            Ok(())
+        });
+        voters.sort_unstable();
+        let health = match (replica.lost_log, store.is_marked_lost(group)) {
+            (false, _) => LogHealth::Whole,
+            (true, false) => LogHealth::Damaged,
+            (true, true) => LogHealth::Lost,
+        };
+        scanned.ok().map(|()| LogPosition {
+            end: (end.term, end.index),
+            reached: end.index.max(store.damage(group).map_or(0, |end| end.index)),
+            term: replica.raft.hard_state().term,
+            health,
+            is_voter: members.voters.contains(&peer_of(self.config.node)),
+            voters,
+            assigned_version: replica.settings.goal.as_ref().map_or(0, |goal| goal.version),
+            completed_version: replica.app.borrow().goal_version,
+        })
+    }
+
+    /// Acts on the positions of all other replicas. Returns whether the replica must be reopened.
+    pub(super) fn compare_logs(
+        &mut self,
+        group: ReplicaGroupId,
+        initial_members: &ConfState,
+        others: &[LogPosition],
+    ) -> bool {
+        let is_idle = |replica: &Replica| replica.raft.lost_log() && replica.unsynced.is_empty();
+        let is_idle = self.replicas.get(&group).is_some_and(is_idle);
+        let Some(own) = self.log_position(group).filter(|_| is_idle) else { return false };
+        let term = others.iter().map(|other| other.term).fold(own.term, u64::max);
+        let decision = self.count(policy::for_election(peer_of(self.config.node), &own, others));
+        let lost_log = match decision {
+            ForElection::Wait => return false,
+            ForElection::VoteFor(end) => Some(LostLog { end: Some(end) }),
+            ForElection::Resume => None,
+            ForElection::Salvage => {
+                if let Err(error) = self.force_single_member(group, initial_members, term) {
+                    tracing::error!(group, %error, "cannot salvage the only voter");
+                }
+                return true;
+            }
+        };
+        let partition = &*self.replicas[&group].name;
+        tracing::warn!(partition, ?decision, "compared an incomplete log with all other replicas");
+        let voting = catching_panics(|| self.allow_votes(group, term, lost_log));
+        voting.unwrap_or_else(|reason| self.fence(group, reason));
+        false
+    }
+
+    /// A lost vote cannot be from after `term`, so the replica votes only in later terms.
+    fn allow_votes(
+        &mut self,
+        group: ReplicaGroupId,
+        term: u64,
+        lost_log: Option<LostLog>,
+    ) -> Result<(), String> {
+        let replica = self.replicas.get_mut(&group).expect("it has a position");
+        let (vote, commit) = (peer_of(self.config.node), replica.positions.committed);
+        replica.stage(
+            &mut self.store.borrow_mut(),
+            Vec::new(),
+            HardState { term, vote, commit },
+        )?;
+        self.restart_raft(group, lost_log)
+    }
+}

@@ -1,0 +1,268 @@
+//! Determines what a replica's stored log and state prove, and applies the damage policy to that.
+
+use bytes::Bytes;
+use headrace_log::{HardState, LogStart, StoreError};
+use headrace_raft::{ConfState, LostLog, Membership, PeerId};
+
+use super::input::NewReplica;
+use super::replica::scan_after;
+use super::state::GroupState;
+use super::{Shard, ShardEvent};
+use crate::image::ReplicaGroupId;
+use crate::partition::in_sync::peer_of;
+use crate::partition::snapshot;
+use crate::policy::{self, AtOpen, LogHealth, Peers};
+
+/// Read size when checking that entries are readable.
+const CHECK_BYTES: u64 = 4 << 20;
+
+/// The state from which a replica starts.
+pub(super) struct StoredState {
+    /// It is committed, and so remains valid even if it is ahead of the log.
+    pub state: GroupState,
+    /// The index after which Raft delivers entries.
+    pub applied: u64,
+    /// False if every state is older than the log start. `state` then has no producers, and only
+    /// this replica as a member.
+    pub is_complete: bool,
+}
+
+impl Shard {
+    /// Prepares a log for opening. Returns how it is incomplete, if it is. That condition persists
+    /// across restarts until the replica catches up.
+    pub(super) fn check_stored(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
+        let (group, partition) = (new.group, &*new.name);
+        let stored = self.stored_state(group, &new.members)?;
+        // A state machine has a snapshot at its log start, and fails to open without it.
+        let has_state = stored.is_complete || new.machine.is_some();
+        let (peers, is_lost) = (self.peers_at_open(new), self.store.borrow().is_marked_lost(group));
+        if has_state || peers == Peers::None {
+            self.check_unapplied(group, partition, stored.applied, peers)?;
+        }
+        // Only a snapshot is ahead of a whole log. Any other state is evidence of lost entries.
+        if !is_lost && self.saved.get(&group) == Some(&stored.state) {
+            let snapshot = GroupState::decode(self.store.borrow().start(group).app);
+            if snapshot.map_or(0, |snapshot| snapshot.index) < stored.state.index {
+                self.expect_entries_of(group, &stored.state)?;
+            }
+        }
+        let damage = self.store.borrow().damage(group);
+        let log = match (is_lost, damage) {
+            (true, _) => LogHealth::Lost,
+            (false, Some(_)) => LogHealth::Damaged,
+            (false, None) => LogHealth::Whole,
+        };
+        let peers = match (peers, log) {
+            (Peers::None, LogHealth::Damaged) if self.has_grown(new)? => Peers::Some,
+            _ => peers,
+        };
+        let decision = policy::at_open(peers, log, has_state);
+        // A replica that joins its group is not damaged.
+        if !(is_lost && has_state) {
+            self.count(decision);
+        }
+        match decision {
+            AtOpen::Serve if has_state => Ok(None),
+            AtOpen::Serve => {
+                tracing::error!(partition, "the saved state is lost; replaying the remaining log");
+                Ok(None)
+            }
+            AtOpen::Wait => Err("it is damaged; waiting for the current replica assignment".into()),
+            AtOpen::FetchState => {
+                self.events.push(ShardEvent::StateNeeded { group });
+                Err("its saved state is lost; waiting for another replica to supply it".into())
+            }
+            AtOpen::Refetch => {
+                let end = damage.filter(|_| !is_lost);
+                if end.is_some() {
+                    tracing::warn!(
+                        partition,
+                        ?end,
+                        "the log is damaged; refetching from the leader"
+                    );
+                }
+                Ok(Some(LostLog { end: end.map(|end| (end.term, end.index)) }))
+            }
+            AtOpen::Salvage => self.salvage_only_replica(new).map(|()| None),
+        }
+    }
+
+    fn peers_at_open(&self, new: &NewReplica) -> Peers {
+        match (new.provisional, new.sole_member) {
+            (true, _) => Peers::Unknown,
+            (false, true) => Peers::None,
+            (false, false) => Peers::Some,
+        }
+    }
+
+    /// The controller has no assignment: only its log shows that the cluster has grown.
+    fn has_grown(&self, new: &NewReplica) -> Result<bool, String> {
+        let is_member = |peers: OtherPeers| peers.into_values().any(|is_member| is_member);
+        Ok(new.machine.is_some() && is_member(self.other_peers(new.group, &new.members)?))
+    }
+
+    fn salvage_only_replica(&mut self, new: &NewReplica) -> Result<(), String> {
+        let (group, partition) = (new.group, &*new.name);
+        self.salvage(group, &new.members)?;
+        if !self.other_peers(group, &new.members)?.is_empty() {
+            // The entries that removed the former members, or their commit index, were lost.
+            self.salvage_as_single_member(group, &new.members, 0)?;
+        }
+        let offsets = self.store.borrow().missing(group);
+        tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
+        Ok(())
+    }
+
+    /// Restores what is readable of a damaged log, so that it covers its saved state.
+    pub(super) fn salvage(
+        &mut self,
+        group: ReplicaGroupId,
+        initial_members: &ConfState,
+    ) -> Result<(), String> {
+        let state = self.stored_state(group, initial_members)?.state;
+        self.expect_entries_of(group, &state)?;
+        let saved = snapshot::decode(&state.payload).unwrap_or_default();
+        let markers = saved.producers.abort_markers(&saved.aborted);
+        let salvaged = self.store.borrow_mut().salvage(group, &markers, saved.deleted_before);
+        salvaged.map_err(|e| e.to_string())
+    }
+
+    /// Marks a log as damaged if it ends before `state`, and is not known to have reached it.
+    fn expect_entries_of(&self, group: ReplicaGroupId, state: &GroupState) -> Result<(), String> {
+        let mut store = self.store.borrow_mut();
+        let last_index = store.log(group).ok_or("log not found")?.last_index();
+        if state.index <= last_index.max(store.damage(group).map_or(0, |end| end.index)) {
+            return Ok(());
+        }
+        tracing::error!(group, last_index, state.index, "the log ends before its saved state");
+        let offset = snapshot::decode(&state.payload).map_or(0, |saved| saved.end_offset());
+        store.mark_incomplete(group, state.index, offset).map_err(|e| e.to_string())
+    }
+
+    /// Returns the newest state that is consistent with the log.
+    pub(super) fn stored_state(
+        &self,
+        group: ReplicaGroupId,
+        initial_members: &ConfState,
+    ) -> Result<StoredState, String> {
+        let store = self.store.borrow();
+        let log = store.log(group).ok_or("log not found")?;
+        let (start, last_index) = (log.start(), log.last_index());
+        let at_start = match start.app.is_empty() {
+            true => GroupState { members: initial_members.clone(), ..GroupState::default() },
+            false => GroupState::decode(start.app.clone())
+                .map_err(|e| format!("the snapshot at the log start is corrupt: {e}"))?,
+        };
+        let in_log = |state: &GroupState| log.term_at(state.index) == Some(state.term);
+        // A replica that a forced recovery has overruled can leave a state of another history.
+        let is_possible = |state: &GroupState| {
+            let is_contradicted = log.term_at(state.index.min(last_index)) > Some(state.term);
+            !store.is_marked_lost(group) && (store.was_salvaged(group) || !is_contradicted)
+        };
+        let saved = self.saved.get(&group).filter(|saved| in_log(saved) || is_possible(saved));
+        let mut state = saved.filter(|s| s.index >= at_start.index).cloned().unwrap_or(at_start);
+        let is_complete = state.index >= start.index;
+        if !is_complete {
+            let members = ConfState { voters: vec![peer_of(self.config.node)], learners: vec![] };
+            state = GroupState {
+                index: start.index,
+                term: start.term,
+                members,
+                ..GroupState::default()
+            };
+        }
+        let applied = match in_log(&state) {
+            true => state.index,
+            // Entries after the commit index may be of an earlier leader.
+            false => state.index.min(log.hard_state().commit).min(last_index).max(start.index),
+        };
+        Ok(StoredState { state, applied, is_complete })
+    }
+
+    /// Returns the state of a partition's open replica, for [`Shard::receive_state`].
+    pub(super) fn encoded_state(&self, group: ReplicaGroupId) -> Option<Bytes> {
+        let replica = self.replicas.get(&group).filter(|replica| replica.machine.is_none())?;
+        Some(replica.state().encode())
+    }
+
+    /// Stores another replica's state at the log start of one that has none. Ignores a state that
+    /// is not needed, or that does not reach the log start.
+    pub(super) fn receive_state(&mut self, group: ReplicaGroupId, state: Bytes) {
+        let is_closed = !self.replicas.contains_key(&group) && !self.fenced.contains_key(&group);
+        let stored = self.stored_state(group, &ConfState::default());
+        let start = self.store.borrow().start(group);
+        let is_usable = GroupState::decode(state.clone()).is_ok_and(|state| {
+            state.index >= start.index && snapshot::decode(&state.payload).is_some()
+        });
+        if is_closed && is_usable && stored.is_ok_and(|stored| !stored.is_complete) {
+            let stored =
+                self.store.borrow_mut().truncate_prefix(group, LogStart { app: state, ..start });
+            stored.unwrap_or_else(|error| self.poison(error.to_string()));
+        }
+    }
+
+    /// Marks the log as damaged from the first unreadable entry after `applied`. Such entries
+    /// cannot be repaired individually, because other replicas may have replaced them with a
+    /// snapshot.
+    pub(super) fn check_unapplied(
+        &self,
+        group: ReplicaGroupId,
+        partition: &str,
+        applied: u64,
+        peers: Peers,
+    ) -> Result<(), String> {
+        let mut store = self.store.borrow_mut();
+        let log = store.log(group).ok_or("log not found")?.reader();
+        let (mut index, end) = (applied + 1, log.last_index() + 1);
+        while index < end {
+            // Fall back to single entries to find the first unreadable one.
+            let read = log.entries(index, end, CHECK_BYTES);
+            match read.or_else(|_| log.entries(index, index + 1, 1)) {
+                Ok(entries) if !entries.is_empty() => index += entries.len() as u64,
+                Err(error @ StoreError::Io { .. }) if peers != Peers::Some => {
+                    return Err(error.to_string());
+                }
+                _ => {
+                    tracing::error!(partition, index, "an entry cannot be read");
+                    return store.quarantine_from(group, index).map_err(|e| e.to_string());
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Starts marking the log of a replica that joins an existing group as lost. The replica must
+    /// not be opened before the file task has finished.
+    pub(super) fn mark_if_joining(&mut self, new: &NewReplica) {
+        let (group, mut store) = (new.group, self.store.borrow_mut());
+        let is_new = store.log(group).is_none_or(|log| log.last_index() == 0)
+            && store.hard_state(group) == HardState::default()
+            && !self.replicas.contains_key(&group);
+        if new.joining && is_new && !store.has_file_tasks(group) && !store.is_marked_lost(group) {
+            store.begin_mark_lost(group);
+        }
+    }
+
+    /// Returns the other peers in the saved state and the subsequent log.
+    pub(super) fn other_peers(
+        &self,
+        group: ReplicaGroupId,
+        initial_members: &ConfState,
+    ) -> Result<OtherPeers, String> {
+        let state = self.stored_state(group, initial_members)?.state;
+        let members = [state.members.voters, state.members.learners].concat();
+        let mut peers: OtherPeers = members.into_iter().map(|peer| (peer, true)).collect();
+        let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
+        scan_after(&log, state.index, |batch| {
+            if let Some(change) = Membership::from_batch(batch) {
+                peers.insert(change.peer(), !matches!(change, Membership::Remove(_)));
+            }
+            Ok(())
+        })?;
+        peers.remove(&peer_of(self.config.node));
+        Ok(peers)
+    }
+}
+
+/// Each peer, and whether it is still a member at the log end.
+type OtherPeers = std::collections::BTreeMap<PeerId, bool>;

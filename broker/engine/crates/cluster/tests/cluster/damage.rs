@@ -1,0 +1,315 @@
+//! Damaged files lose nothing that another replica has, and no more than is corrupt otherwise.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use bytes::Bytes;
+use headrace_cluster::{Acks, AppendOptions, Isolation, Node, PartitionHandle};
+use headrace_env::{Disk, OpenMode};
+use headrace_sim_runtime::scenario::{self, disk, simulate};
+use headrace_wire::aborted::AbortedFilter;
+use headrace_wire::marker::Marker;
+use headrace_wire::records::{batches, BatchBuilder, RecordIter};
+use tokio::time::sleep;
+
+use crate::harness::{batch, idempotent_batch, now_ms, read_values, try_start, Cluster};
+use crate::membership::{reassign, wait_for_reassignment};
+use crate::repair::{compact_away, put, remaining_offsets, EAGER_COMPACTION};
+
+const SMALL_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "2048")];
+/// Long enough for both states files to be written, and for repairs to be retried.
+const SETTLE: Duration = Duration::from_secs(25);
+
+fn shard_dir(cluster: &Cluster, node: usize, group: u64) -> PathBuf {
+    cluster.data_dir(node).join(format!("shard-{}", group % 2))
+}
+
+fn files(cluster: &Cluster, node: usize, group: u64, extension: &str) -> Vec<PathBuf> {
+    let dir = shard_dir(cluster, node, group).join(format!("groups/{group:016x}"));
+    let has_extension = |path: &PathBuf| path.extension().is_some_and(|e| e == extension);
+    disk().files(&dir).into_iter().filter(has_extension).collect()
+}
+
+/// Returns the segment that contains `text`, and its position there.
+pub fn find(cluster: &Cluster, node: usize, group: u64, text: &[u8]) -> (PathBuf, usize) {
+    let locate = |path: PathBuf| {
+        let file = disk().open(&path, OpenMode::Read).ok()?;
+        let bytes = file.read_vec_at(file.len().ok()? as usize, 0).ok()?;
+        Some((path, bytes.windows(text.len()).position(|window| window == text)?))
+    };
+    files(cluster, node, group, "log").into_iter().find_map(locate).expect("a segment has it")
+}
+
+pub fn flip((path, position): (PathBuf, usize)) {
+    disk().tamper(&path, |bytes| bytes[position] ^= 1);
+}
+
+async fn replica(cluster: &Cluster, node: usize, group: u64) -> PartitionHandle {
+    cluster.until("the replica", |c| c.node(node).partition(group)).await
+}
+
+async fn write_values(cluster: &Cluster, group: u64, count: usize) {
+    for n in 0..count {
+        cluster.append(group, batch(&format!("value-{n:03}-{}", "x".repeat(100)))).await;
+    }
+}
+
+/// Retention has removed the entries that added two members and a producer when `damage` strikes.
+async fn keeps_members_and_producers(damage: impl Fn(&Cluster, usize, u64)) {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 1, &SMALL_SEGMENTS).await[0];
+    let first = cluster.leader(group).await;
+    cluster.append(group, idempotent_batch(8, 0, 0)).await;
+    reassign(&cluster, 0, "t", vec![0, 1, 2]).await;
+    wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+    write_values(&cluster, group, 60).await;
+    let leader = replica(&cluster, cluster.leader(group).await, group).await;
+    leader.delete_records(50).await.expect("is deleted");
+    let oldest = files(&cluster, first, group, "log").remove(0);
+    cluster.until("the segment's removal", |_| (!disk().exists(&oldest)).then_some(())).await;
+    sleep(SETTLE).await;
+
+    cluster.stop(first).await;
+    damage(&cluster, first, group);
+    for _restart in 0..2 {
+        cluster.start(first);
+        let restored = replica(&cluster, first, group).await;
+        assert_eq!(restored.voters(), [0, 1, 2]);
+        let producers = restored.producers().await.expect("is open");
+        assert_eq!(producers.iter().map(|p| p.producer_id).collect::<Vec<_>>(), [8]);
+        cluster.caught_up(group).await;
+        assert_eq!(read_values(cluster.node(first), group).len(), 11);
+        cluster.stop(first).await;
+    }
+    cluster.stop_all().await;
+}
+
+#[test]
+fn a_cut_segment_does_not_make_a_replica_forget_its_state() {
+    simulate(keeps_members_and_producers(|cluster, node, group| {
+        let newest = files(cluster, node, group, "log").pop().expect("a segment");
+        disk().tamper(&newest, |bytes| bytes.truncate(bytes.len() - 20));
+    }));
+}
+
+#[test]
+fn a_replica_without_states_files_gets_its_state_from_a_peer() {
+    simulate(keeps_members_and_producers(|cluster, node, group| {
+        for name in ["states", "states.before"] {
+            disk().remove_file(&shard_dir(cluster, node, group).join(name)).expect("exists");
+        }
+    }));
+}
+
+#[test]
+fn a_replica_without_journal_and_segments_is_not_taken_for_a_new_one() {
+    simulate(keeps_members_and_producers(|cluster, node, group| {
+        for name in ["journal".to_owned(), format!("groups/{group:016x}")] {
+            disk().remove_dir_all(&shard_dir(cluster, node, group).join(name)).expect("exists");
+        }
+    }));
+}
+
+#[test]
+fn the_scrubber_waits_for_a_replica_that_is_not_open() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &SMALL_SEGMENTS).await[0];
+        write_values(&cluster, group, 40).await;
+        cluster.caught_up(group).await;
+        cluster.stop_all().await;
+        flip(find(&cluster, 0, group, b"value-003"));
+        // A damaged log stays closed until its node has registered.
+        let newest = files(&cluster, 0, group, "log").pop().expect("a segment");
+        disk().tamper(&newest, |bytes| bytes.truncate(bytes.len() - 20));
+        cluster.start(0);
+        sleep(SETTLE).await;
+        cluster.start_all();
+        sleep(SETTLE).await;
+        assert_eq!(read_values(cluster.node(0), group).len(), 40);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_copy_of_a_shard_directory_is_ignored() {
+    simulate(async {
+        let mut cluster = Cluster::started(1).await;
+        let groups = cluster.create_topic(0, "t", 4, 1, &[]).await;
+        for &group in &groups {
+            write_values(&cluster, group, 3).await;
+        }
+        // Releases before 0.4.0 did not record the shard count.
+        for is_recorded in [true, false] {
+            cluster.stop_all().await;
+            for name in ["shard-0.bak", "shard-01", "shard-1/groups/0000000000000001.bak"] {
+                disk().create_dir_all(&cluster.data_dir(0).join(name)).expect("is created");
+            }
+            if !is_recorded {
+                disk().remove_file(&cluster.data_dir(0).join("shards")).expect("exists");
+            }
+            cluster.start_all();
+            for &group in &groups {
+                assert_eq!(cluster.read_all(group).await.len(), 3);
+            }
+            let copy = cluster.data_dir(0).join("shard-1/groups/0000000000000001.bak");
+            assert!(disk().exists(&copy));
+        }
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_node_that_lacks_a_shard_or_its_identity_does_not_start() {
+    simulate(async {
+        let cases: [(&[&str], &str); 4] = [
+            (&["shard-0"], "shard-0: this is one of 2 shards"),
+            (&["shard-1"], "shard-1: this is one of 2 shards"),
+            (&["shard-1/groups", "shard-1/journal"], "shard-1: this is one of 2 shards"),
+            (&["identity.json", "identity.json.copy"], "identity.json is missing"),
+        ];
+        for (host, (removed, expected)) in (0..).zip(cases) {
+            let mut cluster = Cluster::started(1).await;
+            cluster.stop_all().await;
+            let remove = |path: &Path| disk().remove_dir_all(path).or(disk().remove_file(path));
+            for name in removed {
+                remove(&cluster.data_dir(0).join(name)).expect("exists");
+            }
+            let error = try_start(cluster.config(0), scenario::env(host)).err().expect("an error");
+            assert!(error.to_string().contains(expected), "{error}");
+        }
+    });
+}
+
+#[test]
+fn read_errors_erase_nothing_of_an_only_replica() {
+    simulate(async {
+        let mut cluster = Cluster::started(1).await;
+        let group = cluster.create_topic(0, "t", 1, 1, &SMALL_SEGMENTS).await[0];
+        write_values(&cluster, group, 40).await;
+        cluster.stop_all().await;
+        cluster.start_all();
+        let replica = replica(&cluster, 0, group).await;
+        disk().set_unreadable(Some(&find(&cluster, 0, group, b"value-003").0));
+        assert!(replica.read_replica(0, 1 << 20, Isolation::ReadUncommitted).is_err());
+        sleep(SETTLE).await;
+        disk().set_unreadable(None);
+        assert_eq!(cluster.read_all(group).await.len(), 40);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn repair_does_not_revive_a_deleted_key() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &EAGER_COMPACTION).await[0];
+        let value = put(&cluster, group, b"deleted", Some(b"value")).await;
+        let mut tombstone = BatchBuilder::new();
+        tombstone.push(now_ms(), Some(b"deleted"), None, &[("the tombstone", None)]);
+        cluster.append(group, tombstone.build().expect("builds")).await;
+        // Node 2 has both records, and stops before it has compacted them.
+        put(&cluster, group, b"filler", Some(b"value")).await;
+        sleep(Duration::from_secs(4)).await;
+        assert!(remaining_offsets(cluster.node(2), group).contains(&value));
+        cluster.stop(2).await;
+        compact_away(&cluster, group, value).await;
+        for _pass in 0..2 {
+            let filler = put(&cluster, group, b"filler", Some(b"value")).await;
+            compact_away(&cluster, group, filler).await;
+        }
+        flip(find(&cluster, 2, group, b"the tombstone"));
+        cluster.start(2);
+        sleep(SETTLE).await;
+        let remaining = remaining_offsets(cluster.node(2), group);
+        assert!(!remaining.contains(&value) || remaining.contains(&(value + 1)), "{remaining:?}");
+        cluster.stop_all().await;
+    });
+}
+
+/// Returns the values that a `read_committed` consumer receives in one fetch.
+fn committed_values(node: &Node, group: u64) -> Vec<Bytes> {
+    let replica = node.partition(group).expect("is hosted");
+    let read = replica.read(0, 1 << 20, Isolation::ReadCommitted).expect("is readable");
+    let mut filter =
+        AbortedFilter::new(read.aborted.iter().map(|t| (t.first_offset, t.producer_id)));
+    let all = batches(read.batches.concat().into()).map(|batch| batch.expect("is valid"));
+    let accepted = all.filter(|(header, _)| filter.accepts(header));
+    let records =
+        accepted.flat_map(|(header, bytes)| RecordIter::new(header, &bytes).expect("valid"));
+    records.filter_map(|record| record.expect("is valid").value).collect()
+}
+
+/// Corrupts an abort marker of an only replica. An index file hides that until it is read.
+async fn loses_an_abort_marker(has_index: bool) {
+    const COORDINATOR_EPOCH: i32 = i32::from_be_bytes(*b"mark");
+    let mut cluster = Cluster::started(1).await;
+    let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
+    cluster.leader(group).await;
+    let leader = replica(&cluster, 0, group).await;
+    let options = AppendOptions { is_mirrored: true, ..AppendOptions::new(Acks::All) };
+    for (sequence, commit) in [(0, false), (1, true)] {
+        let mut records = BatchBuilder::new().producer(7, 0, sequence).transactional();
+        records.push(now_ms(), None, Some(if commit { b"committed" } else { b"aborted" }), &[]);
+        leader.append(records.build().expect("builds"), options).await.expect("is appended");
+        let coordinator_epoch = COORDINATOR_EPOCH;
+        let marker = Marker { producer_id: 7, producer_epoch: 0, commit, coordinator_epoch };
+        leader.append(marker.batch(now_ms()), options).await.expect("is appended");
+    }
+    cluster.stop_all().await;
+    flip(find(&cluster, 0, group, b"mark"));
+    for index in files(&cluster, 0, group, "idx").iter().filter(|_| !has_index) {
+        disk().remove_file(index).expect("exists");
+    }
+    for _restart in 0..2 {
+        cluster.start_all();
+        cluster.leader(group).await;
+        let _ = replica(&cluster, 0, group).await.read(1, 1, Isolation::ReadUncommitted);
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(committed_values(cluster.node(0), group), ["committed"]);
+        assert_eq!(files(&cluster, 0, group, "aside").len(), 1, "the original is kept");
+        cluster.stop_all().await;
+    }
+}
+
+#[test]
+fn a_filler_for_an_abort_marker_changes_no_transaction() {
+    simulate(loses_an_abort_marker(true));
+}
+
+#[test]
+fn salvaging_an_abort_marker_changes_no_transaction() {
+    simulate(loses_an_abort_marker(false));
+}
+
+#[test]
+fn a_node_restored_from_an_old_copy_catches_up() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        let follower = (cluster.leader(group).await + 1) % 3;
+        let dir = cluster.data_dir(follower);
+        write_values(&cluster, group, 5).await;
+        cluster.stop(follower).await;
+        let read = |path: PathBuf| {
+            let file = disk().open(&path, OpenMode::Read).expect("exists");
+            (path, file.read_vec_at(file.len().expect("a length") as usize, 0).expect("is read"))
+        };
+        let copy: Vec<_> = disk().files(&dir).into_iter().map(read).collect();
+        cluster.start(follower);
+        replica(&cluster, follower, group).await;
+        write_values(&cluster, group, 5).await;
+        cluster.caught_up(group).await;
+        cluster.stop(follower).await;
+        disk().files(&dir).iter().for_each(|path| disk().remove_file(path).expect("exists"));
+        for (path, bytes) in copy {
+            let file = disk().open(&path, OpenMode::Create).expect("is created");
+            file.write_all_at(&bytes, 0).expect("is written");
+        }
+        cluster.start(follower);
+        replica(&cluster, follower, group).await;
+        cluster.caught_up(group).await;
+        assert_eq!(read_values(cluster.node(follower), group).len(), 10);
+        cluster.stop_all().await;
+    });
+}

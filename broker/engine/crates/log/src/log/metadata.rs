@@ -1,0 +1,84 @@
+//! The small, checksummed files in a log's directory.
+
+use std::path::{Path, PathBuf};
+
+use bytes::{BufMut, Bytes, BytesMut};
+use headrace_env::{Disk, OpenMode};
+
+use crate::segment::read_file;
+use crate::{codec, StoreError};
+
+/// Holds the latest [`TruncationMarker`].
+const TRUNCATION_FILE: &str = "cut";
+
+/// Records that a conflict truncates the log at `index` in journal round `round`. It is synced
+/// before the truncation, so that recovery does not mistake the missing, uncommitted entries for
+/// damage if a crash loses the round.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct TruncationMarker {
+    pub(crate) index: u64,
+    pub(crate) round: u64,
+}
+
+impl TruncationMarker {
+    pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<TruncationMarker> {
+        let mut data = MetadataFile::read(disk, &dir.join(TRUNCATION_FILE)).ok()??;
+        Some(TruncationMarker {
+            index: codec::u64(&mut data).ok()?,
+            round: codec::u64(&mut data).ok()?,
+        })
+    }
+
+    /// Writes the marker durably.
+    pub(crate) fn write(self, disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+        let mut out = BytesMut::new();
+        out.put_u64(self.index);
+        out.put_u64(self.round);
+        MetadataFile::new(dir, TRUNCATION_FILE, codec::with_checksum(out)).write(disk)?;
+        disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
+    }
+
+    /// Removes the marker if it exists. The caller syncs the directory.
+    pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+        let path = dir.join(TRUNCATION_FILE);
+        match disk.exists(&path) {
+            true => disk.remove_file(&path).map_err(StoreError::io("remove", &path)),
+            false => Ok(()),
+        }
+    }
+}
+
+/// A small metadata file that is written atomically.
+pub(crate) struct MetadataFile {
+    dir: PathBuf,
+    name: &'static str,
+    content: Bytes,
+}
+
+impl MetadataFile {
+    pub(crate) fn new(dir: &Path, name: &'static str, content: Bytes) -> MetadataFile {
+        MetadataFile { dir: dir.to_path_buf(), name, content }
+    }
+
+    pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Bytes>, StoreError> {
+        Ok(read_file(disk, path)?.and_then(|data| codec::verify_checksum(data).ok()))
+    }
+
+    pub(crate) fn dir(&self) -> &Path {
+        &self.dir
+    }
+
+    /// Writes, syncs and renames the file. The caller syncs the directory.
+    pub(crate) fn write(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        let path = self.dir.join(self.name);
+        let temporary = path.with_extension("tmp");
+        let write = || {
+            let file = disk.open(&temporary, OpenMode::Create)?;
+            file.set_len(0)?;
+            file.write_all_at(&self.content, 0)?;
+            file.sync_data()?;
+            disk.rename(&temporary, &path)
+        };
+        write().map_err(StoreError::io("write", &path))
+    }
+}

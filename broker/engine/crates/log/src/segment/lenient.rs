@@ -1,0 +1,189 @@
+//! Reads what remains of a corrupt segment.
+
+use std::cell::OnceCell;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bytes::{Buf, Bytes};
+use headrace_env::{Disk, DiskFile, OpenMode};
+use headrace_wire::batch::{self, BatchHeader};
+
+use super::{IndexEntry, LogCursor, Segment, TermStart, Walker, HEADER_BYTES};
+use crate::StoreError;
+
+const CHUNK_BYTES: usize = 1 << 20;
+
+/// Reads a segment's valid batches, skipping corrupt ones.
+pub(crate) struct LenientReader {
+    pub(crate) path: PathBuf,
+    file: Arc<dyn DiskFile>,
+    end: u64,
+    marks: Vec<IndexEntry>,
+    terms: Vec<TermStart>,
+    walker: Walker,
+    /// Whether nothing has been skipped so far.
+    pub(crate) intact: bool,
+    /// In a compacted segment, a corrupt batch may be a pack with any number of entries.
+    has_packs: bool,
+    /// Whether the caller tolerates underestimated indexes.
+    may_guess: bool,
+    /// The first I/O error. What was skipped because of it may be intact.
+    io_error: OnceCell<StoreError>,
+}
+
+impl LenientReader {
+    /// Opens a quarantined segment.
+    pub(crate) fn open(
+        disk: &dyn Disk,
+        path: PathBuf,
+        index_path: &Path,
+        base: (i64, u64),
+    ) -> Result<LenientReader, StoreError> {
+        let file = disk.open(&path, OpenMode::Read).map_err(StoreError::io("open", &path))?;
+        let end = file.len().map_err(StoreError::io("read", &path))?;
+        let body = Segment::read_index(disk, index_path)?;
+        // The index may not know the last terms, and a salvage replaces all epochs anyway.
+        let (marks, terms) = (body.map_or_else(Vec::new, |body| body.marks), Vec::new());
+        let header = Segment::stored_header(disk, &path)?;
+        let has_packs = header.is_none_or(|header| header.cleaned_ms > 0);
+        let reader = Self::new(path, file, end, (marks, terms), base);
+        Ok(LenientReader { has_packs, may_guess: true, ..reader })
+    }
+
+    /// Reads a live segment up to its current length.
+    pub(crate) fn for_segment(segment: &Segment) -> LenientReader {
+        let (len, index) =
+            segment.with(|body| (body.len, (body.marks.clone(), body.terms.clone())));
+        // The file may have been cut, and a read beyond its end would fail as a whole.
+        let end = segment.file.len().map_or(len, |file_len| len.min(file_len));
+        let base = (segment.header.base_offset, segment.header.base_index);
+        let reader = Self::new(segment.path.clone(), segment.file.clone(), end, index, base);
+        LenientReader { has_packs: segment.header.cleaned_ms > 0, ..reader }
+    }
+
+    fn new(
+        path: PathBuf,
+        file: Arc<dyn DiskFile>,
+        end: u64,
+        (marks, terms): (Vec<IndexEntry>, Vec<TermStart>),
+        (offset, index): (i64, u64),
+    ) -> LenientReader {
+        let cursor = LogCursor { index, offset: Some(offset), terms: terms.clone() };
+        let walker =
+            Walker::new(&path, file.clone(), HEADER_BYTES, end, CHUNK_BYTES).with_cursor(cursor);
+        LenientReader {
+            path,
+            file,
+            end,
+            marks,
+            terms,
+            walker,
+            intact: true,
+            has_packs: false,
+            may_guess: false,
+            io_error: OnceCell::new(),
+        }
+    }
+
+    /// Fails if an I/O error has occurred. Skipped data must then not be treated as lost.
+    pub(crate) fn check_io(&mut self) -> Result<(), StoreError> {
+        self.io_error.take().map_or(Ok(()), Err)
+    }
+
+    /// Discards an error, but remembers it if it is an I/O error.
+    fn tolerate<T>(&self, result: Result<T, StoreError>) -> Option<T> {
+        match result {
+            Err(error @ StoreError::Io { .. }) => drop(self.io_error.set(error)),
+            Err(_) => {}
+            Ok(value) => return Some(value),
+        }
+        None
+    }
+
+    pub(crate) fn next(&mut self) -> Option<(u64, BatchHeader, Bytes)> {
+        loop {
+            let index = self.walker.index();
+            match self.walker.next() {
+                Ok(entry) => return entry.map(|entry| (index, entry.header, entry.batch)),
+                Err(error) => {
+                    tracing::warn!(%error, "skipping unreadable log data");
+                    self.intact = false;
+                    self.tolerate::<()>(Err(error));
+                    self.skip_corrupt()?;
+                }
+            }
+        }
+    }
+
+    /// Returns the end offset of the batch at `index`, using the next batch if it is unreadable.
+    pub(crate) fn end_offset_at(mut self, index: u64) -> Option<i64> {
+        while let Some((entry_index, header, _)) = self.next() {
+            if entry_index == index {
+                return Some(header.next_offset());
+            }
+            if entry_index > index {
+                return (entry_index == index + 1).then_some(header.base_offset);
+            }
+        }
+        None
+    }
+
+    /// Returns the first unreadable index, or the end index if there is none.
+    pub(crate) fn first_gap(mut self) -> u64 {
+        let mut next = self.walker.index();
+        while let Some((index, ..)) = self.next() {
+            if index != next {
+                break;
+            }
+            next += 1;
+        }
+        next
+    }
+
+    /// Skips a corrupt batch by its length field, if that leads to a valid batch with a known
+    /// index. Otherwise resumes at the next sparse index entry.
+    fn skip_corrupt(&mut self) -> Option<()> {
+        let next = match self.has_packs {
+            false => self.after_length().or_else(|| self.at_next_mark()),
+            true => self.at_next_mark().or_else(|| self.after_length().filter(|_| self.may_guess)),
+        };
+        self.walker = next?;
+        Some(())
+    }
+
+    fn after_length(&self) -> Option<Walker> {
+        let (position, index) = (self.walker.position(), self.walker.index());
+        let (next, offset) = self.batch_after(position, index, self.walker.offset()?)?;
+        Some(self.walk(next, index + 1, Some(offset)))
+    }
+
+    /// Returns the position and offset of the batch after a corrupt one, if the length field leads
+    /// to a valid batch. The CRC does not cover that batch's base offset, so either the corrupt
+    /// batch's header or the following batch must confirm it.
+    pub(crate) fn batch_after(&self, at: u64, index: u64, offset: i64) -> Option<(u64, i64)> {
+        let header = self.file.read_vec_at(batch::HEADER_BYTES, at);
+        let header = self.tolerate(header.map_err(StoreError::read(&self.path, at)))?;
+        let field = |position: usize| (&header[position..]).get_i32();
+        let (length, last_offset_delta, record_count) = (field(8), field(23), field(57));
+        let next = at + batch::PREFIX_BYTES as u64 + u64::try_from(length).ok()?;
+        let mut walker = self.walk(next, index + 1, None);
+        let base_offset = self.tolerate(walker.next_stored())??.headers.first()?.base_offset;
+        let span = i32::try_from(base_offset.checked_sub(offset)?).ok().filter(|&n| n >= 0)?;
+        let is_confirmed = span - 1 == last_offset_delta
+            || span == record_count
+            || self.tolerate(walker.next_stored()).flatten().is_some();
+        is_confirmed.then_some((next, base_offset))
+    }
+
+    fn at_next_mark(&self) -> Option<Walker> {
+        let position = self.walker.position();
+        let mark =
+            self.marks.iter().find(|mark| mark.position > position && mark.position < self.end)?;
+        Some(self.walk(mark.position, mark.index, Some(mark.offset)))
+    }
+
+    fn walk(&self, from: u64, index: u64, offset: Option<i64>) -> Walker {
+        let cursor = LogCursor { index, offset, terms: self.terms.clone() };
+        Walker::new(&self.path, self.file.clone(), from, self.end, CHUNK_BYTES).with_cursor(cursor)
+    }
+}

@@ -1,0 +1,421 @@
+//! Online repair of corrupt segments.
+//!
+//! Readers flag segments that they cannot read, and a throttled scrubber verifies all closed
+//! segments. Unreadable entries are fetched from another replica, which is safe by Raft's log
+//! matching property, and the rewritten segment replaces the corrupt one.
+//!
+//! Entry points: [`Store::take_repair`], [`RepairJob::run`] (any thread), [`Store::repair_done`].
+
+use std::collections::BTreeMap;
+use std::ops::Bound::{Excluded, Unbounded};
+use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headrace_env::Disk;
+use headrace_wire::batch::{self, BatchHeader};
+
+use super::Task;
+use crate::filler::{self, Markers};
+use crate::segment::{Header, LenientReader, Purpose, Replacement, Rewrite, Segment};
+use crate::space::SpaceBudget;
+use crate::types::{LogEntry, LogMeta};
+use crate::{LogId, Store, StoreError};
+
+/// Average scrub rate per store.
+const SCRUB_BYTES_PER_S: u64 = 4 << 20;
+/// Delay before retrying when there are no closed segments.
+const SCRUB_IDLE_MS: i64 = 60_000;
+/// Delay before flagged segments are tried again after a repair could not be written.
+const RETRY_MS: i64 = 10_000;
+/// The size of a transaction marker, which is the largest common batch in a pack.
+const UNPACKED_BYTES: u64 = 78;
+
+/// Scrubber progress.
+#[derive(Debug, Default)]
+pub(crate) struct Scrub {
+    /// Log ID and base index of the last scrubbed segment.
+    last: (LogId, u64),
+    paused_until_ms: i64,
+    /// The same two for flagged segments. They take turns, since some may be beyond repair.
+    last_suspect: (LogId, u64),
+    suspects_paused_until_ms: i64,
+    /// Whether the last job was for a flagged segment. Scrubbing is next then, if it is due.
+    was_suspect: bool,
+    /// Whether a job is in flight.
+    busy: bool,
+}
+
+/// Verifies one segment, and repairs it once replacement entries are available.
+pub struct RepairJob {
+    log_id: LogId,
+    disk: Arc<dyn Disk>,
+    segment: Arc<Segment>,
+    generation: u64,
+    space: Arc<SpaceBudget>,
+    started_ms: i64,
+    source: Source,
+    poisoned: Arc<AtomicBool>,
+    result: Option<Result<Outcome, StoreError>>,
+}
+
+/// What fills the gaps.
+enum Source {
+    /// Only detect gaps.
+    None,
+    /// Entries from another replica. The log starts at index `first`.
+    Entries { entries: Vec<LogEntry>, first: u64 },
+    /// No replica has the entries, so fillers preserve their offsets.
+    Fillers(Markers),
+}
+
+enum Outcome {
+    Intact,
+    Gaps(Unreadable),
+    /// Holds the gaps whose entries are lost.
+    Repaired(Box<Replacement>, Vec<Gap>),
+}
+
+/// A run of unreadable entries.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Gap {
+    pub indexes: Range<u64>,
+    pub offsets: Range<i64>,
+}
+
+/// The unreadable entries of one segment.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unreadable {
+    /// In log order.
+    pub gaps: Vec<Gap>,
+    /// The disk failed a read, so the stored entries may be intact.
+    pub is_io_error: bool,
+}
+
+#[derive(Debug)]
+pub enum RepairStatus {
+    Done,
+    /// Supply the entries with [`RepairJob::fill`] or [`RepairJob::give_up`], and run the job
+    /// again.
+    NeedsEntries(Box<RepairJob>, Unreadable),
+}
+
+impl std::fmt::Debug for RepairJob {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "RepairJob(log {}, {})", self.log_id, self.segment.path.display())
+    }
+}
+
+impl RepairJob {
+    pub fn log_id(&self) -> LogId {
+        self.log_id
+    }
+
+    /// Supplies replacement entries from another replica. `first` is the log's first index; nothing
+    /// reads the entries before it, so they need no replacement.
+    pub fn fill(&mut self, entries: Vec<LogEntry>, first: u64) {
+        self.source = Source::Entries { entries, first };
+    }
+
+    /// Replaces corrupt entries with fillers. Their offsets are recorded as lost, and the original
+    /// file is quarantined. The job fails if it meets an I/O error.
+    pub fn give_up(&mut self, markers: Markers) {
+        self.source = Source::Fillers(markers);
+    }
+
+    /// Verifies the segment and, given replacements, writes a repaired copy. Blocks, and keeps the
+    /// result for [`Store::repair_done`].
+    pub fn run(&mut self) {
+        self.result = Some(self.step());
+    }
+
+    fn step(&mut self) -> Result<Outcome, StoreError> {
+        let mut reader = LenientReader::for_segment(&self.segment);
+        let mut out = match &self.source {
+            Source::None => None,
+            _ => Some(self.start_rewrite()?),
+        };
+        let header = self.segment.header;
+        let mut position = Position {
+            index: header.base_index,
+            offset: header.base_offset,
+            term: header.base_term,
+        };
+        let (mut gaps, mut is_complete) = (Vec::new(), true);
+        loop {
+            let entry = reader.next();
+            let upto = match &entry {
+                Some((index, header, _)) => (*index, header.base_offset),
+                None => self.segment.with(|body| (body.next_index, body.next_offset)),
+            };
+            let mut batches = Vec::new();
+            if upto.0 > position.index {
+                gaps.push(Gap {
+                    indexes: position.index..upto.0,
+                    offsets: position.offset..upto.1,
+                });
+                let replacement = self.source.batches(position, upto);
+                is_complete &= replacement.is_some();
+                batches = replacement.unwrap_or_default();
+            }
+            if let Some(out) = out.as_mut().filter(|_| is_complete) {
+                batches.extend(entry.as_ref().map(|(.., batch)| batch.clone()));
+                batches.into_iter().try_for_each(|batch| out.put(batch))?;
+            }
+            let Some((index, header, _)) = entry else { break };
+            let (offset, term) = (header.next_offset(), header.leader_epoch as u64);
+            position = Position { index: index + 1, offset, term };
+        }
+        let is_io_error = reader.check_io().is_err();
+        let loses_entries = matches!(self.source, Source::Fillers(_));
+        match out {
+            _ if gaps.is_empty() => Ok(Outcome::Intact),
+            Some(out) if is_complete && !(loses_entries && is_io_error) => {
+                let new = out.finish(&self.segment)?;
+                // A failed directory sync must not be retried.
+                let removed = self.segment.remove_index_early(&*self.disk, self.generation);
+                removed.inspect_err(|_| self.poisoned.store(true, Ordering::Release))?;
+                Ok(Outcome::Repaired(Box::new(new), if loses_entries { gaps } else { Vec::new() }))
+            }
+            _ => Ok(Outcome::Gaps(Unreadable { gaps, is_io_error })),
+        }
+    }
+
+    fn start_rewrite(&self) -> Result<Rewrite, StoreError> {
+        // Entries from a replica that has compacted less can be larger than the lost ones.
+        let fetched = match &self.source {
+            Source::Entries { entries, .. } => entries.iter().map(|e| e.batch.len() as u64).sum(),
+            _ => 0,
+        };
+        // They may also hold obsolete records, so the result is not compacted and has no packs.
+        let Header { base_index, cleaned_ms, .. } = self.segment.header;
+        let (cleaned_ms, unpacked) = match fetched > 0 && cleaned_ms > 0 {
+            true => (0, (self.segment.next_index() - base_index) * UNPACKED_BYTES),
+            false => (cleaned_ms, 0),
+        };
+        let bytes = self.segment.len() + fetched + unpacked;
+        let reservation = self.space.reserve(&*self.disk, &self.segment.path, bytes)?;
+        Rewrite::start(&self.disk, &self.segment, Purpose::Repair, cleaned_ms, reservation)
+    }
+}
+
+impl Source {
+    /// Returns the batches from `position` to `upto` (index, offset), if this source has them all.
+    fn batches(&self, position: Position, upto: (u64, i64)) -> Option<Vec<Bytes>> {
+        match self {
+            Source::None => None,
+            Source::Entries { entries, first } => {
+                let fits = |entry: &&LogEntry| (position.index..upto.0).contains(&entry.index);
+                let in_gap: Vec<&LogEntry> = entries.iter().filter(fits).collect();
+                position.batches_until(&in_gap, *first, upto)
+            }
+            Source::Fillers(markers) => Some(position.fillers(upto, markers)),
+        }
+    }
+}
+
+/// The log position of the next entry.
+#[derive(Clone, Copy)]
+struct Position {
+    index: u64,
+    offset: i64,
+    term: u64,
+}
+
+impl Position {
+    /// Returns the batches from here to `upto`, if `entries` cover the range. Entries before the
+    /// log start become empty batches.
+    fn batches_until(
+        &self,
+        entries: &[&LogEntry],
+        first: u64,
+        upto: (u64, i64),
+    ) -> Option<Vec<Bytes>> {
+        let (index, offset) = match entries.first() {
+            Some(entry) => (entry.index, BatchHeader::parse(&entry.batch).ok()?.base_offset),
+            None => upto,
+        };
+        let mut filler = match index > self.index {
+            true if index > first => return None,
+            true => self.fillers((index, offset), &Markers::new()),
+            false => Vec::new(),
+        };
+        let batches: Vec<Bytes> = entries.iter().map(|entry| entry.batch.clone()).collect();
+        let start = Position { index, offset, term: self.term };
+        start.fits(&batches, upto).then(|| {
+            filler.extend(batches);
+            filler
+        })
+    }
+
+    /// Whether `batches` are valid and exactly cover the range from here to `upto`.
+    fn fits(&self, batches: &[Bytes], upto: (u64, i64)) -> bool {
+        let mut offset = self.offset;
+        let contiguous = batches.iter().all(|batch| {
+            let Ok(header) = BatchHeader::parse(batch) else { return false };
+            let fits = header.base_offset == offset && header.verify_crc(batch).is_ok();
+            offset = header.next_offset();
+            fits
+        });
+        contiguous && (self.index + batches.len() as u64, offset) == upto
+    }
+
+    fn fillers(&self, (index, offset): (u64, i64), markers: &Markers) -> Vec<Bytes> {
+        let epoch = i32::try_from(self.term).unwrap_or(i32::MAX);
+        let mut base_offset = self.offset;
+        let stamp = |(mut filler, next_offset): (Vec<u8>, i64)| {
+            batch::stamp(&mut filler, std::mem::replace(&mut base_offset, next_offset), epoch);
+            Bytes::from(filler)
+        };
+        let fillers = filler::batches(self.index..index, self.offset..offset, markers);
+        fillers.into_iter().map(stamp).collect()
+    }
+}
+
+impl Store {
+    /// Returns a job for a flagged segment or the next one due for scrubbing. Only one job runs at
+    /// a time. `now_ms` is monotonic.
+    pub fn take_repair(&mut self, now_ms: i64) -> Option<RepairJob> {
+        if self.scrub.busy || self.cleaning || self.is_poisoned() {
+            return None;
+        }
+        let yields = std::mem::take(&mut self.scrub.was_suspect);
+        let (log_id, segment) = (yields.then(|| self.due_segment(now_ms)).flatten())
+            .or_else(|| self.suspect_segment(now_ms))
+            .or_else(|| self.due_segment(now_ms))?;
+        self.scrub.busy = true;
+        let (disk, generation) = (self.disk.clone(), segment.generation());
+        Some(RepairJob {
+            log_id,
+            disk,
+            segment,
+            generation,
+            space: self.space.clone(),
+            started_ms: now_ms,
+            source: Source::None,
+            poisoned: self.poisoned.clone(),
+            result: None,
+        })
+    }
+
+    /// Returns the next segment to scrub, unless that would exceed the scrub rate.
+    fn due_segment(&mut self, now_ms: i64) -> Option<(LogId, Arc<Segment>)> {
+        if now_ms < self.scrub.paused_until_ms {
+            return None;
+        }
+        let target = self.next_to_scrub();
+        let pause_ms = target.as_ref().and_then(|(_, segment)| {
+            i64::try_from(segment.len().saturating_mul(1_000) / SCRUB_BYTES_PER_S).ok()
+        });
+        self.scrub.paused_until_ms = now_ms + pause_ms.unwrap_or(SCRUB_IDLE_MS);
+        target
+    }
+
+    /// Returns the next segment flagged by a reader, rolling it first if it is active.
+    fn suspect_segment(&mut self, now_ms: i64) -> Option<(LogId, Arc<Segment>)> {
+        if now_ms < self.scrub.suspects_paused_until_ms {
+            return None;
+        }
+        let mut suspects = BTreeMap::new();
+        let logs = self.logs.iter().filter(|(_, log)| log.truncating_to.is_none());
+        for (&id, log) in logs.filter(|(_, log)| log.take_suspect()) {
+            let segments = log.with(|state| state.segments.clone());
+            for segment in segments.into_iter().filter(|segment| segment.is_suspect()) {
+                // The log stays flagged until none of its segments is.
+                log.flag_suspect(&segment);
+                suspects.insert((id, segment.header.base_index), segment);
+            }
+        }
+        let later = suspects.range((Excluded(self.scrub.last_suspect), Unbounded));
+        let (&(log_id, base_index), segment) = later.chain(&suspects).next()?;
+        (self.scrub.last_suspect, self.scrub.was_suspect) = ((log_id, base_index), true);
+        let log = self.logs.get_mut(&log_id)?;
+        if log.with(|state| state.segments.last().is_some_and(|last| Arc::ptr_eq(last, segment))) {
+            let rolled = log.roll(&*self.disk);
+            self.poison_on_io_error(rolled).ok()?;
+        }
+        Some((log_id, segment.clone()))
+    }
+
+    /// Returns the next closed segment, cycling through all logs.
+    fn next_to_scrub(&mut self) -> Option<(LogId, Arc<Segment>)> {
+        let (log_id, index) = self.scrub.last;
+        let ids = self.log_ids();
+        let from = ids.partition_point(|&id| id < log_id);
+        let first_after = |id: LogId, index: u64| {
+            self.logs[&id].with(|state| {
+                let closed = state.segments.len().saturating_sub(1);
+                let mut segments = state.segments[..closed].iter();
+                segments.find(|segment| segment.header.base_index > index).cloned()
+            })
+        };
+        let cycle = ids[from..].iter().chain(&ids[..from]).chain(ids.get(from));
+        let target = cycle.enumerate().find_map(|(ordinal, &id)| {
+            let after = if ordinal == 0 && id == log_id { index } else { 0 };
+            first_after(id, after).map(|segment| (id, segment))
+        })?;
+        self.scrub.last = (target.0, target.1.header.base_index);
+        Some(target)
+    }
+
+    /// Completes a job and installs the repaired segment, if any.
+    ///
+    /// # Errors
+    /// `Io` if the files cannot be swapped, which poisons the store.
+    pub fn repair_done(&mut self, mut job: Box<RepairJob>) -> Result<RepairStatus, StoreError> {
+        self.scrub.busy = false;
+        self.check_usable()?;
+        let disk = self.disk.clone();
+        let Some(log) = self.logs.get_mut(&job.log_id) else { return Ok(RepairStatus::Done) };
+        let path = job.segment.path.display();
+        let LogMeta { topic_id, partition } = job.segment.header.meta;
+        match job.result.take().unwrap_or(Err(StoreError::Poisoned)) {
+            Ok(Outcome::Intact) => job.segment.clear_suspect(),
+            Ok(Outcome::Gaps(unreadable)) => {
+                let Unreadable { gaps, is_io_error } = &unreadable;
+                tracing::error!(
+                    %topic_id, partition, %path, ?gaps, is_io_error, "unreadable entries found"
+                );
+                self.scrub.busy = true;
+                return Ok(RepairStatus::NeedsEntries(job, unreadable));
+            }
+            Ok(Outcome::Repaired(..))
+                if log.position_of(&job.segment, job.generation).is_none() => {}
+            Ok(Outcome::Repaired(new, lost)) => {
+                let offsets = lost.iter().map(|gap| (gap.offsets.start, gap.offsets.end));
+                let offsets: Vec<_> = offsets.filter(|(from, upto)| from < upto).collect();
+                // Another replica's entries may hold records that compaction had removed here.
+                log.set_compacted(0);
+                let replaced = match lost.is_empty() {
+                    true => log.replace(&*disk, &job.segment, job.generation, *new),
+                    false => log.replace_lossily(&*disk, &job.segment, *new, offsets.clone()),
+                };
+                if let Some(renamed) = self.poison_on_io_error(replaced)? {
+                    self.files.push(job.log_id, self.done_round, Task::SyncReplacement(renamed));
+                }
+                match lost.is_empty() {
+                    true => tracing::warn!(%topic_id, partition, %path, "corrupt segment repaired"),
+                    false => tracing::error!(
+                        %topic_id, partition, %path, ?offsets,
+                        "replaced corrupt batches of the only replica; offsets were lost"
+                    ),
+                }
+            }
+            Err(error) => {
+                tracing::warn!(%topic_id, partition, %error, "segment repair failed; will retry");
+                log.flag_suspect(&job.segment);
+                self.scrub.suspects_paused_until_ms = job.started_ms + RETRY_MS;
+            }
+        }
+        Ok(RepairStatus::Done)
+    }
+
+    /// Abandons a job whose entries could not be fetched, and flags its segment for a retry.
+    pub fn repair_failed(&mut self, job: &RepairJob) {
+        self.scrub.busy = false;
+        if let Some(log) = self.logs.get(&job.log_id) {
+            log.flag_suspect(&job.segment);
+        }
+    }
+}
