@@ -88,7 +88,10 @@ def test_registry_starts_once_its_port_is_free(cluster):
         with (directory / "log").open("a") as log:
             process = subprocess.Popen(command, env=environment, stdout=log, stderr=log)
         message = "schema registry not started, retrying"
-        eventually(lambda: message in (directory / "log").read_text(), "the node logs the conflict")
+        # Unlike a forked node, this one first imports all of its services.
+        eventually(
+            lambda: message in (directory / "log").read_text(), "the conflict's warning", 240
+        )
     eventually(lambda: is_ready(node["registry"]), "clients find the registry")
     process.terminate()
     assert process.wait(60) == 0

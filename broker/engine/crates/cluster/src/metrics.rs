@@ -13,6 +13,8 @@ use prometheus_client::metrics::histogram::{exponential_buckets, Histogram};
 use prometheus_client::registry::{Registry, Unit};
 use uuid::Uuid;
 
+use crate::policy::DAMAGE_ACTIONS;
+
 /// Longer work on a shard thread is a stall.
 const STALL: Duration = Duration::from_millis(10);
 
@@ -69,6 +71,10 @@ fn register_rounds(registry: &mut Registry) -> Histogram {
 fn register_damage_actions(registry: &mut Registry) -> DamageActions {
     let actions = DamageActions::default();
     registry.register("damage_actions", "Responses to damaged or unreadable logs", actions.clone());
+    // A series that begins at 1 shows no increase.
+    for action in DAMAGE_ACTIONS {
+        drop(actions.get_or_create(&[("action", action)]));
+    }
     actions
 }
 

@@ -462,8 +462,11 @@ impl Replay<'_> {
             let end = state.quarantine(self.disk, entries)?;
             state.log.remove_orphaned_indexes(self.disk)?;
             let LogMeta { topic_id, partition } = state.log.meta;
-            tracing::error!(%topic_id, partition, reason, "log is damaged and needs repair");
-            if !self.report.unlisted.contains(&id) {
+            if self.report.unlisted.contains(&id) {
+                // A kill just after the log's creation has the same effect.
+                tracing::warn!(%topic_id, partition, "keeping a log that is not in the journal");
+            } else {
+                tracing::error!(%topic_id, partition, reason, "log is damaged and needs repair");
                 self.report.damaged.push(Damage { log_id: id, reason, end });
             }
             logs.insert(id, state.log);

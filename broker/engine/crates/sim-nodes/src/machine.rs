@@ -134,7 +134,10 @@ impl Machine {
     /// Returns what the damage policy has decided in all of this machine's processes.
     pub fn damage_actions(&self) -> BTreeSet<&'static str> {
         let metrics = self.node().map(Node::metrics_text).unwrap_or_default();
-        let is_counted = |action: &&str| metrics.contains(&format!("{{action=\"{action}\"}}"));
+        let is_counted = |action: &&str| {
+            let count = metrics.split_once(&format!("{{action=\"{action}\"}} "));
+            count.is_some_and(|(_, count)| !count.starts_with('0'))
+        };
         DAMAGE_ACTIONS.into_iter().filter(is_counted).chain(self.damage_actions.clone()).collect()
     }
 
