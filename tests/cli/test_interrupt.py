@@ -4,8 +4,10 @@ import signal
 import socket
 import subprocess
 import sys
+from pathlib import Path
 
 import pytest
+from records import eventually
 
 
 @pytest.mark.parametrize(
@@ -22,6 +24,11 @@ def test_only_an_interrupted_write_warns_that_it_may_be_applied(command, is_writ
             server.accept()[0] as connection,
         ):
             assert b"/v1/links/old" in connection.recv(4096)
+            # Python does not notice a signal that arrives just before it enters a system call.
+            eventually(
+                lambda: "State:\tS" in Path(f"/proc/{process.pid}/status").read_text(),
+                "the command to wait for the response",
+            )
             process.send_signal(signal.SIGINT)
             _, errors = process.communicate(timeout=60)
     assert (process.returncode, errors.splitlines()[-1]) == (130, "interrupted")
