@@ -227,10 +227,18 @@ fn parse(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
     let damaged = |reason: String| IdentityError::Damaged { path: path.to_path_buf(), reason };
     let FormatHeader { format } =
         serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
-    if format > FORMAT {
-        return Err(IdentityError::Newer { path: path.to_path_buf(), found: format });
+    match parse_current(bytes) {
+        Err(_) if format > FORMAT => {
+            Err(IdentityError::Newer { path: path.to_path_buf(), found: format })
+        }
+        // The checksum includes the format, so the number itself is corrupt.
+        Ok(_) if format > FORMAT => Err(damaged("checksum mismatch".to_string())),
+        parsed => parsed.map_err(damaged),
     }
-    let file: File = serde_json::from_slice(bytes).map_err(|e| damaged(e.to_string()))?;
+}
+
+fn parse_current(bytes: &[u8]) -> Result<Identity, String> {
+    let file: File = serde_json::from_slice(bytes).map_err(|e| e.to_string())?;
     let identity = Identity {
         node_uuid: file.node_uuid,
         node_id: file.node_id,
@@ -239,7 +247,7 @@ fn parse(bytes: &[u8], path: &Path) -> Result<Identity, IdentityError> {
         replaces_id: file.replaces_id,
     };
     if identity.checksum() != file.crc32c {
-        return Err(damaged("checksum mismatch".to_string()));
+        return Err("checksum mismatch".to_string());
     }
     Ok(identity)
 }
@@ -371,7 +379,10 @@ mod tests {
         disk.remove_file(&dir().join(FILE_NAME)).unwrap();
         assert!(read(disk, &dir()).unwrap().is_some(), "the backup replaces a missing file");
         load_or_create(&sim.env, &dir()).unwrap();
-        overwrite(disk, FILE_NAME, good.replace("\"format\": 1", "\"format\": 2").as_bytes());
+        let renumbered = good.replace("\"format\": 1", "\"format\": 2");
+        overwrite(disk, FILE_NAME, renumbered.as_bytes());
+        assert!(read(disk, &dir()).unwrap().is_some(), "a corrupt number is not a newer format");
+        overwrite(disk, FILE_NAME, renumbered.replace("crc32c", "sha256").as_bytes());
         assert!(matches!(read(disk, &dir()), Err(IdentityError::Newer { found: 2, .. })));
         overwrite(disk, FILE_NAME, good.as_bytes());
         assert!(read(disk, &dir()).unwrap().is_some());

@@ -99,6 +99,7 @@ pub(crate) fn for_prefix(is_applied: bool, is_deleted: bool) -> ForPrefix {
 /// Where a replica's log ends, and what that says about its group.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPosition {
+    pub(crate) peer: PeerId,
     /// The term and index of the last readable entry.
     pub(crate) end: (u64, u64),
     /// The last index that the log is known to have reached.
@@ -132,7 +133,8 @@ pub(crate) enum ForElection {
 ///
 /// Another replica has every committed entry, unless this one was the only voter. Two damaged logs
 /// may both have lost an entry, so an operator decides then.
-pub(crate) fn for_election(peer: PeerId, own: &LogPosition, others: &[LogPosition]) -> ForElection {
+pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElection {
+    let peer = own.peer;
     let Some(best) = others.iter().map(|other| other.end).max() else { return ForElection::Wait };
     if others.iter().any(|other| other.health == LogHealth::Damaged) {
         return ForElection::Wait;
@@ -141,14 +143,21 @@ pub(crate) fn for_election(peer: PeerId, own: &LogPosition, others: &[LogPositio
         other.health == LogHealth::Whole && other.is_voter && other.voters != [peer]
     };
     let mut candidates = others.iter().filter(can_lead).peekable();
-    if candidates.peek().is_none() {
+    // Replicas that were removed while they were down still consider themselves voters.
+    let was_alone = others.iter().any(|other| other.end == best && other.voters == [peer]);
+    if candidates.peek().is_none() || (was_alone && own.voters == [peer]) {
         let has_everything = own.health == LogHealth::Damaged && own.end >= best;
         return if has_everything { ForElection::Salvage } else { ForElection::Wait };
     }
-    // Later entries are uncommitted only if they cannot have removed the candidate.
+    let is_present = |&voter: &PeerId| {
+        voter == peer || others.iter().any(|o| o.peer == voter && o.health == LogHealth::Whole)
+    };
+    // Later entries are uncommitted only if they cannot have removed the candidate. A membership
+    // change is not committed if all of the candidate's other voters lack it.
     let is_complete = |other: &LogPosition| {
         let is_current = other.completed_version == own.assigned_version;
-        let has_same_voters = own.end <= best || own.voters == other.voters;
+        let has_same_voters =
+            own.end <= best || own.voters == other.voters || other.voters.iter().all(is_present);
         let is_known = has_same_voters && own.reached <= own.end.1.max(best.1);
         other.end == best && (is_current || is_known)
     };
@@ -232,6 +241,7 @@ mod tests {
     fn an_incomplete_replica_ends_a_stalled_election_only_if_nothing_can_be_lost() {
         use {ForElection::*, LogHealth::*};
         let log = |health, index, voters: &[PeerId]| LogPosition {
+            peer: 2,
             end: (1, index),
             reached: index,
             term: 1,
@@ -242,14 +252,19 @@ mod tests {
             completed_version: 1,
         };
         let (alone, both) = (&[1][..], &[1, 2][..]);
-        let decide = |own, other| for_election(1, &own, &[other]);
+        let decide = |own, other| for_election(&LogPosition { peer: 1, ..own }, &[other]);
         assert_eq!(decide(log(Damaged, 5, both), log(Whole, 7, both)), VoteFor((1, 7)));
         assert_eq!(decide(log(Damaged, 9, both), log(Whole, 7, both)), Resume);
         assert_eq!(decide(log(Damaged, 9, alone), log(Lost, 7, alone)), Salvage);
         assert_eq!(decide(log(Damaged, 5, alone), log(Whole, 7, alone)), Wait, "it has more");
-        assert_eq!(decide(log(Damaged, 9, alone), log(Whole, 7, both)), Wait, "it is stale");
+        assert_eq!(decide(log(Damaged, 9, alone), log(Whole, 7, both)), Resume);
+        let stale = log(Whole, 7, &[1, 2, 3]);
+        assert_eq!(decide(log(Damaged, 9, alone), stale.clone()), Wait, "3 may have removed it");
         assert_eq!(decide(log(Damaged, 5, both), log(Damaged, 7, both)), Wait);
         assert_eq!(decide(log(Lost, 0, alone), log(Lost, 0, alone)), Wait);
+        let removed = [LogPosition { peer: 3, ..log(Whole, 8, alone) }, stale];
+        let last = LogPosition { peer: 1, ..log(Damaged, 9, alone) };
+        assert_eq!(for_election(&last, &removed), Salvage);
         let cut = LogPosition { reached: 9, ..log(Damaged, 5, both) };
         assert_eq!(decide(cut.clone(), log(Whole, 7, both)), Wait, "it may have continued alone");
         let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };

@@ -7,6 +7,7 @@ use std::mem::MaybeUninit;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::pin::Pin;
 use std::task::{ready, Context, Poll};
+use std::time::Duration;
 
 use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -57,6 +58,9 @@ pub trait Connection: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
 
     /// Returns whether the connection is open and has no unread data.
     fn is_idle(&self) -> bool;
+
+    /// Makes the connection fail once sent data has remained unacknowledged for `limit`.
+    fn limit_retransmission(&self, limit: Duration) -> io::Result<()>;
 }
 
 impl dyn Connection {
@@ -134,5 +138,9 @@ impl Connection for TcpStream {
     fn is_idle(&self) -> bool {
         let peeked = SockRef::from(self).peek(&mut [MaybeUninit::uninit()]);
         peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+    }
+
+    fn limit_retransmission(&self, limit: Duration) -> io::Result<()> {
+        SockRef::from(self).set_tcp_user_timeout(Some(limit))
     }
 }

@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
+use headrace_cluster::shard::StatesFile;
+use headrace_cluster::ReplicaGroupId;
 use headrace_env::sim::SimDisk;
 use headrace_env::{Disk, OpenMode};
 use headrace_sim_runtime::system::{between, one_in, pick};
@@ -18,6 +20,7 @@ pub enum Damage {
 }
 
 const SECTOR_BYTES: usize = 512;
+const SEGMENT_HEADER_BYTES: u64 = 64;
 
 /// Damages a random file below `data_dir`.
 pub fn inflict(damage: Damage, disk: &SimDisk, data_dir: &Path) {
@@ -56,4 +59,49 @@ pub fn pick_file(disk: &SimDisk, data_dir: &Path) -> Option<PathBuf> {
     let segments = kinds.get("log").filter(|_| one_in(2));
     let others: Vec<_> = kinds.values().collect();
     segments.or_else(|| (!others.is_empty()).then(|| pick(&others))).map(|files| pick(files))
+}
+
+/// A closed segment that no start reads, because it has an index file and a later saved state.
+pub struct ColdSegment {
+    path: PathBuf,
+    pub group: ReplicaGroupId,
+    pub end_offset: i64,
+}
+
+impl ColdSegment {
+    pub fn all(disk: &SimDisk, data_dir: &Path) -> Vec<ColdSegment> {
+        let mut segments = disk.files(data_dir);
+        segments.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
+        let cold = |pair: &[PathBuf]| {
+            let dir = pair[0].parent().filter(|&dir| Some(dir) == pair[1].parent())?;
+            let group = u64::from_str_radix(dir.file_name()?.to_str()?, 16).ok()?;
+            let (offset, index) = pair[1].file_stem()?.to_str()?.split_once('-')?;
+            let (end_offset, end_index) = (offset.parse().ok()?, index.parse::<u64>().ok()?);
+            let saved = StatesFile::read(disk, dir.parent()?.parent()?)?.indices;
+            let is_saved = saved.iter().any(|state| state.0 == group && state.1 >= end_index);
+            // An index that was written before the segment was closed covers only a part of it.
+            let has_index = pair.iter().all(|path| disk.exists(&path.with_extension("idx")));
+            (is_saved && has_index).then(|| ColdSegment {
+                path: pair[0].clone(),
+                group,
+                end_offset,
+            })
+        };
+        segments.windows(2).filter_map(cold).collect()
+    }
+
+    /// Flips a bit in a batch. Returns `None` if the disk is failing or the segment is empty.
+    pub fn flip_bit(&self, disk: &SimDisk) -> Option<()> {
+        // The segment is old enough for its index file to have been written back.
+        disk.open(&self.path.with_extension("idx"), OpenMode::Read).ok()?.sync_data().ok()?;
+        disk.sync_dir(self.path.parent()?).ok()?;
+        let len = disk.open(&self.path, OpenMode::Read).and_then(|file| file.len()).ok()?;
+        let last = len.checked_sub(1).filter(|&last| last >= SEGMENT_HEADER_BYTES)?;
+        let (position, bit) = (between(SEGMENT_HEADER_BYTES, last) as usize, 1 << between(0, 7));
+        tracing::warn!(path = %self.path.display(), position, "damaging a cold segment");
+        disk.tamper(&self.path, |bytes| {
+            bytes.get_mut(position).into_iter().for_each(|byte| *byte ^= bit);
+        });
+        Some(())
+    }
 }

@@ -7,8 +7,8 @@ use headrace_env::Clock;
 use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sample};
 
-use crate::damage::{self, Damage};
-use crate::machine::{Machine, Stop, DATA_DIR, DISK_RESERVE_BYTES};
+use crate::damage::{self, ColdSegment, Damage};
+use crate::machine::{Machine, Stop, DATA_DIR, DISK_RESERVE_BYTES, NORMAL_DISK_LATENCY_MS};
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -56,11 +56,16 @@ faults! {
     SlowStart,
     /// Empties a node's data directory, so that it rejoins under a new ID.
     ReplaceDisk,
+    /// Corrupts segments on a second node, so that only one copy of a record may be intact.
+    BitRotElsewhere,
+    /// Kills a node, whose reads start to fail while it replays its logs.
+    ReadErrorAtStart,
 }
 
 impl Fault {
     fn destroys_data(self) -> bool {
-        matches!(self, Fault::LoseJournal | Fault::BitRot | Fault::DamageFiles | Fault::ReplaceDisk)
+        use Fault::{BitRot, BitRotElsewhere, DamageFiles, LoseJournal, ReplaceDisk};
+        matches!(self, LoseJournal | BitRot | BitRotElsewhere | DamageFiles | ReplaceDisk)
     }
 }
 
@@ -78,18 +83,20 @@ pub struct Faults {
     pub enabled: Vec<Fault>,
     pub injected: u32,
     clients: Vec<Host>,
-    /// Gets more than its share of faults, so that their effects combine. It is also the only node
-    /// that loses data, because a majority has to keep its data.
+    /// Gets more than its share of faults, so that their effects combine. It can lose any data,
+    /// and the next node can lose what a third one has.
     pub unlucky_node: Host,
     /// No other node is disturbed, so a majority is healthy throughout.
     spares_majority: bool,
-    /// Whether the unlucky node can be replaced. Clients of a link know only the initial IDs.
-    pub may_replace_disk: bool,
+    /// Allows a second corrupt replica, and a replaced disk. Clients of a link know only the
+    /// initial node IDs, so that scenario leaves it off.
+    pub keeps_three_replicas: bool,
     has_replaced_disk: bool,
     /// When each node's last fault ends. A node that has lost data never counts as healthy again.
     pub disturbed_until_ms: Vec<u64>,
     max_interval_ms: u64,
     next_ms: u64,
+    follow_up: Option<Fault>,
     /// The time at which all injected faults are over.
     last_end_ms: u64,
     repairs: Vec<(u64, Repair)>,
@@ -103,11 +110,12 @@ impl Faults {
             clients,
             unlucky_node: random().below(nodes as u64) as Host,
             spares_majority: one_in(4),
-            may_replace_disk: false,
+            keeps_three_replicas: false,
             has_replaced_disk: false,
             disturbed_until_ms: vec![now_ms(); nodes],
             max_interval_ms: pick(&[3_000, 8_000, 20_000]),
             next_ms: now_ms() + between(0, 3_000),
+            follow_up: None,
             last_end_ms: 0,
             repairs: Vec::new(),
         }
@@ -118,7 +126,7 @@ impl Faults {
     }
 
     /// Ends the faults that are due.
-    pub fn repair(&mut self, machines: &[Machine], network: &SimNetwork) {
+    pub fn repair(&mut self, machines: &mut [Machine], network: &SimNetwork) {
         self.repairs.retain(|(due_ms, repair)| {
             if now_ms() < *due_ms {
                 return true;
@@ -128,11 +136,14 @@ impl Faults {
                 Repair::Clock { node, by_ms } => shift_clock(&machines[node], by_ms),
                 Repair::DiskSpace(node) => machines[node].sim.disk.set_capacity_bytes(None),
                 Repair::DiskSpeed(node) => {
-                    machines[node].disk_latency_ms.store(2, Ordering::Relaxed)
+                    machines[node].disk_latency_ms.store(NORMAL_DISK_LATENCY_MS, Ordering::Relaxed)
                 }
                 Repair::DiskHealth(node) if machines[node].sim.disk.power_is_off() => return true,
                 Repair::DiskHealth(node) => machines[node].sim.disk.heal(),
-                Repair::Reads(node) => machines[node].sim.disk.set_unreadable(None),
+                Repair::Reads(node) => {
+                    machines[node].unreadable_from_ms = None;
+                    machines[node].sim.disk.set_unreadable(None)
+                }
             }
             false
         });
@@ -145,16 +156,20 @@ impl Faults {
         }
         self.next_ms = now_ms() + between(0, self.max_interval_ms);
         self.injected += 1;
-        let fault = pick(&self.enabled);
+        let (fault, targets_unlucky_node) = self.next_fault();
         // Long faults outlast session, request and transaction timeouts.
         let duration_ms = if one_in(3) { between(5_000, 25_000) } else { between(100, 4_000) };
         let end_ms = now_ms() + duration_ms;
         self.last_end_ms = self.last_end_ms.max(end_ms);
         let mut hosts = sample((0..machines.len() as Host).collect(), machines.len() as u64);
-        if fault.destroys_data() || self.spares_majority || one_in(3) {
+        if targets_unlucky_node || self.spares_majority || one_in(3) {
             hosts.sort_by_key(|host| *host != self.unlucky_node);
         }
         let node = usize::from(hosts[0]);
+        if fault == Fault::BitRotElsewhere {
+            self.corrupt_second_node(machines);
+        }
+        let fault = if fault == Fault::BitRotElsewhere { Fault::BitRot } else { fault };
         let fault = self.survivable(fault, &machines[node]);
         self.record_disturbance(fault, node, end_ms);
         tracing::warn!(?fault, node, other = hosts[1], duration_ms, "injecting a fault");
@@ -182,12 +197,51 @@ impl Faults {
         }
     }
 
+    /// Returns a fault, and whether it must hit the unlucky node.
+    fn next_fault(&mut self) -> (Fault, bool) {
+        if let Some(fault) = self.follow_up.take() {
+            return (fault, true);
+        }
+        match pick(&self.enabled) {
+            // The node first appends entries that its peers lack. That matters in small groups.
+            Fault::LoseJournal if !self.keeps_three_replicas && one_in(2) => {
+                (self.follow_up, self.next_ms) = (Some(Fault::LoseJournal), now_ms() + 500);
+                (Fault::Isolate, true)
+            }
+            fault => (fault, fault.destroys_data()),
+        }
+    }
+
+    /// Corrupts records that a third node has and will keep. The second node can still prove where
+    /// its logs end. If a majority cannot, the damage policy leaves the decision to an operator.
+    fn corrupt_second_node(&mut self, machines: &[Machine]) {
+        if !self.keeps_three_replicas || self.spares_majority || self.has_replaced_disk {
+            return;
+        }
+        let first = usize::from(self.unlucky_node);
+        let second = (first + 1) % machines.len();
+        let others = (0..machines.len()).filter(|node| ![first, second].contains(node));
+        let others: Vec<_> = others.filter_map(|node| machines[node].node()).collect();
+        let disk = &machines[second].sim.disk;
+        let mut segments = ColdSegment::all(disk, Path::new(DATA_DIR));
+        segments.retain(|segment| {
+            let mut replicas = others.iter().filter_map(|node| node.partition(segment.group));
+            replicas.any(|replica| replica.offsets().high_watermark > segment.end_offset)
+        });
+        for segment in sample(segments, pick(&[1, 2, 8])) {
+            let _span = tracing::error_span!("node", id = second).entered();
+            if segment.flip_bit(disk).is_some() {
+                self.disturbed_until_ms[second] = u64::MAX;
+            }
+        }
+    }
+
     /// Replaces a fault that could destroy the last copy of a record.
     fn survivable(&self, fault: Fault, machine: &Machine) -> Fault {
         match fault {
             // The old and the new node can both be voters, and so a majority of a group.
             _ if fault.destroys_data() && self.has_replaced_disk => Fault::Kill,
-            Fault::ReplaceDisk if !self.may_replace_disk => Fault::Kill,
+            Fault::ReplaceDisk if !self.keeps_three_replicas => Fault::Kill,
             Fault::BitRot | Fault::DamageFiles if machine.has_only_replicas => Fault::ReadError,
             fault => fault,
         }
@@ -287,6 +341,11 @@ fn disturb(
             let file = damage::pick_file(&disk, Path::new(DATA_DIR)).filter(|_| !one_in(4));
             tracing::warn!(?file, "failing reads");
             disk.set_unreadable(Some(file.as_deref().unwrap_or(Path::new(DATA_DIR))));
+            return Some(Repair::Reads(node));
+        }
+        Fault::ReadErrorAtStart => {
+            machine.stop(Stop::Kill);
+            machine.unreadable_from_ms = Some(machine.stopped_until_ms + between(0, 100));
             return Some(Repair::Reads(node));
         }
         Fault::BitRot | Fault::DamageFiles => damage_files(fault, machine, end_ms),

@@ -1,7 +1,7 @@
 //! A host that runs one node and, like systemd, restarts it when it exits.
 
-use std::collections::BTreeSet;
-use std::path::Path;
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,6 +25,9 @@ pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
 pub const DATA_DIR: &str = "/data";
 const RESTART_DELAY_MS: u64 = 1_000;
+/// Far longer than it takes to rewrite a segment on a disk of normal speed.
+const REWRITE_LIMIT_MS: u64 = 4_000;
+pub const NORMAL_DISK_LATENCY_MS: u64 = 2;
 pub const DISK_RESERVE_BYTES: u64 = 256 << 10;
 
 /// Short timeouts and small topics, so that rare events happen within a run.
@@ -57,6 +60,8 @@ struct Running {
     main: JoinHandle<()>,
     terminate: Arc<Notify>,
     process: Process,
+    /// When each copy that compaction or repair is writing was first seen.
+    temporary_files: BTreeMap<PathBuf, u64>,
 }
 
 pub struct Machine {
@@ -71,6 +76,8 @@ pub struct Machine {
     start_error: Option<String>,
     pub stopped_until_ms: u64,
     pub paused_until_ms: u64,
+    /// When all reads start to fail.
+    pub unreadable_from_ms: Option<u64>,
     /// Deletes the journals before the next start.
     pub loses_journal: bool,
     /// Empties the data directory before the next start.
@@ -113,11 +120,12 @@ impl Machine {
             config,
             network: network.clone(),
             sim: SimEnv::new(random().next_u64()),
-            disk_latency_ms: Arc::new(AtomicU64::new(2)),
+            disk_latency_ms: Arc::new(AtomicU64::new(NORMAL_DISK_LATENCY_MS)),
             running: None,
             start_error: None,
             stopped_until_ms: 0,
             paused_until_ms: 0,
+            unreadable_from_ms: None,
             loses_journal: false,
             loses_everything: false,
             damage_actions: BTreeSet::new(),
@@ -178,9 +186,32 @@ impl Machine {
         node.local_degraded_reason().or_else(fenced).or_else(not_ready)
     }
 
+    /// Fails if background work has left a partial copy behind, which takes up disk space.
+    pub fn check_temporary_files(&mut self) -> Result<(), String> {
+        let Some(running) = &mut self.running else { return Ok(()) };
+        let is_slow = self.disk_latency_ms.load(Ordering::Relaxed) > NORMAL_DISK_LATENCY_MS;
+        let seen = std::mem::take(&mut running.temporary_files);
+        if is_slow || now_ms() < self.paused_until_ms {
+            return Ok(());
+        }
+        for path in self.sim.disk.files(Path::new(DATA_DIR)) {
+            if path.extension().is_some_and(|kind| kind == "cleaned") {
+                let since_ms = seen.get(&path).copied().unwrap_or_else(now_ms);
+                if now_ms() > since_ms + REWRITE_LIMIT_MS {
+                    return Err(format!("node {} has left {} behind", self.host, path.display()));
+                }
+                running.temporary_files.insert(path, since_ms);
+            }
+        }
+        Ok(())
+    }
+
     pub fn step(&mut self, elapsed_ms: u32) {
         let _span = tracing::error_span!("node", id = self.host).entered();
         self.sim.clock.advance_ms(elapsed_ms);
+        if self.unreadable_from_ms.take_if(|from_ms| now_ms() >= *from_ms).is_some() {
+            self.sim.disk.set_unreadable(Some(Path::new(DATA_DIR)));
+        }
         if now_ms() < self.paused_until_ms {
             return;
         }
@@ -259,7 +290,8 @@ impl Machine {
         handle.spawn(answer_schema_lookups(server.schemas()));
         let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
         self.lost_page_cache = false;
-        self.running = Some(Running { node, main, terminate, process });
+        let temporary_files = BTreeMap::new();
+        self.running = Some(Running { node, main, terminate, process, temporary_files });
         Ok(())
     }
 }

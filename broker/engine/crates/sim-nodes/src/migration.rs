@@ -47,7 +47,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
                 transition(world, pick(&TOPICS).0, action);
             }
         }
-        faults.repair(&world.machines, &world.network);
+        faults.repair(&mut world.machines, &world.network);
         world.step();
     }
     world.recorder.end_faults();

@@ -67,8 +67,7 @@ impl World {
         let only_node = Reduction::ToNode(faults.unlucky_node.into());
         let reduction = pick(&[Reduction::None, Reduction::None, Reduction::ToTwo, only_node]);
         self.machines[usize::from(faults.unlucky_node)].has_only_replicas = reduction == only_node;
-        // One of two replicas is not a majority.
-        faults.may_replace_disk = reduction == Reduction::None;
+        faults.keeps_three_replicas = reduction == Reduction::None;
         let middle_ms = end_ms - FAULT_PHASE_MS / 2;
         let period_ms = match reduction {
             Reduction::None => 0..pick(&[0, end_ms]),
@@ -109,12 +108,13 @@ impl World {
             if now_ms() < end_ms {
                 faults.inject(&mut self.machines, &self.network);
             }
-            faults.repair(&self.machines, &self.network);
+            faults.repair(&mut self.machines, &self.network);
             self.step();
             if now_ms() < next_check_ms {
                 continue;
             }
             next_check_ms = now_ms() + 500;
+            self.machines.iter_mut().try_for_each(Machine::check_temporary_files)?;
             let groups = self.groups();
             if verifies && one_in(4) && !groups.is_empty() {
                 pick(&Vec::from_iter(&self.machines)).verify(pick(&groups), false);

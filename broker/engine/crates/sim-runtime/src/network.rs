@@ -60,6 +60,7 @@ struct End {
     answers: u64,
     sent_last: bool,
     backoff_ms: u64,
+    retransmission_limit_ms: Option<u64>,
     received: BytesMut,
     is_established: bool,
     is_finished: bool,
@@ -167,10 +168,15 @@ impl State {
                 Some((due_ms, _)) if now_ms() < end.stalled_until_ms.max(*due_ms) => return,
                 // A reset is never retransmitted.
                 Some((_, Segment::Reset)) if is_cut => drop(end.outgoing.pop_front()),
-                Some(_) if is_cut => {
+                Some(&(due_ms, _)) if is_cut => {
+                    let limit_ms = end.retransmission_limit_ms.map_or(u64::MAX, |ms| due_ms + ms);
+                    if now_ms() >= limit_ms {
+                        self.receive(id, Segment::Reset);
+                        continue;
+                    }
                     end.backoff_ms =
                         (2 * end.backoff_ms).clamp(MIN_RETRANSMIT_MS, MAX_RETRANSMIT_MS);
-                    end.stalled_until_ms = now_ms() + end.backoff_ms;
+                    end.stalled_until_ms = (now_ms() + end.backoff_ms).min(limit_ms);
                 }
                 Some(_) => {
                     end.backoff_ms = 0;
@@ -394,6 +400,11 @@ impl Connection for SimSocket {
         let mut state = self.network.state();
         let end = state.end(self.id);
         end.received.is_empty() && !end.is_finished && !end.is_reset
+    }
+
+    fn limit_retransmission(&self, limit: std::time::Duration) -> io::Result<()> {
+        self.network.state().end(self.id).retransmission_limit_ms = Some(limit.as_millis() as u64);
+        Ok(())
     }
 }
 

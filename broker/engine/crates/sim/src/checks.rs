@@ -16,8 +16,6 @@ use crate::node::MACHINE_GROUP;
 pub struct Checks {
     /// Replicas compact independently, so compare only the fields that compaction preserves.
     compact: bool,
-    /// Bit rot may empty an entry that all other replicas have already deleted.
-    rot: bool,
     leaders: HashMap<(ReplicaGroupId, u64), NodeId>,
     committed: HashMap<(ReplicaGroupId, u64), (u64, u32)>,
     /// The last commit index compared for each replica since it started.
@@ -34,8 +32,8 @@ pub struct Checks {
 }
 
 impl Checks {
-    pub fn new(compact: bool, rot: bool, retention_ms: Option<i64>) -> Checks {
-        Checks { compact, rot, retention_ms, ..Checks::default() }
+    pub fn new(compact: bool, retention_ms: Option<i64>) -> Checks {
+        Checks { compact, retention_ms, ..Checks::default() }
     }
 
     /// Records a produce acknowledgment.
@@ -143,12 +141,7 @@ impl Checks {
             }
             log.entries(from, commit + 1, u64::MAX)
         });
-        // Unreadable entries are compared after repair, which the run waits for.
-        let Ok(entries) = read.ok_or("a replica without a log")? else { return Ok(()) };
-        for entry in entries {
-            if self.rot && has_no_records(&entry.batch) {
-                continue;
-            }
+        for entry in read.ok_or("a replica without a log")?.map_err(|e| e.to_string())? {
             // Hash all bytes, because the CRC does not cover the offset and epoch.
             let bytes = match self.compact {
                 true => stable_fields(&entry.batch)?,
@@ -206,11 +199,6 @@ impl Checks {
 }
 
 /// Whether a batch has no records.
-fn has_no_records(batch: &Bytes) -> bool {
-    let header = BatchHeader::parse(batch);
-    header.is_ok_and(|header| header.is_emptied() || header.is_raft_only())
-}
-
 /// Returns the bytes of a batch that compaction never changes.
 fn stable_fields(batch: &Bytes) -> Result<Bytes, String> {
     let header = BatchHeader::parse(batch).map_err(|e| e.to_string())?;

@@ -1,7 +1,6 @@
 //! A simulated node: a disk that survives crashes and a shard that does not.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,12 +9,12 @@ use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
     CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
-    ShardConfig, ShardEvent, Throttle, Throttled,
+    ShardConfig, Throttle, Throttled,
 };
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
-use headrace_log::{CleanJob, Compaction, FileJob, Log, LogConfig, LogEntry, Round, StoreConfig};
+use headrace_log::{CleanJob, Compaction, FileJob, LogConfig, Round, StoreConfig};
 use headrace_raft::{decode_message, ConfState, FrameDecoder};
 use headrace_wire::batch::BatchHeader;
 use tokio::sync::oneshot;
@@ -29,7 +28,6 @@ pub(crate) const START_MS: i64 = 1_767_225_600_000;
 const JOURNAL_BYTES: u64 = 128 << 10;
 const TAIL_CACHE_BYTES: usize = 16 << 10;
 const SEGMENT_BYTES: u64 = 16 << 10;
-const SEGMENT_HEADER_BYTES: u64 = 64;
 const TICK_MS: u64 = 10;
 const ELECTION_TICKS: usize = 20;
 /// The minimum election timeout.
@@ -80,13 +78,6 @@ pub(crate) struct SimNode {
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
     truncated: Option<ReplicaGroupId>,
-    /// The group with a flipped bit, until it is repaired.
-    corrupt: Option<ReplicaGroupId>,
-    /// Groups that ever had a flipped bit. Corruption before the log start goes unnoticed until a
-    /// restart without the index file.
-    ever_corrupt: BTreeSet<ReplicaGroupId>,
-    /// Unreadable entries to fetch from peers.
-    pub pending_repairs: Vec<(ReplicaGroupId, Vec<Range<u64>>)>,
     /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
     /// until the reset is durable; an earlier crash leaves them damaged.
     ends: BTreeMap<ReplicaGroupId, u64>,
@@ -163,9 +154,6 @@ impl SimNode {
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
-            corrupt: None,
-            ever_corrupt: BTreeSet::new(),
-            pending_repairs: Vec::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             image: spec.image,
@@ -197,11 +185,7 @@ impl SimNode {
     pub fn handle(&mut self, input: Input) {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return };
-        match input {
-            // Quarantining a damaged log blocks.
-            Input::Entries { .. } => shard.handle(input, now),
-            _ => without_sync(&self.env, || shard.handle(input, now)),
-        }
+        without_sync(&self.env, || shard.handle(input, now));
     }
 
     /// Opens the shard from disk.
@@ -239,8 +223,6 @@ impl SimNode {
             .map_err(|e| format!("node {} cannot open its store: {e}", self.id))?;
         let damaged: Vec<ReplicaGroupId> =
             report.damaged.iter().map(|damage| damage.log_id).collect();
-        self.truncated =
-            self.truncated.or(damaged.iter().copied().find(|g| self.ever_corrupt.contains(g)));
         let expected = |group| self.truncated == Some(group) || self.replaced.contains_key(&group);
         if !damaged.iter().all(|&group| expected(group)) {
             return Err(format!("node {}: a crash damaged {:?}", self.id, report.damaged));
@@ -374,76 +356,8 @@ impl SimNode {
         Ok(())
     }
 
-    /// Deletes the latest replica state file while the node is down.
-    pub fn lose_states(&mut self) -> Result<(), String> {
-        let (disk, path) = (&self.env.env.disk, self.dir().join("states"));
-        if disk.exists(&path) {
-            let removed = disk.remove_file(&path).and_then(|()| disk.sync_dir(&self.dir()));
-            removed.map_err(|e| e.to_string())?;
-        }
-        Ok(())
-    }
-
-    /// Flips a bit in a closed segment while the node is running.
-    pub fn flip_bit(&mut self, random: &SimRandom) -> Result<(), String> {
-        let group = self.groups[random.below(self.groups.len() as u64) as usize];
-        let log_dir = self.dir().join(format!("groups/{group:016x}"));
-        let disk = &self.env.env.disk;
-        let names = disk.list(&log_dir).unwrap_or_default();
-        let segments: Vec<&String> = names.iter().filter(|name| name.ends_with(".log")).collect();
-        let Some(closed) = segments.len().checked_sub(1).filter(|&n| n > 0) else { return Ok(()) };
-        let name = segments[random.below(closed as u64) as usize];
-        let to_message = |e: std::io::Error| e.to_string();
-        let file = disk.open(&log_dir.join(name), OpenMode::ReadWrite).map_err(to_message)?;
-        let len = file.len().map_err(to_message)?;
-        // Only the index file can reveal a corrupt epoch, so make it durable first.
-        let Ok(index) = disk.open(&log_dir.join(name).with_extension("idx"), OpenMode::Read) else {
-            return Ok(());
-        };
-        index.sync_data().and_then(|()| disk.sync_dir(&log_dir)).map_err(to_message)?;
-        if len <= SEGMENT_HEADER_BYTES {
-            return Ok(());
-        }
-        let position = SEGMENT_HEADER_BYTES + random.below(len - SEGMENT_HEADER_BYTES);
-        let mut byte = [0];
-        file.read_exact_at(&mut byte, position).map_err(to_message)?;
-        let written = file.write_all_at(&[byte[0] ^ 0x20], position);
-        written.and_then(|()| file.sync_data()).map_err(to_message)?;
-        self.corrupt = Some(group);
-        self.ever_corrupt.insert(group);
-        Ok(())
-    }
-
-    /// Returns the entries in `gaps` from the log start onward. Like a real node, it serves only
-    /// committed entries, since others may differ.
-    pub fn entries_for_repair(
-        &self,
-        group: ReplicaGroupId,
-        gaps: &[Range<u64>],
-    ) -> Option<Vec<LogEntry>> {
-        let shard = self.shard.as_ref()?;
-        let committed = shard.status(group).map(|status| status.commit.min(status.persisted))?;
-        shard.with_log(group, |log| {
-            let indexes = gaps.iter().cloned().flatten().filter(|&i| i >= log.first_index());
-            let read = |index| log.entries(index, index + 1, u64::MAX).ok()?.pop();
-            indexes.map(|index| read(index).filter(|_| index <= committed)).collect()
-        })?
-    }
-
-    /// Whether all of a log can be read.
-    fn can_read(&self, group: ReplicaGroupId) -> bool {
-        let read =
-            |log: &Log| log.entries(log.first_index(), log.last_index() + 1, u64::MAX).is_ok();
-        self.shard.as_ref().and_then(|shard| shard.with_log(group, read)).unwrap_or(false)
-    }
-
-    /// Returns the groups with an unrepaired truncation and bit flip.
-    pub fn damage_left(&self) -> [Option<ReplicaGroupId>; 2] {
-        [self.truncated, self.corrupt]
-    }
-
     pub fn is_damaged(&self) -> bool {
-        self.truncated.or(self.corrupt).is_some()
+        self.truncated.is_some()
     }
 
     /// Batches that compaction has emptied.
@@ -485,16 +399,13 @@ impl SimNode {
         self.handle(Input::FreeSpace(level));
     }
 
-    /// Clears the damage flags of repaired logs.
+    /// Clears the damage flag of a repaired log.
     pub fn check_repaired(&mut self) {
         // A stopped node has not detected the damage yet.
         if self.shard.is_none() {
             return;
         }
         self.truncated = self.truncated.filter(|&group| self.has_damage_marker(group));
-        let corrupt =
-            |&group: &ReplicaGroupId| self.has_damage_marker(group) || !self.can_read(group);
-        self.corrupt = self.corrupt.filter(corrupt);
     }
 
     fn has_damage_marker(&self, group: ReplicaGroupId) -> bool {
@@ -616,26 +527,9 @@ impl SimNode {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
-            files,
-            frames,
-            heartbeats,
-            round,
-            checkpoint,
-            catch_up,
-            clean,
-            repair,
-            events,
-            ..
+            files, frames, heartbeats, round, checkpoint, catch_up, clean, ..
         } = without_sync(&self.env, || shard.run_iteration());
         self.files = self.files.take().or(files.map(|job| (job, false)));
-        self.pending_repairs.extend(events.into_iter().filter_map(|event| match event {
-            ShardEvent::RepairNeeded { group, gaps } => Some((group, gaps)),
-            _ => None,
-        }));
-        if let Some(mut job) = repair {
-            job.run();
-            without_sync(&self.env, || shard.handle(Input::RepairDone(Box::new(job)), now));
-        }
         self.track_resets();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         if let Some(mut job) = checkpoint {

@@ -61,10 +61,6 @@ pub struct Plan {
     /// Stops a node and truncates a segment. Affects one node at a time, so that a majority stays
     /// intact.
     pub damage_interval_ms: u64,
-    /// Flips a bit in a running node's closed segment, one node at a time.
-    pub bit_rot_interval_ms: u64,
-    /// Whether half of all crashes also lose the latest replica state file.
-    pub lose_states: bool,
     pub reassign_interval_ms: u64,
     /// Deletes a partition's oldest records.
     pub delete_interval_ms: u64,
@@ -105,8 +101,6 @@ impl Plan {
             retention_ms: -1,
             clock_ahead_ms: 0,
             damage_interval_ms: if random.below(4) == 0 { 1_500 } else { 0 },
-            bit_rot_interval_ms: 0,
-            lose_states: false,
             reassign_interval_ms: 0,
             delete_interval_ms: if random.below(2) == 0 { 400 } else { 0 },
             free_space_interval_ms: 0,
@@ -202,7 +196,7 @@ impl World {
                 .iter()
                 .map(|&g| Client::new(client_id(g), g, g != MACHINE_GROUP, plan.compact))
                 .collect(),
-            checks: Checks::new(plan.compact, plan.bit_rot_interval_ms > 0, keep_ms),
+            checks: Checks::new(plan.compact, keep_ms),
             crashes: 0,
             quiescent_ms: 0,
             reassignments,
@@ -329,14 +323,7 @@ impl World {
 
     fn has_converged(&mut self) -> bool {
         self.nodes.iter_mut().for_each(SimNode::check_repaired);
-        !self.nodes.iter().any(SimNode::is_damaged) && self.is_idle() && self.can_read_all()
-    }
-
-    /// Reads every log, because the tail cache may have hidden corruption on disk.
-    fn can_read_all(&self) -> bool {
-        let shards = || self.nodes.iter().filter_map(|node| node.shard.as_ref());
-        let reads = |group| shards().all(|shard| read_log(shard, group).is_ok());
-        self.plan.bit_rot_interval_ms == 0 || (0..self.plan.groups).all(reads)
+        !self.nodes.iter().any(SimNode::is_damaged) && self.is_idle()
     }
 
     fn is_idle(&self) -> bool {
@@ -360,7 +347,7 @@ impl World {
     fn state(&self) -> String {
         let mut text = String::new();
         for node in &self.nodes {
-            text += &format!("\n node {}, damaged: {:?}", node.id, node.damage_left());
+            text += &format!("\n node {}, damaged: {}", node.id, node.is_damaged());
             for group in 0..self.plan.groups {
                 let status = node.shard.as_ref().and_then(|s| s.status(group));
                 text += &format!("\n node {}, group {group}: {status:?}", node.id);
@@ -402,9 +389,6 @@ impl World {
                         true => node.kill(&self.random),
                         false => node.crash(&self.random),
                     }
-                    if self.plan.lose_states && self.random.below(2) == 0 {
-                        node.lose_states()?;
-                    }
                     self.checks.restarted(node.id);
                     self.crashes += 1;
                     node.restart_ms = self.now_ms + 20 + self.random.below(1_000) as i64;
@@ -413,9 +397,6 @@ impl World {
         }
         if self.chance(self.plan.damage_interval_ms) {
             self.damage()?;
-        }
-        if self.chance(self.plan.bit_rot_interval_ms) {
-            self.flip_bit()?;
         }
         self.restart_due_nodes(false)?;
         if self.chance(self.plan.free_space_interval_ms) {
@@ -474,35 +455,6 @@ impl World {
         node.damage(&self.random)
     }
 
-    /// Flips a bit on a running node's disk.
-    fn flip_bit(&mut self) -> Result<(), String> {
-        self.nodes.iter_mut().for_each(SimNode::check_repaired);
-        if self.nodes.iter().any(SimNode::is_damaged) {
-            return Ok(());
-        }
-        let victim = self.any_node();
-        let node = self.nodes.iter_mut().find(|node| node.id == victim && node.shard.is_some());
-        node.map_or(Ok(()), |node| node.flip_bit(&self.random))
-    }
-
-    /// Serves repair requests from peers that have the entries.
-    fn serve_repairs(&mut self) {
-        for requester in 0..self.nodes.len() {
-            for (group, gaps) in std::mem::take(&mut self.nodes[requester].pending_repairs) {
-                let others = self.nodes.iter().enumerate().filter(|(other, _)| *other != requester);
-                let responses: Vec<_> =
-                    others.map(|(_, node)| node.entries_for_repair(group, &gaps)).collect();
-                let have_all_responded = responses.iter().all(Option::is_some);
-                let count = gaps.iter().cloned().flatten().count();
-                // The first of the longest responses.
-                let longest = responses.into_iter().flatten().rev().max_by_key(Vec::len);
-                if let Some(entries) = longest.filter(|e| have_all_responded || e.len() == count) {
-                    self.nodes[requester].handle(Input::Entries { group, gaps, entries });
-                }
-            }
-        }
-    }
-
     fn restart_due_nodes(&mut self, all: bool) -> Result<(), String> {
         for node in &mut self.nodes {
             if node.shard.is_none() && (all || node.restart_ms <= self.now_ms) {
@@ -547,7 +499,6 @@ impl World {
                 self.quiescent_ms += quiescent.count() as u64;
             }
         }
-        self.serve_repairs();
         take_violation().map_or(Ok(()), Err)
     }
 
@@ -634,17 +585,12 @@ impl World {
             }
         }
         for client in &self.clients {
-            // Entries that are corrupt on one replica and deleted on the others cannot be repaired.
-            let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
-            let starts =
-                shards.filter_map(|s| s.with_log(client.group(), |log| log.start_offset()));
-            let deleted = starts.max().filter(|_| self.plan.bit_rot_interval_ms > 0).unwrap_or(0);
             for node in &self.nodes {
                 let shard = node.shard.as_ref().ok_or("a node is still down")?;
                 if !self.holds(node.id, client.group()) {
                     continue;
                 }
-                check_log(client, shard, self.plan.compact, deleted).map_err(|reason| {
+                check_log(client, shard, self.plan.compact).map_err(|reason| {
                     format!("node {}, group {}: {reason}", node.id, client.group())
                 })?;
             }

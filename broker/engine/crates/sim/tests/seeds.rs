@@ -45,15 +45,6 @@ fn snapshot_completes_recovery_in_an_idle_group() {
     World::new(449_571_357, Plan::from_seed(449_571_357)).run();
 }
 
-/// The other replicas' logs start in the middle of the unreadable entries, or of their transaction.
-#[test]
-fn partly_deleted_entries_are_repaired() {
-    for seed in [449_572_141, 449_572_430] {
-        let base = Plan::from_seed(seed);
-        World::new(seed, Plan { damage_interval_ms: 0, bit_rot_interval_ms: 300, ..base }).run();
-    }
-}
-
 #[test]
 fn the_same_seed_gives_the_same_run() {
     for seed in [3, 11] {
@@ -81,8 +72,6 @@ fn fault_free() -> Plan {
         retention_ms: -1,
         clock_ahead_ms: 0,
         damage_interval_ms: 0,
-        bit_rot_interval_ms: 0,
-        lose_states: false,
         reassign_interval_ms: 0,
         delete_interval_ms: 0,
         free_space_interval_ms: 0,
@@ -169,28 +158,6 @@ fn blackout_loses_only_the_newest_cached_writes() {
         lost += summary.lost;
     }
     assert!(lost > 0, "no blackout came between a write and its sync");
-}
-
-/// Entries corrupted in live segments are fetched from other replicas.
-#[test]
-fn corrupt_segments_are_repaired_under_load() {
-    for seed in seeds(20) {
-        let plan =
-            Plan { damage_interval_ms: 0, bit_rot_interval_ms: 300, ..Plan::from_seed(seed) };
-        let summary = World::new(seed, plan).run();
-        assert!(summary.commits > 0, "seed {seed} committed nothing");
-    }
-}
-
-/// Nodes restart without their latest state file during retention and reassignments.
-#[test]
-fn lost_states_file_loses_no_data() {
-    for seed in seeds(20) {
-        let plan = Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
-        let plan = Plan { retention_bytes: 16 << 10, lose_states: true, ..plan };
-        let summary = World::new(seed, Plan { crash_interval_ms: 400, ..plan }).run();
-        assert!(summary.commits > 0, "seed {seed} committed nothing");
-    }
 }
 
 /// Replicas compact independently under crashes, reassignments, deletions, retention and damage.

@@ -71,21 +71,31 @@ pub(super) async fn compare_logs(inner: Arc<Inner>, group: ReplicaGroupId) {
     let initial_members = reconcile::voters(partition.initial_voters().iter().copied());
     let input = |reply| Input::CompareLogs { group, initial_members, others, reply };
     if inner.shards.call(group, input).await.unwrap_or(false) {
-        // Reconciliation retries a replica that is not hosted.
-        topic_metrics::collect(&inner, inner.replicas.remove(group).as_slice());
-        let _ = reconcile::reopen(&inner, group).await;
+        reopen(inner, group).await;
     }
+}
+
+/// Opens a replica that its shard has closed.
+pub(super) async fn reopen(inner: Arc<Inner>, group: ReplicaGroupId) {
+    // Reconciliation retries a replica that is not hosted.
+    topic_metrics::collect(&inner, inner.replicas.remove(group).as_slice());
+    let _ = reconcile::reopen(&inner, group).await;
 }
 
 /// Returns the other nodes that the metadata assigns the group to.
 fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
     let image = inner.view.image();
+    let is_local = |node| Some(node) == inner.node_id();
     let mut nodes: Vec<NodeId> = match image.group(group) {
         Some((_, _, partition)) => partition.replicas.clone(),
+        // The metadata names no other node while the controller's first entries are unreadable.
+        None if group == CONTROLLER_GROUP && image.nodes().all(|node| is_local(node.id)) => {
+            inner.data_dir.initial_members().iter().map(|member| member.node_id).collect()
+        }
         None if group == CONTROLLER_GROUP => image.nodes().map(|node| node.id).collect(),
         None => Vec::new(),
     };
-    nodes.retain(|&node| Some(node) != inner.node_id());
+    nodes.retain(|&node| !is_local(node));
     nodes
 }
 

@@ -119,6 +119,9 @@ impl ShardOutput for Output {
             ShardEvent::LogIncomplete { group } => {
                 inner.rt.spawn(repair::compare_logs(inner.clone(), group));
             }
+            ShardEvent::Discarded { group } => {
+                inner.rt.spawn(repair::reopen(inner.clone(), group));
+            }
             ShardEvent::Losses { group, ranges } => inner.losses.set_local(group, ranges),
             ShardEvent::StoreFailed { reason } => inner.health.record_store_failure(reason),
         }

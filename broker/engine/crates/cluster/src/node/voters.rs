@@ -27,12 +27,18 @@ const SETTLE_TIME: Duration = Duration::from_secs(5);
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Returns the newest node that registered after `node` at the same address.
-pub(super) fn successor<'a>(image: &'a Image, node: &NodeInfo) -> Option<&'a Arc<NodeInfo>> {
-    let later = |n: &&Arc<NodeInfo>| {
-        n.id != node.id && n.rpc == node.rpc && n.started_at_ms > node.started_at_ms
+/// Returns the newest node that registered after `node` at the same address. Either may have had a
+/// wrong clock, so a running node with a higher ID also counts as later.
+pub(super) fn successor<'a>(
+    image: &'a Image,
+    node: &NodeInfo,
+    is_alive: impl Fn(NodeId) -> bool,
+) -> Option<&'a Arc<NodeInfo>> {
+    let is_later = |n: &&Arc<NodeInfo>| {
+        n.started_at_ms > node.started_at_ms || (n.id > node.id && is_alive(n.id))
     };
-    image.nodes().filter(later).max_by_key(|n| n.started_at_ms)
+    let later = image.nodes().filter(|n| n.id != node.id && n.rpc == node.rpc).filter(is_later);
+    later.max_by_key(|n| (is_alive(n.id), n.started_at_ms))
 }
 
 /// The controller leader's inputs for choosing the next membership change.
@@ -58,7 +64,7 @@ impl VoterPlanner<'_> {
     /// Returns whether the node lost its data and rejoined under a new ID. A live node whose
     /// address was taken has merely moved, and must stay a member to register its new address.
     fn is_replaced(&self, node: &NodeInfo) -> bool {
-        successor(self.image, node).is_some() && !(self.alive)(node.id)
+        successor(self.image, node, self.alive).is_some() && !(self.alive)(node.id)
     }
 
     /// Returns whether a member was unregistered or replaced. Keeping it would only make a quorum
@@ -339,10 +345,14 @@ mod tests {
 
     #[test]
     fn wiped_seed_is_replaced_by_its_successor() {
-        let mut fixture = Fixture::new(3, 3);
-        fixture.dead = vec![2];
-        fixture.register(7, &address(2), 2);
-        assert_eq!(fixture.settle(), [0, 1, 7]);
+        // The second start time is from a clock that is behind.
+        for started_at_ms in [2, 0] {
+            let mut fixture = Fixture::new(3, 3);
+            fixture.dead = vec![2];
+            fixture.register(7, &address(2), started_at_ms);
+            assert_eq!(fixture.settle(), [0, 1, 7]);
+            assert!(!fixture.members.contains(peer_of(2)));
+        }
     }
 
     #[test]

@@ -32,6 +32,9 @@ struct Follower {
     caught_up_ms: Option<i64>,
     /// Start of the current uninterrupted in-sync period.
     in_sync_since_ms: Option<i64>,
+    /// Leadership transfers to it in that period. All have failed, or this tracker would be gone.
+    transfers: u32,
+    next_transfer_ms: Option<i64>,
 }
 
 /// A leader's view of its followers over time.
@@ -117,6 +120,7 @@ impl IsrTracker {
             } else {
                 possible += usize::from(status.voter && now_ms < self.grace_until_ms);
                 follower.in_sync_since_ms = None;
+                (follower.transfers, follower.next_transfer_ms) = (0, None);
             }
         }
         current.sort_unstable();
@@ -147,6 +151,21 @@ impl IsrTracker {
     pub fn times_ms(&self, peer: PeerId) -> (Option<i64>, Option<i64>) {
         let follower = self.followers.get(&peer).copied().unwrap_or_default();
         (follower.last_contact_ms, follower.caught_up_ms)
+    }
+
+    /// Postpones further transfers to `node`. A follower can be in sync and yet unable to campaign,
+    /// and each attempt blocks writes for an election timeout.
+    pub fn record_transfer(&mut self, node: NodeId, now_ms: i64) {
+        let Some(follower) = self.followers.get_mut(&peer_of(node)) else { return };
+        let backoff_ms = self.silence_ms * (4 << follower.transfers.min(3));
+        follower.next_transfer_ms = Some(now_ms + backoff_ms);
+        follower.transfers += 1;
+    }
+
+    /// Returns whether `node` is in sync and has not recently failed to take over.
+    pub fn may_take_over(&self, node: NodeId, now_ms: i64) -> bool {
+        let next_ms = self.followers.get(&peer_of(node)).and_then(|f| f.next_transfer_ms);
+        self.current.contains(&node) && next_ms.is_none_or(|next_ms| now_ms >= next_ms)
     }
 
     /// Returns how long `node` has been continuously in sync.

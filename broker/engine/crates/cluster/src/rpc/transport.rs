@@ -14,6 +14,8 @@ use super::trust::NodeTrust;
 use crate::image::HostPort;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// TCP backs off for up to two minutes, so a new connection ends a network outage sooner.
+const RETRANSMISSION_LIMIT: Duration = Duration::from_secs(8);
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -119,6 +121,7 @@ impl Transport {
                 hello::Purpose::Link => OnClose::Deliver,
             };
             let stream = self.network.connect(&address.host, address.port, on_close).await?;
+            stream.limit_retransmission(RETRANSMISSION_LIMIT)?;
             let outcome = self.handshake(address, hello, stream).await;
             let rejection = outcome.as_ref().err().map(|error| format!("{address}: {error}"));
             *self.handshake_error.lock().unwrap_or_else(PoisonError::into_inner) = rejection;

@@ -47,6 +47,7 @@ impl Shard {
             (true, true) => LogHealth::Lost,
         };
         scanned.ok().map(|()| LogPosition {
+            peer: peer_of(self.config.node),
             end: (end.term, end.index),
             reached: end.index.max(store.damage(group).map_or(0, |end| end.index)),
             term: replica.raft.hard_state().term,
@@ -69,7 +70,7 @@ impl Shard {
         let is_idle = self.replicas.get(&group).is_some_and(is_idle);
         let Some(own) = self.log_position(group).filter(|_| is_idle) else { return false };
         let term = others.iter().map(|other| other.term).fold(own.term, u64::max);
-        let decision = self.count(policy::for_election(peer_of(self.config.node), &own, others));
+        let decision = self.count(policy::for_election(&own, others));
         let lost_log = match decision {
             ForElection::Wait => return false,
             ForElection::VoteFor(end) => Some(LostLog { end: Some(end) }),

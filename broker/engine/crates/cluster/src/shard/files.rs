@@ -3,7 +3,7 @@
 
 use headrace_log::FileJob;
 
-use super::{Input, Shard};
+use super::{catching_panics, Input, Shard};
 use crate::image::ReplicaGroupId;
 
 /// Returns the group whose files `input` may create, rewrite or remove.
@@ -44,10 +44,13 @@ impl Shard {
             if !self.replicas.contains_key(&group) && !self.fenced.contains_key(&group) {
                 self.saved.remove(&group);
             }
-            self.guarded(group, |replica, _| {
+            if let Some(replica) = self.replicas.get_mut(&group) {
                 replica.waits_for_files = false;
-                result.map_err(|error| error.to_string())
-            });
+            }
+            if let Err(error) = result {
+                let refetching = catching_panics(|| self.refetch_after_conflict(group, &error));
+                refetching.unwrap_or_else(|reason| self.fence(group, reason));
+            }
             // Immediately, so that housekeeping never sees a reset log with the old state.
             self.process_group(group);
         }

@@ -290,14 +290,15 @@ fn successor(
     now_ms: i64,
 ) -> Option<NodeId> {
     if draining.contains(&local_id) {
-        return best_successor(replica, local_id, draining);
+        return best_successor(replica, local_id, draining, now_ms);
     }
     let preferred = replica.settings.preferred?;
     if preferred == local_id || draining.contains(&preferred) {
         return None;
     }
-    let in_sync_for_ms = replica.in_sync.as_ref()?.in_sync_for_ms(preferred, now_ms)?;
-    (in_sync_for_ms >= MIN_IN_SYNC_MS).then_some(preferred)
+    let in_sync = replica.in_sync.as_ref()?;
+    let is_stable = in_sync.in_sync_for_ms(preferred, now_ms)? >= MIN_IN_SYNC_MS;
+    (is_stable && in_sync.may_take_over(preferred, now_ms)).then_some(preferred)
 }
 
 /// Returns the preferred replica if eligible, otherwise the most up-to-date in-sync replica.
@@ -305,10 +306,11 @@ pub(super) fn best_successor(
     replica: &Replica,
     local_id: NodeId,
     draining: &BTreeSet<NodeId>,
+    now_ms: i64,
 ) -> Option<NodeId> {
     let in_sync = replica.in_sync.as_ref()?;
     let is_eligible = |node: NodeId| {
-        node != local_id && !draining.contains(&node) && in_sync.nodes().contains(&node)
+        node != local_id && !draining.contains(&node) && in_sync.may_take_over(node, now_ms)
     };
     if let Some(preferred) = replica.settings.preferred.filter(|&node| is_eligible(node)) {
         return Some(preferred);

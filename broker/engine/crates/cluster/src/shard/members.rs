@@ -80,7 +80,13 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
         let (last_contact_ms, caught_up_ms) = in_sync.times_ms(peer);
         is_recent(last_contact_ms) && is_recent(caught_up_ms)
     };
-    next_step(replica.raft.members(), &goal.nodes, local_id, in_sync.nodes(), is_caught_up)
+    match next_step(replica.raft.members(), &goal.nodes, local_id, in_sync.nodes(), is_caught_up)? {
+        Step::TransferLeadership(first) if !in_sync.may_take_over(first, now_ms) => {
+            let other = goal.nodes.iter().find(|&&node| in_sync.may_take_over(node, now_ms));
+            other.map(|&node| Step::TransferLeadership(node))
+        }
+        step => Some(step),
+    }
 }
 
 impl Shard {

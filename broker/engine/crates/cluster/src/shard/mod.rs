@@ -21,6 +21,7 @@ mod open;
 mod positions;
 mod quiescence;
 mod recovery;
+mod rejoin;
 mod repair;
 mod replica;
 mod retention;
@@ -154,6 +155,8 @@ pub enum ShardEvent {
     StateNeeded { group: ReplicaGroupId },
     /// A replica cannot vote as usual. If the group has no leader, [`Input::CompareLogs`] may help.
     LogIncomplete { group: ReplicaGroupId },
+    /// A replica has closed and is discarding its log. It must be opened again.
+    Discarded { group: ReplicaGroupId },
     /// A replica's unacknowledged losses have changed.
     Losses { group: ReplicaGroupId, ranges: Vec<(i64, i64)> },
     /// The disk failed: all replicas of the shard are out of service until a restart.
@@ -428,7 +431,7 @@ impl Shard {
         }
         let (peer, now_ms) = (peer_of(from), self.now.monotonic_ms);
         for (group, message) in messages {
-            if !self.has_space_for(group, &message.body) {
+            if !self.has_space_for(group, &message.body) || self.restarts_copy(group, &message) {
                 continue;
             }
             // The quiesce message and heartbeat responses must not wake the group.
@@ -532,9 +535,10 @@ impl Shard {
         if status.role != Role::Leader {
             return Err(PartitionError::NotLeader { leader: status.leader.map(node_of) });
         }
+        let now_ms = self.now.monotonic_ms;
         let target = match to {
             Some(node) => node,
-            None => housekeeping::best_successor(replica, self.config.node, &self.draining)
+            None => housekeeping::best_successor(replica, self.config.node, &self.draining, now_ms)
                 .ok_or(PartitionError::NotEnoughReplicas)?,
         };
         if target == self.config.node {
@@ -549,8 +553,10 @@ impl Shard {
     }
 
     fn begin_transfer(&mut self, group: ReplicaGroupId, to: NodeId, reason: &'static str) {
+        let now_ms = self.now.monotonic_ms;
         self.guarded(group, |replica, _| {
             replica.raft.transfer_leader(peer_of(to));
+            replica.in_sync.iter_mut().for_each(|in_sync| in_sync.record_transfer(to, now_ms));
             replica.history.record_transfer_to(to, reason);
             Ok(())
         });

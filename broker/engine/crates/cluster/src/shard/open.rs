@@ -187,6 +187,7 @@ impl Shard {
             eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
             limits: self.config.limits(),
             lost_log: lost_log.is_some(),
+            copied_after: 0,
             throttle_state: ReplicaThrottle::new(self.config.throttle.clone()),
         };
         self.events.extend(replica.publish(&replica.raft.status(), self.config.node));

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use headrace_log::{Gap, LogEntry, RepairJob, RepairStatus, Unreadable};
+use headrace_log::{Gap, LogEntry, RepairJob, RepairStatus, StoreError, Unreadable};
 use headrace_raft::LostLog;
 use headrace_wire::batch::BatchHeader;
 
@@ -10,7 +10,7 @@ use super::replica::Replica;
 use super::{catching_panics, Shard, ShardEvent};
 use crate::error::PartitionError;
 use crate::image::ReplicaGroupId;
-use crate::policy::{self, Cause, Decision, ForGaps, ForPrefix, Peers};
+use crate::policy::{self, Cause, Decision, ForGaps, ForPrefix, LogHealth, Peers};
 
 /// How long to wait for the missing entries before retrying.
 const FETCH_TIMEOUT_MS: i64 = 5_000;
@@ -188,24 +188,53 @@ impl Shard {
     /// leader sends a snapshot. Does nothing while the replica is busy, because the repair is
     /// retried.
     fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), String> {
-        let Some(replica) = self.replicas.get_mut(&group) else { return Ok(()) };
-        replica.raft.step_down();
+        if self.idle_follower(group).is_none_or(|replica| replica.raft.members().voters.len() < 2) {
+            return Ok(());
+        }
+        let replica = &self.replicas[&group];
+        let (applied, last) = (replica.positions.applied, replica.log.last_index());
+        self.check_unapplied(group, &replica.name, applied, Peers::Some)?;
+        match replica.log.last_index() < last {
+            true => self.refetch_quarantined(group),
+            false => Ok(()),
+        }
+    }
+
+    /// Cuts the log before the corruption that has prevented its truncation at a conflict. The
+    /// unreadable entries cannot be repaired, because the leader has replaced some of them.
+    pub(super) fn refetch_after_conflict(
+        &mut self,
+        group: ReplicaGroupId,
+        error: &StoreError,
+    ) -> Result<(), String> {
+        // A busy replica repeats the truncation, and so returns here.
+        let Some(replica) = self.idle_follower(group) else { return Ok(()) };
+        let Some(entry) = replica.raft.conflict().map_err(|e| e.to_string())? else {
+            return Ok(());
+        };
+        let partition = replica.name.clone();
+        tracing::error!(%partition, %error, "cannot truncate the log; refetching from the leader");
+        self.count(policy::at_open(Peers::Some, LogHealth::Damaged, true));
+        let quarantined = self.store.borrow_mut().quarantine_from(group, entry.index - 1);
+        quarantined.map_err(|e| e.to_string())?;
+        self.refetch_quarantined(group)
+    }
+
+    /// Makes a replica step down, and returns it if its log can be cut now.
+    pub(super) fn idle_follower(&mut self, group: ReplicaGroupId) -> Option<&Replica> {
+        self.replicas.get_mut(&group)?.raft.step_down();
         self.touch(group);
         let replica = &self.replicas[&group];
         let is_busy = replica.leader.is_some()
             || !replica.unsynced.is_empty()
             || self.store.borrow().has_file_tasks(group);
-        if is_busy || replica.raft.members().voters.len() < 2 {
-            return Ok(());
-        }
-        let (applied, last) = (replica.positions.applied, replica.log.last_index());
-        self.check_unapplied(group, &replica.name, applied, Peers::Some)?;
+        (!is_busy).then_some(replica)
+    }
+
+    fn refetch_quarantined(&mut self, group: ReplicaGroupId) -> Result<(), String> {
         let store = self.store.borrow();
-        let Some(end) = store.damage(group).filter(|_| replica.log.last_index() < last) else {
-            return Ok(());
-        };
-        let end = (!store.is_marked_lost(group)).then_some((end.term, end.index));
+        let end = store.damage(group).filter(|_| !store.is_marked_lost(group));
         drop(store);
-        self.restart_raft(group, Some(LostLog { end }))
+        self.restart_raft(group, Some(LostLog { end: end.map(|end| (end.term, end.index)) }))
     }
 }

@@ -187,6 +187,8 @@ pub(crate) struct Replica {
     pub limits: InflightLimits,
     /// The log is incomplete and still catching up.
     pub lost_log: bool,
+    /// The leader's commit index when the log was last seen empty.
+    pub copied_after: u64,
     pub throttle_state: ReplicaThrottle,
 }
 

@@ -46,6 +46,9 @@ impl Shard {
                 self.expect_entries_of(group, &stored.state)?;
             }
         }
+        if !is_lost {
+            self.expect_committed_entries(group)?;
+        }
         let damage = self.store.borrow().damage(group);
         let log = match (is_lost, damage) {
             (true, _) => LogHealth::Lost,
@@ -137,6 +140,19 @@ impl Shard {
         tracing::error!(group, last_index, state.index, "the log ends before its saved state");
         let offset = snapshot::decode(&state.payload).map_or(0, |saved| saved.end_offset());
         store.mark_incomplete(group, state.index, offset).map_err(|e| e.to_string())
+    }
+
+    /// Marks a log as damaged if it ends before its commit index, because it has lost that marker.
+    fn expect_committed_entries(&self, group: ReplicaGroupId) -> Result<(), String> {
+        let mut store = self.store.borrow_mut();
+        let log = store.log(group).ok_or("log not found")?;
+        let (last_index, commit) = (log.last_index(), log.hard_state().commit);
+        if commit <= last_index || store.damage(group).is_some() {
+            return Ok(());
+        }
+        tracing::error!(group, last_index, commit, "the log ends before its commit index");
+        let offset = log.end_offset();
+        store.mark_incomplete(group, commit, offset).map_err(|e| e.to_string())
     }
 
     /// Returns the newest state that is consistent with the log.

@@ -111,6 +111,31 @@ fn a_replica_without_journal_and_segments_is_not_taken_for_a_new_one() {
 }
 
 #[test]
+fn a_damaged_log_that_loses_its_marker_and_state_is_still_fetched_again() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        write_values(&cluster, group, 5).await;
+        sleep(SETTLE).await;
+        cluster.stop_all().await;
+        let segment = files(&cluster, 0, group, "log").pop().expect("a segment");
+        disk().tamper(&segment, |bytes| bytes.truncate(bytes.len() - 20));
+        cluster.start(0);
+        sleep(SETTLE).await;
+        cluster.stop(0).await;
+        let states =
+            ["states", "states.before"].map(|name| shard_dir(&cluster, 0, group).join(name));
+        for path in states.into_iter().chain([segment.with_file_name("damage")]) {
+            disk().remove_file(&path).expect("exists");
+        }
+        cluster.start_all();
+        sleep(SETTLE).await;
+        assert_eq!(read_values(cluster.node(0), group).len(), 5);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn the_scrubber_waits_for_a_replica_that_is_not_open() {
     simulate(async {
         let mut cluster = Cluster::started(3).await;
@@ -223,6 +248,27 @@ fn repair_does_not_revive_a_deleted_key() {
         sleep(SETTLE).await;
         let remaining = remaining_offsets(cluster.node(2), group);
         assert!(!remaining.contains(&value) || remaining.contains(&(value + 1)), "{remaining:?}");
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_replica_that_missed_its_removal_does_not_revive_a_deleted_key() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &EAGER_COMPACTION).await[0];
+        let value = put(&cluster, group, b"deleted", Some(b"value")).await;
+        cluster.caught_up(group).await;
+        cluster.stop(2).await;
+        reassign(&cluster, 0, "t", vec![0, 1]).await;
+        wait_for_reassignment(&cluster, "t", group, &[0, 1]).await;
+        compact_away(&cluster, group, put(&cluster, group, b"deleted", None).await).await;
+        reassign(&cluster, 0, "t", vec![0, 1, 2]).await;
+        sleep(SETTLE).await;
+        cluster.start(2);
+        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+        cluster.caught_up(group).await;
+        assert!(!remaining_offsets(cluster.node(2), group).contains(&value));
         cluster.stop_all().await;
     });
 }

@@ -370,6 +370,22 @@ fn reverted_reassignment_lasts_until_the_removed_voters_are_back() {
     });
 }
 
+#[test]
+fn a_partition_with_both_ids_of_a_wiped_node_gets_another_replica() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        cluster.stop(2).await;
+        disk().remove_dir_all(&cluster.data_dir(2)).expect("is wiped");
+        cluster.start(2);
+        cluster.ready().await;
+        let id = cluster.node(2).node_id().expect("has one");
+        reassign(&cluster, 0, "t", vec![0, 2, id]).await;
+        wait_for_reassignment(&cluster, "t", group, &[0, 1, id]).await;
+        cluster.stop_all().await;
+    });
+}
+
 /// Covers the documented remedy for a damaged data directory: empty it and restart the node.
 #[test]
 fn wiped_node_with_a_configured_id_rejoins_and_recovers_its_replicas() {

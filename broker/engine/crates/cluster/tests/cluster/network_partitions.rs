@@ -60,6 +60,22 @@ fn leader_that_can_send_but_not_receive_is_replaced() {
 }
 
 #[test]
+fn nodes_reconnect_soon_after_a_long_network_partition() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        for route in [(0, 1), (1, 0), (0, 2), (2, 0)] {
+            network().cut(route);
+        }
+        // TCP would next retransmit after 25 simulated seconds.
+        tokio::time::sleep(Duration::from_secs(14)).await;
+        network().heal();
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        assert!(cluster.node(0).has_quorum());
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_partition_without_a_majority_is_leaderless_everywhere() {
     simulate(async {
         let mut cluster = Cluster::started(3).await;

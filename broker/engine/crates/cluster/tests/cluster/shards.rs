@@ -10,7 +10,7 @@ use headrace_cluster::{
 };
 use headrace_env::sim::SimEnv;
 use headrace_env::OpenMode;
-use headrace_log::{FileJob, LogConfig, StoreConfig};
+use headrace_log::{FileJob, LogConfig, LogEntry, StoreConfig};
 use headrace_raft::{decode_message, Body, ConfState, FrameDecoder, RaftMessage};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
@@ -102,6 +102,11 @@ impl Shards {
 
     fn offsets(&self, node: usize) -> Offsets {
         self.nodes[node].1.shared(GROUP).expect("not fenced").offsets()
+    }
+
+    fn entries(&self, node: usize) -> Vec<LogEntry> {
+        let read = |log: &headrace_log::Log| log.entries(1, u64::MAX, u64::MAX).expect("readable");
+        self.nodes[node].1.with_log(GROUP, read).expect("has a log")
     }
 
     fn syncs(&self, node: usize) -> u64 {
@@ -233,6 +238,26 @@ fn responses_queued_during_a_pause_do_not_confirm_a_deposed_leader() {
 }
 
 #[test]
+fn a_follower_that_never_takes_over_does_not_block_a_draining_leader() {
+    let mut shards = Shards::with(|node| {
+        let replica = replica(node);
+        let settings = ReplicaSettings { preferred: Some(1), ..(*replica.settings).clone() };
+        NewReplica { settings: Arc::new(settings), ..replica }
+    });
+    shards.handle(0, Input::Draining([0].into()));
+    shards.holding = Some(1);
+    for _ in 0..60 {
+        shards.tick(&[0, 1, 2], 1);
+        for (from, message) in std::mem::take(&mut shards.held) {
+            if !matches!(message.body, Body::TimeoutNow) {
+                shards.deliver(from, 1, message);
+            }
+        }
+    }
+    assert!(shards.offsets(2).is_leader);
+}
+
+#[test]
 fn leader_lists_a_producer_as_soon_as_its_batch_is_acknowledged() {
     let mut shards = Shards::new();
     let mut response = shards.append(0, idempotent_batch(7, 0, 0));
@@ -275,16 +300,27 @@ fn truncating() -> (Shards, FileJob) {
 #[test]
 fn replaced_batches_stay_hidden_while_another_thread_truncates_the_log() {
     let (mut shards, job) = truncating();
-    let log = |shards: &Shards, node: usize| {
-        let read = |log: &headrace_log::Log| log.entries(1, u64::MAX, u64::MAX).expect("readable");
-        shards.nodes[node].1.with_log(GROUP, read)
-    };
     let waiting = shards.offsets(0);
     assert!(!waiting.is_leader && waiting.high_watermark < waiting.log_end, "{waiting:?}");
-    assert_ne!(log(&shards, 0), log(&shards, 1));
+    assert_ne!(shards.entries(0), shards.entries(1));
     shards.run_files(0, job);
     shards.tick(&[0, 1, 2], 10);
-    assert_eq!(log(&shards, 0), log(&shards, 1));
+    assert_eq!(shards.entries(0), shards.entries(1));
+    assert_eq!(shards.offsets(0).high_watermark, shards.offsets(1).log_end);
+}
+
+#[test]
+fn a_log_that_is_too_corrupt_to_truncate_is_fetched_again() {
+    let (mut shards, mut job) = truncating();
+    let (sim, shard) = &mut shards.nodes[0];
+    let files = sim.disk.files(Path::new("/data/shard-0/groups"));
+    let segment = files.iter().find(|path| path.extension().is_some_and(|e| e == "log"));
+    sim.disk
+        .tamper(segment.expect("exists"), |bytes| bytes.iter_mut().skip(64).for_each(|b| *b = 0));
+    job.run();
+    shard.handle(Input::FilesDone(job), sim.env.clock.moment());
+    shards.tick(&[0, 1, 2], 50);
+    assert_eq!(shards.entries(0), shards.entries(1));
     assert_eq!(shards.offsets(0).high_watermark, shards.offsets(1).log_end);
 }
 

@@ -321,13 +321,15 @@ impl Log {
             let range = format!("the log holds {} to {}", self.first_index(), self.last_index());
             return Err(bad(first.index, range));
         }
-        let mut offset = self.end_offset_at(first.index - 1);
+        // If the previous batch is unreadable, a truncation after it fails or flags it for repair.
+        let mut expected = self.try_end_offset_at(first.index - 1);
         let mut headers = Vec::with_capacity(entries.len());
         for (entry, index) in entries.iter().zip(first.index..) {
             let header = BatchHeader::parse(&entry.batch).map_err(|e| bad(index, e.to_string()))?;
             if entry.index != index || header.size_bytes != entry.batch.len() {
                 return Err(bad(entry.index, "entry index or batch size mismatch".into()));
             }
+            let offset = expected.unwrap_or(header.base_offset);
             if header.base_offset != offset || header.leader_epoch as u64 != entry.term {
                 let reason = format!(
                     "batch has offset {} and epoch {}, expected {offset} and {}",
@@ -335,7 +337,7 @@ impl Log {
                 );
                 return Err(bad(index, reason));
             }
-            offset = header.next_offset();
+            expected = Some(header.next_offset());
             headers.push(header);
         }
         Ok(headers)
@@ -643,13 +645,15 @@ pub(crate) fn truncate_segments(
     index: u64,
 ) -> Result<(), StoreError> {
     let (kept, removed) = segments.split_at(kept_segments(segments, index));
+    let last = kept.last().expect("a log with entries has a segment");
+    // Read first, so that corruption leaves all segments as they are.
+    let prefix = last.prepare_truncation(disk, index.max(last.header.base_index))?;
     for segment in removed.iter().rev() {
         segment.remove(disk)?;
         // The file name may be reused before the next checkpoint.
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
     }
-    let last = kept.last().expect("a log with entries has a segment");
-    last.truncate(disk, index.max(last.header.base_index))
+    last.truncate(disk, prefix)
 }
 
 /// Durably removes the files that a reset makes obsolete. Open segments remain readable.

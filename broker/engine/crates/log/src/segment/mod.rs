@@ -171,6 +171,13 @@ pub(crate) struct ScanResult {
     pub(crate) reason: Option<String>,
 }
 
+/// What a truncation keeps of a segment.
+pub(crate) struct Prefix {
+    kept: SegmentState,
+    /// If the truncation splits a pack, `kept` ends before it, and these are its earlier batches.
+    rest: Vec<LocatedBatch>,
+}
+
 impl Segment {
     pub(crate) fn name(base_offset: i64, base_index: u64) -> String {
         format!("{base_offset:020}-{base_index:020}.log")
@@ -462,9 +469,9 @@ impl Segment {
 
     /// Copies the entries before `index` of a quarantined segment back to its original path.
     pub(crate) fn copy_prefix(&self, disk: &dyn Disk, index: u64) -> Result<Segment, StoreError> {
-        let (body, rest) = match index < self.next_index() {
+        let Prefix { kept: body, rest } = match index < self.next_index() {
             true => self.prefix(index)?,
-            false => (self.body(), Vec::new()),
+            false => Prefix { kept: self.body(), rest: Vec::new() },
         };
         let copy = || {
             let file = disk.open(&self.path, OpenMode::Create)?;
@@ -492,12 +499,26 @@ impl Segment {
         Ok(self)
     }
 
-    /// Removes the entries from `index` onward. The index file is removed first, so that it never
-    /// covers overwritten bytes.
-    pub(crate) fn truncate(&self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
+    /// Finds what a truncation at `index` keeps. The index file is removed first, so that it never
+    /// covers overwritten bytes, and so that the next start detects any corruption met here.
+    pub(crate) fn prepare_truncation(
+        &self,
+        disk: &dyn Disk,
+        index: u64,
+    ) -> Result<Prefix, StoreError> {
         self.dirty.store(true, Ordering::Release);
         self.remove_index(disk)?;
-        let (kept, rest) = self.prefix(index)?;
+        self.prefix(index)
+    }
+
+    /// Removes the entries after a prefix.
+    pub(crate) fn truncate(
+        &self,
+        disk: &dyn Disk,
+        Prefix { kept, rest }: Prefix,
+    ) -> Result<(), StoreError> {
+        // A checkpoint may have written the index file again.
+        self.remove_index(disk)?;
         // Sync now. Recovery keeps valid batches beyond the journal, so a power loss could
         // otherwise restore truncated batches after their replacements.
         self.set_len(kept.len)?;
@@ -512,9 +533,8 @@ impl Segment {
         self.append(&parts, &headers)
     }
 
-    /// Returns the state of the file up to `index`. If that splits a pack, the state ends before
-    /// the pack, and the pack's earlier batches are returned too.
-    fn prefix(&self, index: u64) -> Result<(SegmentState, Vec<LocatedBatch>), StoreError> {
+    /// Returns the part of the file before `index`.
+    fn prefix(&self, index: u64) -> Result<Prefix, StoreError> {
         let entry = self.body().seek(|mark| mark.index <= index);
         let body = self.body();
         let mut kept = SegmentState::empty(&self.header, 1);
@@ -558,7 +578,7 @@ impl Segment {
         }
         // Keep the in-memory terms, because the epochs just read are not covered by a CRC.
         kept.terms = body.terms.iter().filter(|t| t.index < kept.next_index).copied().collect();
-        Ok((kept, rest))
+        Ok(Prefix { kept, rest })
     }
 
     /// Counts a corrupt batch as one entry and flags it for repair. Returns the position of the

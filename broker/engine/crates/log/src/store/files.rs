@@ -38,8 +38,8 @@ impl std::fmt::Debug for FileJob {
     }
 }
 
-/// A log whose truncation, reset or recovery has finished. An error means that the log is corrupt
-/// and must not be written to.
+/// A log whose truncation, reset or recovery has finished. An error means that corruption has
+/// prevented a truncation, and that the log is unchanged.
 pub type Resumable = (LogId, Result<(), StoreError>);
 
 impl FileJob {

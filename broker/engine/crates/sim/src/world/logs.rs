@@ -13,16 +13,9 @@ use crate::client::{key_of, value, Client};
 
 /// Checks that acknowledged records are at their offsets, unique and in order. With compaction,
 /// only each key's latest record is required.
-pub(super) fn check_log(
-    client: &Client,
-    shard: &Shard,
-    compact: bool,
-    deleted: i64,
-) -> Result<(), String> {
+pub(super) fn check_log(client: &Client, shard: &Shard, compact: bool) -> Result<(), String> {
     let group = client.group();
-    let (mut records, start, end) = read_log(shard, group)?;
-    let start = start.max(deleted);
-    records = records.split_off(&start);
+    let (records, start, end) = read_log(shard, group)?;
     let shared = shard.shared(group).ok_or("no replica")?;
     let (aborted, log_start) = (shared.aborted().clone(), shared.offsets().log_start);
     let is_aborted = |offset| aborted.contains(client_id(group), offset);
@@ -83,8 +76,7 @@ fn sequence_of(text: &str) -> Option<i32> {
 }
 
 /// Checks the replica's transaction state against its log. Ignores transactions that began before
-/// the first marker, since the log start may have split them. Repair may have emptied the batches
-/// below `start`.
+/// the first marker, since the log start may have split them.
 fn check_transactions(shard: &Shard, group: ReplicaGroupId, start: i64) -> Result<(), String> {
     let from_log = shard.with_log(group, |log| transactions_of(log, start)).ok_or("no log")??;
     let shared = shard.shared(group).ok_or("no replica")?;
