@@ -161,7 +161,15 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         let is_known = has_same_voters && own.reached <= own.end.1.max(best.1);
         other.end == best && (is_current || is_known)
     };
+    // The longest other log may be that of a replica which has been removed, and so cannot lead.
+    let is_witness = |other: &LogPosition| {
+        let knows_voters = other.voters != [peer] && other.voters.iter().all(is_present);
+        other.end == best && other.health == LogHealth::Whole && knows_voters
+    };
+    let is_longest =
+        own.health == LogHealth::Damaged && own.end >= best && own.reached <= own.end.1;
     match (candidates.any(is_complete), own.end > best) {
+        (false, _) if is_longest && others.iter().any(is_witness) => ForElection::Resume,
         (false, _) => ForElection::Wait,
         (true, false) => ForElection::VoteFor(best),
         (true, true) => ForElection::Resume,
@@ -265,6 +273,11 @@ mod tests {
         let removed = [LogPosition { peer: 3, ..log(Whole, 8, alone) }, stale];
         let last = LogPosition { peer: 1, ..log(Damaged, 9, alone) };
         assert_eq!(for_election(&last, &removed), Salvage);
+        let witness = LogPosition { peer: 3, is_voter: false, ..log(Whole, 9, both) };
+        let others = [witness, log(Whole, 7, &[1, 2, 3])];
+        let own = |index| LogPosition { peer: 1, ..log(Damaged, index, both) };
+        assert_eq!(for_election(&own(9), &others), Resume);
+        assert_eq!(for_election(&own(8), &others), Wait, "it may have lost a committed entry");
         let cut = LogPosition { reached: 9, ..log(Damaged, 5, both) };
         assert_eq!(decide(cut.clone(), log(Whole, 7, both)), Wait, "it may have continued alone");
         let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };
