@@ -37,7 +37,7 @@ def single_node(tmp_path_factory) -> Iterator[str]:
 
 @pytest.mark.random
 def test_node_conforms_to_its_openapi_schema(single_node):
-    schema = schemathesis.openapi.from_url(f"{single_node}/openapi.json")
+    schema = schemathesis.openapi.from_url(f"{single_node}/openapi.json", timeout=SETTLE_SECONDS)
     operations = [parsed.ok() for parsed in schema.get_all_operations()]
     assert len(operations) > 10
     for operation in operations:
