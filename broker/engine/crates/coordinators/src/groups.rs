@@ -24,8 +24,6 @@ use crate::optimistic::{key_values, Change, Optimistic};
 use crate::topics::ImageTopics;
 use crate::{optimistic, HostSet, ServiceDeps};
 
-/// Kafka's `offsets.retention.check.interval.ms`.
-const OFFSETS_RETENTION_CHECK_INTERVAL_MS: i64 = 600_000;
 const SHARE_EXPIRY_INTERVAL_MS: i64 = 250;
 
 /// The client that sent a request.
@@ -320,7 +318,7 @@ impl StateMachine for Groups {
                 true => i64::from(config.offsets_retention_minutes) * 60_000,
                 false => i64::MAX,
             },
-            offsets_retention_check_interval_ms: OFFSETS_RETENTION_CHECK_INTERVAL_MS,
+            offsets_retention_check_interval_ms: config.offsets_retention_check_interval_ms,
             consumer: ConsumerConfig {
                 max_size: positive(config.group_consumer_max_size),
                 assignors: config.group_consumer_assignors.clone(),

@@ -76,6 +76,9 @@ const NEW_IN_3: &[&str] = &[
     "streams.rack.aware.assignment.tags",
 ];
 
+/// Keys introduced at level 4.
+const NEW_IN_4: &[&str] = &["offsets.retention.check.interval.ms"];
+
 /// Keys restricted to their default at level 1, in addition to all keys that have no effect.
 const SETTABLE_SINCE_2: &[&str] = &[
     "auto.leader.rebalance.enable",
@@ -85,7 +88,8 @@ const SETTABLE_SINCE_2: &[&str] = &[
 
 /// Checks that the key exists at this level.
 pub(super) fn check_key(level: i32, key: &str) -> Result<(), String> {
-    match (level < 2 && NEW_IN_2.contains(&key)) || (level < 3 && NEW_IN_3.contains(&key)) {
+    let introduced = [(2, NEW_IN_2), (3, NEW_IN_3), (4, NEW_IN_4)];
+    match introduced.iter().any(|(since, keys)| level < *since && keys.contains(&key)) {
         true => Err(upgrade_required(key)),
         false => Ok(()),
     }

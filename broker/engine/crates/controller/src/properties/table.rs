@@ -359,6 +359,8 @@ pub const CLUSTER: &[Property] = &[
         "Default number of partitions for new topics."),
     cluster("offset.metadata.max.bytes", INT_FROM_0, "4096", Support::Full,
         "Maximum size of the metadata attached to a committed offset."),
+    cluster("offsets.retention.check.interval.ms", POSITIVE, "600000", Support::Full,
+        "Interval between checks for expired committed offsets."),
     cluster("offsets.retention.minutes", COUNT, "10080", Support::Full,
         "How long committed offsets are retained after a group becomes empty."),
     cluster("offsets.topic.num.partitions", COUNT, "50", Support::Full,
