@@ -464,6 +464,16 @@ def test_recover_accepts_every_partition_notation(arguments: tuple[str, ...]) ->
     ]
 
 
+def test_recover_warns_if_the_recommended_replica_has_lost_records() -> None:
+    replica = {**REPLICAS["copies"][0], "is_damaged": True, "is_recommended": True}
+    responses = {FLIGHTS: (200, {**REPLICAS, "copies": [replica]}), OVERVIEW: (200, HEALTHY)}
+    with admin_api(responses) as address:
+        lines = run("partition", "recover", "flights", "3", "-a", address).stdout.splitlines()
+    assert lines[1].endswith("  damaged, recommended")
+    assert "LOST no longer falls" in lines[3]
+    assert lines[-1].endswith("Copy the data directories first.")
+
+
 def test_recover_suggests_recovering_the_controller_first() -> None:
     responses = {FLIGHTS: (200, REPLICAS), OVERVIEW: (200, {**HEALTHY, "controller_id": None})}
     with admin_api(responses) as address:

@@ -44,6 +44,8 @@ def test_recovery_from_two_damaged_replicas_and_one_lost(start_cluster):
     assert report["leader_id"] is None
     by_node = {replica["node_id"]: replica for replica in report["copies"]}
     assert by_node[0]["log_end"] == load.sent
+    assert by_node[0]["is_damaged"]
+    assert any(replica["is_recommended"] for replica in report["copies"])
     lost = by_node[0]["missing"]
     assert len(lost) == 1
     assert leaders(cluster.bootstrap, TOPIC) == {0: -1}, "inspection changes nothing"
@@ -77,6 +79,8 @@ def test_recovery_after_losing_two_of_three_nodes(start_cluster):
     assert recover(cluster, 2, CONTROLLER, "--from", "2")["leader_id"] == 2
     for topic, partition in ((TOPIC, "0"), (TOPIC, "1"), ("empty", "0")):
         assert recover(cluster, 2, topic, partition, "--from", "2")["leader_id"] == 2
+    with pytest.raises(AssertionError, match=f"headrace cluster reassign {TOPIC} 0"):
+        recover(cluster, 2, TOPIC, "0", "--from", "2")
     bootstrap = cluster.node(2)["kafka"]
     assert read_topic(bootstrap, TOPIC).items() >= load.acked.items()
     make_topic(bootstrap, "later", 1, replicas=1)

@@ -367,6 +367,15 @@ class Copy(ResponseModel):
     term: int | None = Field(
         default=None, description="The highest Raft term that the replica has seen."
     )
+    last_epoch: int | None = Field(
+        default=None, description="The leader epoch of the last readable entry."
+    )
+    is_damaged: bool = Field(default=False, description="Whether the log may have lost entries.")
+    is_recommended: bool = Field(
+        default=False,
+        description="Whether no inspected replica has more of the committed records. False for "
+        "all replicas if one of them runs a release before 0.4.0.",
+    )
     error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
 
 

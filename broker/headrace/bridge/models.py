@@ -175,6 +175,9 @@ class Replica(TypedDict):
 
 class ReplicaLog(TypedDict):
     error: str | None
+    is_damaged: NotRequired[bool]
+    is_recommended: bool
+    last_epoch: NotRequired[int | None]
     log_end: NotRequired[int]
     log_start: NotRequired[int]
     missing: NotRequired[list[tuple[int, int]]]

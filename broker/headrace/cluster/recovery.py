@@ -53,9 +53,13 @@ class Recovery:
         group = self._group
         leader, replicas = await self._leader_and_replicas()
         if leader is not None:
-            raise RefusedError(
-                "refused", f"node {leader} leads {group}: there is nothing to recover"
-            )
+            message = f"node {leader} leads {group}: there is nothing to recover"
+            if group.topic is not None and replicas == [leader]:
+                message += (
+                    ". It has the only replica. If a recovery was interrupted, add replicas with: "
+                    f"headrace cluster reassign {group.topic} {group.partition} NODES"
+                )
+            raise RefusedError("refused", message)
         logs = await self._logs(replicas)
         self._check_source(source, logs)
         if group.topic is not None:
@@ -111,7 +115,7 @@ class Recovery:
             reason = logs[source]["error"] or "no data remains"
             raise RefusedError("refused", f"cannot recover {group} from node {source}: {reason}")
         longest = max(ends, key=lambda node: (ends[node], node == source))
-        if group.topic is None and longest != source:
+        if group.topic is None and longest != source and not logs[source]["is_recommended"]:
             # Nodes keep their controller logs, which would conflict with a shorter one.
             raise RefusedError(
                 "refused", f"node {longest} has a longer controller log than node {source}"

@@ -113,7 +113,7 @@ def _parse_partition(command: str, argument: str, number: int | None) -> tuple[s
 
 
 def _preview(status: dict[str, Any], name: str, number: int, *, has_controller: bool) -> str:
-    replicas = _replica_table(status["copies"])
+    replicas = _replica_table(status["copies"], recommends=status["leader_id"] is None)
     if status["leader_id"] is not None:
         return (
             f"{replicas}\n\nnode {status['leader_id']} is the leader; there is nothing to recover"
@@ -124,12 +124,20 @@ def _preview(status: dict[str, Any], name: str, number: int, *, has_controller: 
             f"the controller first:\n  headrace partition recover {CONTROLLER}"
         )
     advice = "If the missing replicas are permanently lost, recover from a remaining one:"
+    if not any(replica["error"] for replica in status["copies"]):
+        advice = "If it stays offline and LOST no longer falls, recover from one replica:"
     arguments = name if name == CONTROLLER else f"{name.removeprefix('kafka/')} {number}"
     command = f"headrace partition recover {arguments} --from NODE"
-    return f"{replicas}\n\nThe partition has no leader. {advice}\n  {command}"
+    text = f"{replicas}\n\nThe partition has no leader. {advice}\n  {command}"
+    if any(replica.get("is_recommended") and replica["missing"] for replica in status["copies"]):
+        text += (
+            "\n\nThe recommended replica has lost records, which another one may still have. "
+            "Copy the data directories first."
+        )
+    return text
 
 
-def _replica_table(replicas: list[dict[str, Any]]) -> str:
+def _replica_table(replicas: list[dict[str, Any]], *, recommends: bool = False) -> str:
     headers = ("NODE", "START", "END", "LOST", "NEWEST RECORD", "")
     rows = [
         (
@@ -138,11 +146,22 @@ def _replica_table(replicas: list[dict[str, Any]]) -> str:
             replica["log_end"],
             _lost_offsets(replica),
             _format_timestamp(replica["newest_ms"]),
-            replica["error"] or ("" if replica["log_end"] is not None else "no records"),
+            _remark(replica, recommends=recommends),
         )
         for replica in sorted(replicas, key=lambda replica: int(replica["node_id"]))
     ]
     return table(headers, rows)
+
+
+def _remark(replica: dict[str, Any], *, recommends: bool) -> str:
+    if replica["log_end"] is None:
+        return str(replica["error"] or "no records")
+    # Nodes before 0.4.0 send neither field.
+    remarks = {
+        "damaged": replica.get("is_damaged"),
+        "recommended": recommends and replica.get("is_recommended"),
+    }
+    return ", ".join(remark for remark, applies in remarks.items() if applies)
 
 
 def _lost_offsets(replica: dict[str, Any]) -> int | None:

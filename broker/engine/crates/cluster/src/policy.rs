@@ -104,6 +104,8 @@ pub struct LogPosition {
     pub(crate) end: (u64, u64),
     /// The last index that the log is known to have reached.
     pub(crate) reached: u64,
+    /// The last index that the replica knows to be committed.
+    pub(crate) committed: u64,
     /// The highest term that the replica has seen.
     pub(crate) term: u64,
     pub(crate) health: LogHealth,
@@ -137,6 +139,12 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
     let peer = own.peer;
     let Some(best) = others.iter().map(|other| other.end).max() else { return ForElection::Wait };
     if others.iter().any(|other| other.health == LogHealth::Damaged) {
+        return ForElection::Wait;
+    }
+    // A shorter log can be ahead only by its last term, which damage may have changed.
+    let is_plausible = others.iter().any(|other| other.term >= own.end.0)
+        && others.iter().all(|other| other.committed <= own.end.1);
+    if own.end > best && own.end.1 < best.1 && !is_plausible {
         return ForElection::Wait;
     }
     let can_lead = |other: &&LogPosition| {
@@ -176,8 +184,22 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
     }
 }
 
+/// A damaged replica without a leader copies the committed entries that it lacks from another one.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Backfill;
+
+impl Backfill {
+    pub(crate) fn is_needed(own: &LogPosition, other: &LogPosition) -> bool {
+        own.health == LogHealth::Damaged && other.committed > own.end.1
+    }
+}
+
+/// An operator has chosen the replica that continues as the only member.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct ForcedRecovery;
+
 /// Names each decision for the metric `headrace_damage_actions_total`.
-pub const DAMAGE_ACTIONS: [&str; 13] = [
+pub const DAMAGE_ACTIONS: [&str; 15] = [
     "wait_for_assignment",
     "fetch_state",
     "refetch_log",
@@ -191,6 +213,8 @@ pub const DAMAGE_ACTIONS: [&str; 13] = [
     "vote_for_complete_log",
     "resume_longest_log",
     "continue_alone",
+    "backfill",
+    "forced_recovery",
 ];
 
 /// A decision that is counted, unless nothing was wrong or nothing can be done.
@@ -241,6 +265,18 @@ impl Decision for ForElection {
     }
 }
 
+impl Decision for Backfill {
+    fn action(self) -> Option<&'static str> {
+        Some("backfill")
+    }
+}
+
+impl Decision for ForcedRecovery {
+    fn action(self) -> Option<&'static str> {
+        Some("forced_recovery")
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -252,6 +288,7 @@ mod tests {
             peer: 2,
             end: (1, index),
             reached: index,
+            committed: 0,
             term: 1,
             health,
             is_voter: voters.len() > 1,
@@ -266,6 +303,11 @@ mod tests {
         assert_eq!(decide(log(Damaged, 9, alone), log(Lost, 7, alone)), Salvage);
         assert_eq!(decide(log(Damaged, 5, alone), log(Whole, 7, alone)), Wait, "it has more");
         assert_eq!(decide(log(Damaged, 9, alone), log(Whole, 7, both)), Resume);
+        let newer = LogPosition { end: (3, 5), ..log(Damaged, 5, both) };
+        for (term, committed, decision) in [(3, 4, Resume), (1, 4, Wait), (3, 6, Wait)] {
+            let other = LogPosition { term, committed, ..log(Whole, 7, both) };
+            assert_eq!(decide(newer.clone(), other), decision);
+        }
         let stale = log(Whole, 7, &[1, 2, 3]);
         assert_eq!(decide(log(Damaged, 9, alone), stale.clone()), Wait, "3 may have removed it");
         assert_eq!(decide(log(Damaged, 5, both), log(Damaged, 7, both)), Wait);

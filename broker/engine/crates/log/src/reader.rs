@@ -294,6 +294,10 @@ impl LogReader {
                     return Ok(out);
                 }
                 entry_index += 1;
+                // A corrupt batch after the range must not fail the read.
+                if entry_index >= high {
+                    return Ok(out);
+                }
             }
         }
         Ok(out)

@@ -15,7 +15,7 @@
 //! 7. A directory with records that the journal neither lists nor removes is kept as a damaged log,
 //!    because the journal's last rounds can be lost without a trace.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 
 use headrace_env::Disk;
@@ -471,10 +471,11 @@ impl Replay<'_> {
             }
             logs.insert(id, state.log);
         }
-        // Delete the directories of logs that were removed or never durably created.
-        for &id in log_dirs {
-            if !logs.contains_key(&id) && !self.unknown.contains(&id) {
-                let dir = log_dir(self.dir, id);
+        // Delete the directories of logs that were removed or never durably created. The replay
+        // has created some of them again.
+        for &id in log_dirs.iter().chain(self.plans.keys()).collect::<BTreeSet<_>>() {
+            let dir = log_dir(self.dir, id);
+            if !logs.contains_key(&id) && !self.unknown.contains(&id) && self.disk.exists(&dir) {
                 self.disk.remove_dir_all(&dir).map_err(StoreError::io("remove", &dir))?;
             }
         }
@@ -612,8 +613,26 @@ impl ReplayedLog {
             remains.files.extend((!used).then_some(path));
         }
         remains.entries = entries.split_off(&(self.log.last_index() + 1)).into_values().collect();
+        let end = self.log.quarantine(disk, self.end, remains)?;
+        if self.has_doubtful_epoch() {
+            self.log.quarantine_from(disk, self.log.last_index(), end)?;
+        }
         self.adopt_last_term();
-        self.log.quarantine(disk, self.end, remains)
+        Ok(end)
+    }
+
+    /// Whether the last entry's epoch may be corrupt. No checksum covers it, and no later entry
+    /// confirms it. A higher one would let a short log win an election.
+    fn has_doubtful_epoch(&self) -> bool {
+        let LogEnd { index, term, .. } = self.log.end();
+        let is_comparable = self.end.term != UNKNOWN_TERM && self.opened.truncation.is_none();
+        if !is_comparable || !(self.log.first_index()..=self.end.index).contains(&index) {
+            return false;
+        }
+        match index == self.end.index {
+            true => term != self.end.term,
+            false => self.log.term_at(index - 1) != Some(term),
+        }
     }
 
     /// Discards invalid data after replay. Returns a reason instead if the log is damaged.
@@ -638,6 +657,9 @@ impl ReplayedLog {
         }
         if self.journal_damaged {
             return Ok(Some("the journal may have lost entries of this log".into()));
+        }
+        if self.has_doubtful_epoch() {
+            return Ok(Some(format!("entry {last} has an unexpected leader epoch")));
         }
         self.drop_torn()?;
         for path in std::mem::take(&mut self.opened.stale) {

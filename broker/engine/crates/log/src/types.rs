@@ -188,6 +188,9 @@ pub struct SalvagePreview {
     pub missing: Vec<(i64, i64)>,
     /// The maximum record timestamp, or -1.
     pub newest_ms: i64,
+    /// The term of the last readable entry.
+    pub last_term: u64,
+    pub is_damaged: bool,
 }
 
 /// Batches read from a log.

@@ -501,8 +501,9 @@ impl RaftGroup {
                 lost.log.end.is_some_and(|end| (log_term, index) >= end)
             }
             Body::TimeoutNow => false,
-            // A heartbeat's commit is capped at the receiver's match index, so 0 confirms the
-            // reset.
+            // Raft's reply makes the leader of an earlier term step down.
+            Body::Heartbeat { .. } if term < self.raw.raft.term => true,
+            // A heartbeat's commit is capped at this peer's match index, so 0 confirms the reset.
             Body::Heartbeat { commit: 0 } | Body::Quiesce { commit: 0 }
                 if !was_reset && term >= self.raw.raft.term =>
             {

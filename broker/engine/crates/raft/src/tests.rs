@@ -44,6 +44,15 @@ impl EntrySource for MemoryLog {
 }
 
 fn sole_voter(log: &MemoryLog, hard_state: HardState) -> RaftGroup {
+    open(log, hard_state, vec![1], None)
+}
+
+fn open(
+    log: &MemoryLog,
+    hard_state: HardState,
+    voters: Vec<PeerId>,
+    lost_log: Option<LostLog>,
+) -> RaftGroup {
     let config = GroupConfig {
         group: 1,
         name: "test".into(),
@@ -55,10 +64,10 @@ fn sole_voter(log: &MemoryLog, hard_state: HardState) -> RaftGroup {
         max_inflight_messages: 8,
         max_committed_bytes: 1 << 20,
         broadcast_commit: false,
-        lost_log: None,
+        lost_log,
         doubt: None,
     };
-    let members = ConfState { voters: vec![1], learners: Vec::new() };
+    let members = ConfState { voters, learners: Vec::new() };
     let state = PersistedState { hard_state, members, applied: 0 };
     RaftGroup::new(config, state, Box::new(log.clone())).expect("valid")
 }
@@ -108,4 +117,15 @@ fn unreadable_entries_postpone_a_campaign() {
         restarted.campaign();
         assert_eq!(restarted.status().role, role);
     }
+}
+
+#[test]
+fn a_damaged_peer_reports_its_higher_term_to_the_leader() {
+    let hard_state = HardState { term: 9, vote: 0, commit: 0 };
+    let mut group =
+        open(&MemoryLog::default(), hard_state, vec![1, 2, 3], Some(LostLog::default()));
+    group.step(2, RaftMessage { term: 4, body: Body::Heartbeat { commit: 0 } });
+    let ready = group.ready().expect("consistent").expect("a reply");
+    let replies = ready.messages_now.iter().chain(&ready.messages_after_persist);
+    assert_eq!(replies.map(|(to, reply)| (*to, reply.term)).collect::<Vec<_>>(), [(2, 9)]);
 }

@@ -7,8 +7,9 @@ use headrace_env::Clock;
 use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sample};
 
-use crate::damage::{self, ColdSegment, Damage};
-use crate::machine::{Machine, Stop, DATA_DIR, DISK_RESERVE_BYTES, NORMAL_DISK_LATENCY_MS};
+use crate::damage::{self, Damage, DATA_DIR};
+use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES, NORMAL_DISK_LATENCY_MS};
+use crate::second_node::SecondNode;
 
 const HOUR_MS: i64 = 3_600_000;
 
@@ -60,12 +61,14 @@ faults! {
     BitRotElsewhere,
     /// Kills a node, whose reads start to fail while it replays its logs.
     ReadErrorAtStart,
+    /// Stops a second node and damages its files, and then those of the unlucky node.
+    DamageFilesElsewhere,
 }
 
 impl Fault {
     fn destroys_data(self) -> bool {
-        use Fault::{BitRot, BitRotElsewhere, DamageFiles, LoseJournal, ReplaceDisk};
-        matches!(self, LoseJournal | BitRot | BitRotElsewhere | DamageFiles | ReplaceDisk)
+        use Fault::{BitRot, DamageFiles, LoseJournal, ReplaceDisk};
+        matches!(self, LoseJournal | BitRot | DamageFiles | ReplaceDisk)
     }
 }
 
@@ -86,6 +89,7 @@ pub struct Faults {
     /// Gets more than its share of faults, so that their effects combine. It can lose any data,
     /// and the next node can lose what a third one has.
     pub unlucky_node: Host,
+    pub second_node: SecondNode,
     /// No other node is disturbed, so a majority is healthy throughout.
     spares_majority: bool,
     /// Allows a second corrupt replica, and a replaced disk. Clients of a link know only the
@@ -104,11 +108,13 @@ pub struct Faults {
 
 impl Faults {
     pub fn new(nodes: usize, clients: Vec<Host>) -> Faults {
+        let unlucky_node = random().below(nodes as u64) as Host;
         Faults {
-            enabled: sample(ALL.to_vec(), pick(&[1, 2, 3, 3, 4, 6, ALL.len() as u64])),
+            enabled: enabled_faults(),
             injected: 0,
             clients,
-            unlucky_node: random().below(nodes as u64) as Host,
+            unlucky_node,
+            second_node: SecondNode::after(unlucky_node.into(), nodes),
             spares_majority: one_in(4),
             keeps_three_replicas: false,
             has_replaced_disk: false,
@@ -121,12 +127,21 @@ impl Faults {
         }
     }
 
+    /// Returns whether one of only a few enabled faults needs three replicas to have its effect.
+    pub fn focuses_on_second_node(&self) -> bool {
+        self.enabled.len() < ALL.len() && self.enabled.contains(&Fault::DamageFilesElsewhere)
+    }
+
     pub fn are_over(&self) -> bool {
         self.repairs.is_empty() && now_ms() >= self.last_end_ms
     }
 
     /// Ends the faults that are due.
     pub fn repair(&mut self, machines: &mut [Machine], network: &SimNetwork) {
+        self.second_node.step(machines);
+        if self.second_node.is_damaged {
+            self.disturbed_until_ms[self.second_node.index] = u64::MAX;
+        }
         self.repairs.retain(|(due_ms, repair)| {
             if now_ms() < *due_ms {
                 return true;
@@ -166,10 +181,7 @@ impl Faults {
             hosts.sort_by_key(|host| *host != self.unlucky_node);
         }
         let node = usize::from(hosts[0]);
-        if fault == Fault::BitRotElsewhere {
-            self.corrupt_second_node(machines);
-        }
-        let fault = if fault == Fault::BitRotElsewhere { Fault::BitRot } else { fault };
+        let Some(fault) = self.involve_second_node(fault, machines, end_ms) else { return };
         let fault = self.survivable(fault, &machines[node]);
         self.record_disturbance(fault, node, end_ms);
         tracing::warn!(?fault, node, other = hosts[1], duration_ms, "injecting a fault");
@@ -208,31 +220,37 @@ impl Faults {
                 (self.follow_up, self.next_ms) = (Some(Fault::LoseJournal), now_ms() + 500);
                 (Fault::Isolate, true)
             }
+            fault @ (Fault::BitRotElsewhere | Fault::DamageFilesElsewhere) => (fault, true),
             fault => (fault, fault.destroys_data()),
         }
     }
 
-    /// Corrupts records that a third node has and will keep. The second node can still prove where
-    /// its logs end. If a majority cannot, the damage policy leaves the decision to an operator.
-    fn corrupt_second_node(&mut self, machines: &[Machine]) {
-        if !self.keeps_three_replicas || self.spares_majority || self.has_replaced_disk {
-            return;
-        }
-        let first = usize::from(self.unlucky_node);
-        let second = (first + 1) % machines.len();
-        let others = (0..machines.len()).filter(|node| ![first, second].contains(node));
-        let others: Vec<_> = others.filter_map(|node| machines[node].node()).collect();
-        let disk = &machines[second].sim.disk;
-        let mut segments = ColdSegment::all(disk, Path::new(DATA_DIR));
-        segments.retain(|segment| {
-            let mut replicas = others.iter().filter_map(|node| node.partition(segment.group));
-            replicas.any(|replica| replica.offsets().high_watermark > segment.end_offset)
-        });
-        for segment in sample(segments, pick(&[1, 2, 8])) {
-            let _span = tracing::error_span!("node", id = second).entered();
-            if segment.flip_bit(disk).is_some() {
-                self.disturbed_until_ms[second] = u64::MAX;
+    /// Applies the part of a fault that concerns the second node, and returns the rest.
+    fn involve_second_node(
+        &mut self,
+        fault: Fault,
+        machines: &mut [Machine],
+        end_ms: u64,
+    ) -> Option<Fault> {
+        let is_allowed =
+            self.keeps_three_replicas && !self.spares_majority && !self.has_replaced_disk;
+        match fault {
+            Fault::BitRotElsewhere if is_allowed => {
+                self.second_node.damage_segments(machines);
+                Some(Fault::BitRot)
             }
+            Fault::DamageFilesElsewhere if is_allowed => {
+                tracing::warn!(node = self.second_node.index, end_ms, "stopping the second node");
+                self.second_node.stop(machines, end_ms);
+                self.second_node.damage_segments(machines);
+                self.record_disturbance(Fault::Kill, self.second_node.index, end_ms);
+                self.follow_up = Some(pick(&[Fault::DamageFiles, Fault::LoseJournal]));
+                self.next_ms = between(now_ms(), end_ms);
+                None
+            }
+            Fault::BitRotElsewhere => Some(Fault::BitRot),
+            Fault::DamageFilesElsewhere => Some(Fault::DamageFiles),
+            _ => Some(fault),
         }
     }
 
@@ -279,6 +297,16 @@ impl Faults {
             _ => Vec::new(),
         }
     }
+}
+
+/// Returns a random subset. `HEADRACE_SIM_FAULTS` adds to it, to search near a known failure.
+fn enabled_faults() -> Vec<Fault> {
+    let mut faults = sample(ALL.to_vec(), pick(&[1, 2, 3, 3, 4, 6, ALL.len() as u64]));
+    for name in std::env::var("HEADRACE_SIM_FAULTS").unwrap_or_default().split_terminator(',') {
+        let fault = ALL.iter().find(|fault| format!("{fault:?}") == name);
+        faults.push(*fault.unwrap_or_else(|| panic!("{name} is not one of {ALL:?}")));
+    }
+    faults
 }
 
 /// Applies a fault that concerns a single machine.
@@ -338,7 +366,7 @@ fn disturb(
             return Some(Repair::DiskHealth(node));
         }
         Fault::ReadError => {
-            let file = damage::pick_file(&disk, Path::new(DATA_DIR)).filter(|_| !one_in(4));
+            let file = damage::pick_file(&disk).filter(|_| !one_in(4));
             tracing::warn!(?file, "failing reads");
             disk.set_unreadable(Some(file.as_deref().unwrap_or(Path::new(DATA_DIR))));
             return Some(Repair::Reads(node));
@@ -355,17 +383,10 @@ fn disturb(
 }
 
 fn damage_files(fault: Fault, machine: &mut Machine, end_ms: u64) {
-    use Damage::{CopyShard, Cut, FlipBit, Remove, ZeroSector};
     for _ in 0..pick(&[1, 1, 2, 8]) {
         match fault {
-            Fault::BitRot => {
-                let damage = pick(&[FlipBit, ZeroSector]);
-                damage::inflict(damage, &machine.sim.disk, Path::new(DATA_DIR));
-            }
-            _ => {
-                let damage = pick(&[FlipBit, ZeroSector, Cut, Cut, Remove, CopyShard]);
-                machine.pending_damage.push(damage);
-            }
+            Fault::BitRot => damage::inflict(pick(Damage::WHILE_RUNNING), &machine.sim.disk),
+            _ => machine.pending_damage.push(pick(Damage::ANY)),
         }
     }
     if fault == Fault::DamageFiles {

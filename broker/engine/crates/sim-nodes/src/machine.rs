@@ -1,6 +1,7 @@
 //! A host that runs one node and, like systemd, restarts it when it exits.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
@@ -19,11 +20,10 @@ use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::damage::{self, Damage};
+use crate::damage::{self, Damage, DATA_DIR};
 
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
-pub const DATA_DIR: &str = "/data";
 const RESTART_DELAY_MS: u64 = 1_000;
 /// Far longer than it takes to rewrite a segment on a disk of normal speed.
 const REWRITE_LIMIT_MS: u64 = 4_000;
@@ -42,6 +42,7 @@ const CLUSTER_PROPERTIES: &[(&str, &str)] = &[
     ("log.cleaner.min.cleanable.ratio", "0.01"),
     ("log.retention.check.interval.ms", "1000"),
     ("log.roll.ms", "4000"),
+    ("offsets.retention.check.interval.ms", "1000"),
     ("offsets.topic.num.partitions", "2"),
     ("share.coordinator.state.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "2"),
@@ -149,20 +150,24 @@ impl Machine {
         DAMAGE_ACTIONS.into_iter().filter(is_counted).chain(self.damage_actions.clone()).collect()
     }
 
+    /// Starts a task in the node's process, if that is running.
+    pub fn spawn<F>(&self, task: impl FnOnce(Node) -> F) -> Option<JoinHandle<()>>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let Running { node, process, .. } = self.running.as_ref()?;
+        Some(process.handle().spawn(task(node.clone())))
+    }
+
     /// Sends a command through this node if it is running, without waiting for the result.
     pub fn submit(&self, command: ControllerCommand) {
-        if let Some(Running { node, process, .. }) = &self.running {
-            let node = node.clone();
-            process.handle().spawn(async move { node.controller_request(command).await });
-        }
+        self.spawn(|node| async move { drop(node.controller_request(command).await) });
     }
 
     /// Compares the replicas of a partition, as `headrace cluster verify` does, if the node is
     /// running. They must never differ, and the task runs until all are equal if `is_settled`.
     pub fn verify(&self, group: ReplicaGroupId, is_settled: bool) -> Option<JoinHandle<()>> {
-        let Running { node, process, .. } = self.running.as_ref()?;
-        let node = node.clone();
-        Some(process.handle().spawn(async move {
+        self.spawn(|node| async move {
             loop {
                 let result = node.verify_replicas(group, 32 << 20).await;
                 assert!(result.differences.is_empty(), "group {group}: {result:?}");
@@ -173,7 +178,7 @@ impl Machine {
                 tracing::warn!(group, ?result, "repeating a verification");
                 tokio::time::sleep(Duration::from_secs(2)).await;
             }
-        }))
+        })
     }
 
     /// Returns why the node is not fully in service, if it is not.
@@ -267,7 +272,7 @@ impl Machine {
             self.loses_everything = disk.exists(Path::new(DATA_DIR));
         }
         for damage in std::mem::take(&mut self.pending_damage) {
-            damage::inflict(damage, &self.sim.disk, Path::new(DATA_DIR));
+            damage::inflict(damage, &self.sim.disk);
         }
         self.network.set_power(self.host, true);
         let latency_ms = self.disk_latency_ms.clone();

@@ -5,8 +5,10 @@ mod damage;
 mod faults;
 mod machine;
 mod migration;
+mod operator;
 mod recorder;
 mod replicas;
+mod second_node;
 mod world;
 
 use std::process::ExitCode;

@@ -16,13 +16,15 @@ use crate::clients::{self, probe, Client};
 use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::recorder::Recorder;
-use crate::replicas;
+use crate::second_node::SecondNode;
+use crate::{operator, replicas};
 
 pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
 const RECOVERY_LIMIT_MS: u64 = 120_000;
 /// The longest that a partition may be unavailable while at most one node is unhealthy.
 const OUTAGE_LIMIT_MS: u64 = 15_000;
+const SHUTDOWN_LIMIT_MS: u64 = 12_000;
 const FIRST_CLIENT_HOST: Host = 100;
 
 pub struct World {
@@ -65,7 +67,10 @@ impl World {
         hosts.clone().for_each(|host| drop(self.spawn("probe", host..host + 1, probe::run)));
         let end_ms = now_ms() + FAULT_PHASE_MS;
         let only_node = Reduction::ToNode(faults.unlucky_node.into());
-        let reduction = pick(&[Reduction::None, Reduction::None, Reduction::ToTwo, only_node]);
+        let reduction = match faults.focuses_on_second_node() {
+            true => Reduction::None,
+            false => pick(&[Reduction::None, Reduction::None, Reduction::ToTwo, only_node]),
+        };
         self.machines[usize::from(faults.unlucky_node)].has_only_replicas = reduction == only_node;
         faults.keeps_three_replicas = reduction == Reduction::None;
         let middle_ms = end_ms - FAULT_PHASE_MS / 2;
@@ -77,6 +82,7 @@ impl World {
             clients::admin::run_reassignments(client, reduction, period_ms)
         });
         self.inject_faults(&mut faults, end_ms)?;
+        self.recover_offline_groups(&faults.second_node)?;
         self.recorder.end_faults();
         self.wait("the cluster did not recover", World::unhealthy_node)?;
         self.wait_for_clients(&running)?;
@@ -88,6 +94,7 @@ impl World {
         // A replica can be wrong only in memory, or only on disk.
         self.audit()?;
         faults.kill_all(&mut self.machines);
+        self.recover_offline_groups(&faults.second_node)?;
         self.wait("the cluster did not restart", World::unhealthy_node)?;
         self.audit()?;
         for group in self.groups() {
@@ -130,6 +137,22 @@ impl World {
             }
         }
         Ok(())
+    }
+
+    /// Calls the operator if two nodes have lost data.
+    fn recover_offline_groups(&mut self, second_node: &SecondNode) -> Result<(), String> {
+        if !second_node.is_damaged {
+            return Ok(());
+        }
+        // A node may still be stopping, or be about to notice a failed disk.
+        let until_ms = now_ms() + SHUTDOWN_LIMIT_MS;
+        self.wait("the nodes did not start", |world| {
+            let stopped = world.machines.iter().find(|machine| machine.node().is_none());
+            stopped.and_then(Machine::problem).or((now_ms() < until_ms).then(String::new))
+        })?;
+        let task =
+            second_node.others(&self.machines).find_map(|machine| machine.spawn(operator::run));
+        self.wait_for_clients(&[("forced recovery", task.expect("all nodes are running"))])
     }
 
     /// Returns the partitions that the first running node knows.

@@ -11,6 +11,7 @@ use headrace_log::LogEntry;
 use super::inner::Inner;
 use super::{reconcile, topic_metrics};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
+use crate::policy::{Backfill, LogPosition};
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
@@ -48,21 +49,50 @@ pub(super) async fn fetch_state(inner: Arc<Inner>, group: ReplicaGroupId) {
     }
 }
 
-/// Tells an incomplete replica without a leader where the other replicas end, if all respond.
-pub(super) async fn compare_logs(inner: Arc<Inner>, group: ReplicaGroupId) {
-    // Order matters: an image read after registration names all replicas.
-    if !inner.lifecycle.is_registered() || inner.has_live_leader(group) {
+/// Does what can be done for an incomplete replica while its group has no leader.
+pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) {
+    if inner.has_live_leader(group) {
+        return;
+    }
+    compare_logs(inner.clone(), group).await;
+    for node in peers(&inner, group) {
+        while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
+    }
+}
+
+/// Copies some of the committed entries that only `node` has. Returns whether the log has grown.
+async fn backfill(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<bool> {
+    let other = log_position(inner, group, node).await?;
+    let own = inner.shards.call(group, |reply| Input::LogPosition { group, reply }).await.ok()?;
+    let (_, last_index) = own.filter(|own| Backfill::is_needed(own, &other))?.end;
+    // The entry at `last_index` shows whether the logs match. It may fill a response by itself.
+    let fetch = |range| request(inner, node, group, range);
+    let mut entries = fetch(last_index..last_index + 1).await.ok()?;
+    entries.retain(|entry| entry.index == last_index);
+    entries.extend(fetch(last_index + 1..other.committed + 1).await.ok()?);
+    inner.shards.call(group, |reply| Input::Backfill { group, entries, reply }).await.ok()
+}
+
+async fn log_position(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<LogPosition> {
+    if !inner.is_alive(node) {
+        return None;
+    }
+    match inner.request(node, &Request::LogPosition { group }, TIMEOUT).await? {
+        Ok(Response::LogPosition(position)) => position,
+        _ => None,
+    }
+}
+
+/// Tells an incomplete replica where the other replicas end, if all respond.
+async fn compare_logs(inner: Arc<Inner>, group: ReplicaGroupId) {
+    // Order matters: an image read after registration names all replicas, except the controller's.
+    if !inner.lifecycle.is_registered() || group == CONTROLLER_GROUP {
         return;
     }
     let (nodes, mut others) = (peers(&inner, group), Vec::new());
     for &node in &nodes {
-        if !inner.is_alive(node) {
-            return;
-        }
-        match inner.request(node, &Request::LogPosition { group }, TIMEOUT).await {
-            Some(Ok(Response::LogPosition(Some(position)))) => others.push(position),
-            _ => return,
-        }
+        let Some(position) = log_position(&inner, group, node).await else { return };
+        others.push(position);
     }
     let image = inner.view.image();
     let Some((.., partition)) = image.group(group).filter(|_| peers(&inner, group) == nodes) else {

@@ -117,7 +117,7 @@ impl ShardOutput for Output {
                 inner.rt.spawn(repair::fetch_state(inner.clone(), group));
             }
             ShardEvent::LogIncomplete { group } => {
-                inner.rt.spawn(repair::compare_logs(inner.clone(), group));
+                inner.rt.spawn(repair::assist_incomplete(inner.clone(), group));
             }
             ShardEvent::Discarded { group } => {
                 inner.rt.spawn(repair::reopen(inner.clone(), group));

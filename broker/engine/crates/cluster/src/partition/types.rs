@@ -167,12 +167,34 @@ pub struct RecoverableLog {
     pub newest_ms: i64,
     /// The highest term that the replica has seen.
     pub term: u64,
+    /// The leader epoch of the last readable entry. Releases before 0.4.0 do not report it.
+    #[serde(default)]
+    pub last_epoch: Option<u64>,
+    /// Whether the log may have lost entries.
+    #[serde(default)]
+    pub is_damaged: bool,
+}
+
+impl RecoverableLog {
+    /// Orders logs by how much of the committed history they have. As in an election, the epoch
+    /// comes first: the extra records of a longer log with an older epoch were never committed.
+    pub fn rank(&self) -> Option<(u64, i64, bool)> {
+        let lost: i64 = self.missing.iter().map(|(from, upto)| upto - from).sum();
+        Some((self.last_epoch?, self.log_end - lost, !self.is_damaged))
+    }
 }
 
 impl From<SalvagePreview> for RecoverableLog {
-    fn from(remaining: SalvagePreview) -> RecoverableLog {
-        let SalvagePreview { start_offset, end_offset, term, missing, newest_ms, .. } = remaining;
-        RecoverableLog { log_start: start_offset, log_end: end_offset, missing, newest_ms, term }
+    fn from(preview: SalvagePreview) -> RecoverableLog {
+        RecoverableLog {
+            log_start: preview.start_offset,
+            log_end: preview.end_offset,
+            missing: preview.missing,
+            newest_ms: preview.newest_ms,
+            term: preview.term,
+            last_epoch: Some(preview.last_term),
+            is_damaged: preview.is_damaged,
+        }
     }
 }
 

@@ -19,9 +19,7 @@ impl Shard {
             return;
         }
         self.next_incomplete_report_ms = now_ms + REPORT_INTERVAL_MS;
-        // The metadata cannot be trusted to name all replicas of the controller.
-        let is_incomplete = |replica: &&Replica| replica.lost_log && replica.machine.is_none();
-        let incomplete = self.replicas.values().filter(is_incomplete);
+        let incomplete = self.replicas.values().filter(|replica| replica.lost_log);
         self.events.extend(incomplete.map(|r| ShardEvent::LogIncomplete { group: r.group }));
     }
 
@@ -50,6 +48,7 @@ impl Shard {
             peer: peer_of(self.config.node),
             end: (end.term, end.index),
             reached: end.index.max(store.damage(group).map_or(0, |end| end.index)),
+            committed: replica.positions.committed,
             term: replica.raft.hard_state().term,
             health,
             is_voter: members.voters.contains(&peer_of(self.config.node)),
@@ -59,6 +58,12 @@ impl Shard {
         })
     }
 
+    /// Returns the position of an incomplete replica that has no write in progress.
+    pub(super) fn idle_position(&self, group: ReplicaGroupId) -> Option<LogPosition> {
+        let is_idle = |replica: &&Replica| replica.raft.lost_log() && replica.unsynced.is_empty();
+        self.replicas.get(&group).filter(is_idle).and_then(|_| self.log_position(group))
+    }
+
     /// Acts on the positions of all other replicas. Returns whether the replica must be reopened.
     pub(super) fn compare_logs(
         &mut self,
@@ -66,9 +71,7 @@ impl Shard {
         initial_members: &ConfState,
         others: &[LogPosition],
     ) -> bool {
-        let is_idle = |replica: &Replica| replica.raft.lost_log() && replica.unsynced.is_empty();
-        let is_idle = self.replicas.get(&group).is_some_and(is_idle);
-        let Some(own) = self.log_position(group).filter(|_| is_idle) else { return false };
+        let Some(own) = self.idle_position(group) else { return false };
         let term = others.iter().map(|other| other.term).fold(own.term, u64::max);
         let decision = self.count(policy::for_election(&own, others));
         let lost_log = match decision {

@@ -203,6 +203,13 @@ pub enum Input {
         /// Receives whether the replica was closed, so that [`Input::Open`] must follow.
         reply: oneshot::Sender<bool>,
     },
+    /// Committed entries of another replica, for a damaged log whose group has no leader.
+    Backfill {
+        group: ReplicaGroupId,
+        entries: Vec<LogEntry>,
+        /// Receives whether the log has grown.
+        reply: oneshot::Sender<bool>,
+    },
     /// Prepares a scan for the recoverable part of a log.
     InspectLog {
         group: ReplicaGroupId,

@@ -4,6 +4,7 @@
 //! and [`Shard::run_iteration`] returns outgoing frames, journal rounds and events. It is driven by
 //! a thread in `runtime`, or by the simulator.
 
+mod backfill;
 mod boot;
 mod catch_up;
 mod compaction;
@@ -330,17 +331,19 @@ impl Shard {
             Input::CompareLogs { group, initial_members, others, reply } => {
                 let _ = reply.send(self.compare_logs(group, &initial_members, &others));
             }
+            Input::Backfill { group, entries, reply } => {
+                let _ = reply.send(self.backfill(group, entries));
+            }
             Input::InspectLog { group, reply } => {
                 let _ = reply.send(self.store.borrow().inspect(group));
             }
             Input::ForceSingleMember { group, initial_members, above_term, reply } => {
+                self.count(crate::policy::ForcedRecovery);
                 let _ = reply.send(self.force_single_member(group, &initial_members, above_term));
             }
             Input::StatesSaved(indices) => self.states_saved(indices),
             // The driver performs the shutdown.
-            Input::Stop { reply } => {
-                let _ = reply.send(());
-            }
+            Input::Stop { reply } => reply.send(()).unwrap_or_default(),
         }
     }
 

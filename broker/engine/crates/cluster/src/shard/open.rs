@@ -100,9 +100,10 @@ impl Shard {
         Ok((shard, report))
     }
 
-    /// Returns the groups that the store holds.
+    /// Returns the groups that have a log or a saved state.
     pub fn stored_groups(&self) -> Vec<ReplicaGroupId> {
-        self.store.borrow().log_ids()
+        let groups = self.store.borrow().log_ids().into_iter().chain(self.saved.keys().copied());
+        groups.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub(super) fn open_replica(&mut self, new: NewReplica) -> OpenResult {
@@ -135,6 +136,10 @@ impl Shard {
     fn build_replica(&mut self, new: NewReplica) -> Result<Replica, String> {
         let meta = LogMeta { topic_id: new.topic_id, partition: new.partition };
         let group = new.group;
+        // Stale metadata still names deleted partitions, whose saved state would pass for damage.
+        if new.provisional && self.store.borrow().log(group).is_none() {
+            return Err("it has no log; waiting for the current metadata".into());
+        }
         self.store
             .borrow_mut()
             .create_log(group, meta, new.settings.log.clone())
@@ -286,6 +291,9 @@ impl Shard {
             self.saved.remove(&group);
         }
         let mut store = self.store.borrow_mut();
+        if store.log(group).is_none() {
+            return Ok(());
+        }
         let removed = if moved { store.begin_discard(group) } else { store.remove_log(group) };
         removed.map_err(|e| PartitionError::Storage(e.to_string()))
     }

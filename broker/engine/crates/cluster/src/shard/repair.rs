@@ -231,7 +231,7 @@ impl Shard {
         (!is_busy).then_some(replica)
     }
 
-    fn refetch_quarantined(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+    pub(super) fn refetch_quarantined(&mut self, group: ReplicaGroupId) -> Result<(), String> {
         let store = self.store.borrow();
         let end = store.damage(group).filter(|_| !store.is_marked_lost(group));
         drop(store);

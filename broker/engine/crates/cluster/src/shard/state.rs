@@ -108,11 +108,6 @@ pub struct StatesFile {
 }
 
 impl StatesFile {
-    /// Reads the states in a shard's directory. For tests.
-    pub fn read(disk: &dyn Disk, dir: &Path) -> Option<StatesFile> {
-        read_states(disk, dir).ok().map(|states| StatesFile::new(&states))
-    }
-
     pub(crate) fn new(states: &States) -> StatesFile {
         let mut out = FrameWriter::new();
         out.put_varint(states.len() as u64);

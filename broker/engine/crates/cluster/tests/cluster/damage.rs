@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::{Acks, AppendOptions, Isolation, Node, PartitionHandle};
+use headrace_cluster::controller::command::TopicRef;
+use headrace_cluster::{Acks, AppendOptions, ControllerCommand, Isolation, Node, PartitionHandle};
 use headrace_env::{Disk, OpenMode};
 use headrace_sim_runtime::scenario::{self, disk, simulate};
 use headrace_wire::aborted::AbortedFilter;
@@ -356,6 +357,80 @@ fn a_node_restored_from_an_old_copy_catches_up() {
         replica(&cluster, follower, group).await;
         cluster.caught_up(group).await;
         assert_eq!(read_values(cluster.node(follower), group).len(), 10);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_topic_deleted_just_before_a_crash_does_not_pass_for_a_damaged_one() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        write_values(&cluster, group, 5).await;
+        sleep(SETTLE).await;
+        let deletion = ControllerCommand::DeleteTopics { topics: vec![TopicRef::Name("t".into())] };
+        cluster.node(0).controller_request(deletion).await.expect("is deleted");
+        let dir = shard_dir(&cluster, 0, group).join(format!("groups/{group:016x}"));
+        cluster.until("the log's removal", |_| (!disk().exists(&dir)).then_some(())).await;
+        // The node has not saved the commit index yet, so it restarts with the topic.
+        cluster.nodes.fill_with(|| None);
+        disk().kill();
+        cluster.start(0);
+        sleep(SETTLE).await;
+        assert!(cluster.node(0).image().group(group).is_some());
+        assert!(!disk().exists(&dir));
+        cluster.stop_all().await;
+    });
+}
+
+/// Makes node 0 the only replica of the topic `t`, as `headrace partition recover` does.
+async fn force_recovery(cluster: &Cluster, group: u64) {
+    reassign(cluster, 0, "t", vec![0]).await;
+    cluster.node(0).force_single_member(group, 0, 0).await.expect("is recovered");
+}
+
+#[test]
+fn a_forced_recovery_keeps_the_records_that_only_a_lagging_replica_has() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &SMALL_SEGMENTS).await[0];
+        write_values(&cluster, group, 40).await;
+        sleep(SETTLE).await;
+        cluster.stop(1).await;
+        write_values(&cluster, group, 5).await;
+        cluster.stop_all().await;
+        // Node 2 never returns. Node 0 lacks old records, and node 1 the newest ones.
+        disk().remove_file(&find(&cluster, 0, group, b"value-020").0).expect("exists");
+        (0..2).for_each(|node| cluster.start(node));
+        sleep(SETTLE).await;
+        let log = async |node| cluster.node(0).inspect_log(group, node).await.unwrap().unwrap();
+        assert!(log(0).await.rank() > log(1).await.rank());
+        force_recovery(&cluster, group).await;
+        assert_eq!(cluster.read_all(group).await.len(), 45);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_forced_recovery_needs_no_saved_state() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &SMALL_SEGMENTS).await[0];
+        write_values(&cluster, group, 60).await;
+        let leader = replica(&cluster, cluster.leader(group).await, group).await;
+        leader.delete_records(50).await.expect("is deleted");
+        sleep(2 * SETTLE).await;
+        cluster.stop_all().await;
+        for node in 0..3 {
+            for name in ["states", "states.before"] {
+                disk().remove_file(&shard_dir(&cluster, node, group).join(name)).expect("exists");
+            }
+        }
+        cluster.start_all();
+        sleep(SETTLE).await;
+        assert!(cluster.node(0).partition(group).is_none());
+        force_recovery(&cluster, group).await;
+        assert_eq!(cluster.read_all(group).await.len(), 10);
         cluster.stop_all().await;
     });
 }

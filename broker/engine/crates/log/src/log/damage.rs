@@ -115,8 +115,10 @@ impl Log {
         // If earlier damage is still unrepaired, keep the later of the two ends.
         let end = self.damage.filter(|before| before.is_after(&end)).unwrap_or(end);
         let quarantine = Quarantine::new(disk, &self.dir)?;
+        // A run can start where a segment does, so it needs a generation of its own.
+        let from_journal = Quarantine { generation: quarantine.generation + 1, ..quarantine };
         for run in remains.entries.chunk_by(|previous, next| previous.index + 1 == next.index) {
-            quarantine.write(self.meta, run)?;
+            from_journal.write(self.meta, run)?;
         }
         for path in &remains.files {
             quarantine.take(path)?;
@@ -138,14 +140,14 @@ impl Log {
         Ok(end)
     }
 
-    /// Quarantines the unreadable entry at `index` and everything after it.
+    /// Quarantines the unreadable entry at `index` and everything after it, up to `end`.
     pub(crate) fn quarantine_from(
         &mut self,
         disk: &dyn Disk,
         index: u64,
+        end: LogEnd,
     ) -> Result<(), StoreError> {
         self.invalidate_segments();
-        let end = self.end();
         let segments = self.with(|state| state.segments.clone());
         let from = segments.partition_point(|segment| segment.next_index() <= index);
         // Corruption earlier in the segment may be what makes `index` unreachable.
@@ -193,6 +195,18 @@ pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     for name in names.iter().filter(|name| survives_reset(name) && *name != MISSING_FILE) {
         let path = dir.join(name);
         disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
+    }
+    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
+}
+
+/// Durably removes the damage marker of a log that is discarded before its repair. After a forced
+/// recovery, its quarantined files can hold the last copy of a record, so they are kept.
+pub(crate) fn abandon(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+    tracing::warn!(dir = %dir.display(), "keeping the quarantined files of a discarded log");
+    retire_quarantined(disk, dir)?;
+    let marker = dir.join(DAMAGE_FILE);
+    if disk.exists(&marker) {
+        disk.remove_file(&marker).map_err(StoreError::io("remove", &marker))?;
     }
     disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
 }

@@ -13,6 +13,15 @@ use crate::StoreError;
 
 const CHUNK_BYTES: usize = 1 << 20;
 
+/// Header fields of a batch that may be corrupt.
+struct UncheckedHeader {
+    base_offset: i64,
+    /// The position of the next batch.
+    next: u64,
+    last_offset_delta: i32,
+    record_count: i32,
+}
+
 /// Reads a segment's valid batches, skipping corrupt ones.
 pub(crate) struct LenientReader {
     pub(crate) path: PathBuf,
@@ -152,20 +161,43 @@ impl LenientReader {
     }
 
     fn after_length(&self) -> Option<Walker> {
-        let (position, index) = (self.walker.position(), self.walker.index());
-        let (next, offset) = self.batch_after(position, index, self.walker.offset()?)?;
-        Some(self.walk(next, index + 1, Some(offset)))
+        let (mut at, mut offset) = (self.walker.position(), self.walker.offset()?);
+        for index in self.walker.index().. {
+            if let Some((next, offset)) = self.batch_after(at, index, offset) {
+                return Some(self.walk(next, index + 1, Some(offset)));
+            }
+            // The next batch is corrupt too. It can be skipped if both headers agree.
+            let header = self.unchecked_header(at)?;
+            (at, offset) = (header.next, offset + i64::from(header.last_offset_delta) + 1);
+            if self.unchecked_header(at)?.base_offset != offset {
+                break;
+            }
+        }
+        None
+    }
+
+    fn unchecked_header(&self, at: u64) -> Option<UncheckedHeader> {
+        if at + batch::HEADER_BYTES as u64 > self.end {
+            return None;
+        }
+        let header = self.file.read_vec_at(batch::HEADER_BYTES, at);
+        let header = self.tolerate(header.map_err(StoreError::read(&self.path, at)))?;
+        let field = |position: usize| (&header[position..]).get_i32();
+        let size = batch::PREFIX_BYTES + usize::try_from(field(8)).ok()?;
+        (size >= batch::HEADER_BYTES).then(|| UncheckedHeader {
+            base_offset: (&header[..]).get_i64(),
+            next: at + size as u64,
+            last_offset_delta: field(23),
+            record_count: field(57),
+        })
     }
 
     /// Returns the position and offset of the batch after a corrupt one, if the length field leads
     /// to a valid batch. The CRC does not cover that batch's base offset, so either the corrupt
     /// batch's header or the following batch must confirm it.
     pub(crate) fn batch_after(&self, at: u64, index: u64, offset: i64) -> Option<(u64, i64)> {
-        let header = self.file.read_vec_at(batch::HEADER_BYTES, at);
-        let header = self.tolerate(header.map_err(StoreError::read(&self.path, at)))?;
-        let field = |position: usize| (&header[position..]).get_i32();
-        let (length, last_offset_delta, record_count) = (field(8), field(23), field(57));
-        let next = at + batch::PREFIX_BYTES as u64 + u64::try_from(length).ok()?;
+        let UncheckedHeader { next, last_offset_delta, record_count, .. } =
+            self.unchecked_header(at)?;
         let mut walker = self.walk(next, index + 1, None);
         let base_offset = self.tolerate(walker.next_stored())??.headers.first()?.base_offset;
         let span = i32::try_from(base_offset.checked_sub(offset)?).ok().filter(|&n| n >= 0)?;

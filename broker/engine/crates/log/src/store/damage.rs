@@ -61,7 +61,7 @@ impl Store {
         self.check_usable()?;
         let disk = self.disk.clone();
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
-        let result = log.quarantine_from(&*disk, index);
+        let result = log.quarantine_from(&*disk, index, log.end());
         self.poison_on_io_error(result)
     }
 }

@@ -73,6 +73,7 @@ impl Task {
             }
             Task::SyncReplacement(renamed) => renamed.sync(disk),
             Task::ClearDamage(dir) => damage::clear(disk, dir),
+            Task::AbandonDamage(dir) => damage::abandon(disk, dir),
             Task::MarkLost(path) => lost::write_marker(disk, path),
             Task::UnmarkLost(path) => lost::remove_marker(disk, path),
         }

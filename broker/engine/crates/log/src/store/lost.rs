@@ -54,7 +54,7 @@ impl Store {
     pub fn begin_mark_recovered(&mut self, id: LogId) -> Result<(), StoreError> {
         // A staged term must be durable first, because the markers are what prevents a second vote.
         let round = self.next_round - u64::from(self.staged.is_empty());
-        self.begin_clear_damage(id, round)?;
+        self.begin_clear_damage(id, round, Task::ClearDamage)?;
         self.files.push(id, round, Task::UnmarkLost(self.lost_marker(id)));
         Ok(())
     }
@@ -65,16 +65,21 @@ impl Store {
         if !self.is_marked_lost(id) {
             self.begin_mark_lost(id);
         }
-        self.begin_clear_damage(id, self.done_round)?;
+        self.begin_clear_damage(id, self.done_round, Task::AbandonDamage)?;
         let hard = HardState { commit: 0, ..self.hard_state(id) };
         self.begin_reset(id, LogStart::default(), hard)
     }
 
-    fn begin_clear_damage(&mut self, id: LogId, round: u64) -> Result<(), StoreError> {
+    fn begin_clear_damage(
+        &mut self,
+        id: LogId,
+        round: u64,
+        task: fn(PathBuf) -> Task,
+    ) -> Result<(), StoreError> {
         self.check_usable()?;
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         if log.damage.take().is_some() {
-            self.files.push(id, round, Task::ClearDamage(log.dir.clone()));
+            self.files.push(id, round, task(log.dir.clone()));
         }
         Ok(())
     }

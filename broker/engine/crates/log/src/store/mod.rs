@@ -52,6 +52,7 @@ pub(crate) enum Task {
     SyncReplacement(Renamed),
     /// Holds the log's directory.
     ClearDamage(PathBuf),
+    AbandonDamage(PathBuf),
     /// These two hold the marker's path.
     MarkLost(PathBuf),
     UnmarkLost(PathBuf),

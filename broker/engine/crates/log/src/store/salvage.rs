@@ -28,6 +28,8 @@ struct Salvager<'a> {
     end: LogEnd,
     missing: Vec<(i64, i64)>,
     newest_ms: i64,
+    /// The original term of the last recovered entry.
+    last_term: u64,
 }
 
 impl<'a> Salvager<'a> {
@@ -38,7 +40,18 @@ impl<'a> Salvager<'a> {
         write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
     ) -> Salvager<'a> {
         let (entries, missing) = (Vec::new(), Vec::new());
-        Salvager { term, markers, write, entries, bytes: 0, end: from, missing, newest_ms: -1 }
+        let (newest_ms, last_term) = (-1, from.term);
+        Salvager {
+            term,
+            markers,
+            write,
+            entries,
+            bytes: 0,
+            end: from,
+            missing,
+            newest_ms,
+            last_term,
+        }
     }
 
     /// Restores the quarantined entries in `dir` and pads the log to `end`. Returns the files that
@@ -73,6 +86,7 @@ impl<'a> Salvager<'a> {
         }
         self.fill(index, header.base_offset)?;
         self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);
+        self.last_term = self.last_term.max(header.leader_epoch.try_into().unwrap_or(0));
         self.push(bytes.to_vec(), header.next_offset())
     }
 
@@ -132,6 +146,8 @@ impl InspectJob {
             term: self.term,
             missing: self.missing,
             newest_ms: newest.map_or(-1, |newest| newest.timestamp_ms),
+            last_term: end.term,
+            is_damaged: self.damage.is_some(),
         };
         if let Some(damage) = self.damage {
             let mut discard = |_: &[LogEntry]| Ok(());
@@ -141,6 +157,7 @@ impl InspectJob {
             remaining.end_offset = salvager.end.offset;
             remaining.end_index = salvager.end.index;
             remaining.newest_ms = remaining.newest_ms.max(salvager.newest_ms);
+            remaining.last_term = salvager.last_term.min(damage.term).max(end.term);
             remaining.missing.append(&mut salvager.missing);
         }
         Ok(remaining)

@@ -220,6 +220,67 @@ fn corrupt_epoch_is_detected_without_index_file() {
     }
 }
 
+#[test]
+fn corrupt_epoch_of_the_last_readable_entry_is_detected() {
+    for lost in [0, 1] {
+        let sim = populated_env();
+        let (path, corrupt_index) = (segments(&sim).pop().unwrap(), ENTRIES - lost);
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        flip(&sim, &path, epoch_at(&sim, &path, (corrupt_index - first_index(&path)) as usize) + 3);
+        cut(&sim, &path, 100 * lost);
+        let (mut store, _) = open(&sim);
+        assert_eq!((store.damage(LOG), store.hard_state(LOG).term), (Some(END), TERM));
+        assert_eq!(store.log(LOG).unwrap().last_index(), corrupt_index - 1);
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
+        assert_eq!(records(&store), all_but(|index| index > corrupt_index));
+    }
+}
+
+#[test]
+fn adjacent_corrupt_batches_affect_no_other_batch() {
+    let sim = populated_env();
+    let path = segments(&sim).remove(1);
+    let first = first_index(&path);
+    (1..4).for_each(|batch| flip(&sim, &path, epoch_at(&sim, &path, batch) + 100));
+    let (store, _) = open(&sim);
+    assert_eq!(store.log(LOG).unwrap().entries(first, first + 1, 1).unwrap().len(), 1);
+    store.flush_and_close().unwrap();
+    sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+    let (mut store, _) = open(&sim);
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
+    assert_eq!(records(&store), all_but(|index| (first + 1..first + 4).contains(&index)));
+}
+
+#[test]
+fn journal_entries_survive_the_quarantine_of_a_segment_that_starts_with_them() {
+    let sim = populated_env();
+    let (mut store, _) = open(&sim);
+    store.set_config(LOG, LogConfig { segment_bytes: 100, ..config() });
+    store.stage(LOG, vec![entry(ENTRIES + 1, END.offset)], None).unwrap();
+    round(&mut store);
+    drop(store);
+    sim.disk.kill();
+    let all = segments(&sim);
+    assert_eq!(first_index(&all[all.len() - 1]), ENTRIES + 1);
+    all[all.len() - 2..].iter().for_each(|path| cut(&sim, path, 100));
+    let (mut store, _) = open(&sim);
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
+    assert_eq!(store.missing(LOG), [(END.offset - 2, END.offset)]);
+}
+
+#[test]
+fn a_discarded_log_keeps_its_quarantined_files() {
+    let sim = populated_env();
+    cut(&sim, segments(&sim).last().unwrap(), 100);
+    let (mut store, _) = open(&sim);
+    store.begin_discard(LOG).unwrap();
+    store.run_file_tasks().unwrap();
+    store.flush_and_close().unwrap();
+    let (store, _) = open(&sim);
+    assert_eq!((store.damage(LOG), records(&store)), (None, vec![]));
+    assert!(sim.disk.list(&log_dir()).unwrap().iter().any(|name| name.ends_with(".aside")));
+}
+
 /// A follower must be able to truncate at a conflict even if an earlier batch is corrupt.
 #[test]
 fn log_can_be_truncated_after_a_corrupt_batch() {
@@ -618,7 +679,8 @@ fn a_lost_truncation_marker_does_not_put_an_older_term_after_a_newer_one() {
     sim.disk.kill();
     sim.disk.remove_file(&log_dir().join("cut")).unwrap();
     let (store, _) = open(&sim);
-    assert_eq!(store.log(LOG).unwrap().end(), LogEnd { term: TERM + 1, ..END });
+    // Nothing confirms the newer epoch, so that entry is quarantined too.
+    assert_eq!(store.log(LOG).unwrap().last_index(), ENTRIES - 1);
     assert!(store.damage(LOG).is_some());
 }
 

@@ -48,6 +48,8 @@ pub struct ReplicaLog {
     copy: Option<RecoverableLog>,
     /// Why the replica could not be inspected.
     error: Option<String>,
+    /// No inspected replica has more of the committed records.
+    is_recommended: bool,
 }
 
 fn group(
@@ -67,13 +69,20 @@ pub async fn inspect_replicas(context: &Context, args: InspectReplicas) -> Outco
         let node = context.node.clone();
         requests.spawn(async move {
             let copy = match node.inspect_log(group, id).await {
-                Ok(copy) => ReplicaLog { copy, error: None },
-                Err(reason) => ReplicaLog { copy: None, error: Some(reason) },
+                Ok(copy) => ReplicaLog { copy, ..ReplicaLog::default() },
+                Err(reason) => ReplicaLog { error: Some(reason), ..ReplicaLog::default() },
             };
             (id, copy)
         });
     }
-    to_json(&requests.join_all().await.into_iter().collect::<BTreeMap<_, _>>())
+    let mut logs: BTreeMap<_, _> = requests.join_all().await.into_iter().collect();
+    let ranks = logs.values().filter_map(|log| log.copy.as_ref()).map(RecoverableLog::rank);
+    if let Some(best) = ranks.collect::<Option<Vec<_>>>().into_iter().flatten().max() {
+        for log in logs.values_mut() {
+            log.is_recommended = log.copy.as_ref().and_then(RecoverableLog::rank) == Some(best);
+        }
+    }
+    to_json(&logs)
 }
 
 /// Returns once the replica has been reopened and is about to become the leader.

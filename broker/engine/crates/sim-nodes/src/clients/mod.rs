@@ -66,7 +66,7 @@ type Run = fn(Client) -> Pin<Box<dyn Future<Output = ()> + Send>>;
 /// Returns the clients of a run. Rivals share a transactional ID and fence each other.
 pub fn workload() -> Vec<(&'static str, Run)> {
     use transactional::Protocol::{V1, V2};
-    let always: [(_, Run); 12] = [
+    let always: [(_, Run); 13] = [
         ("plain", |client| Box::pin(producer::run_plain(client, Failures::KeepOrder))),
         ("idempotent", |client| Box::pin(producer::run_idempotent(client))),
         ("transactional-v1", |client| Box::pin(transactional::run(client, "one", V1))),
@@ -79,6 +79,7 @@ pub fn workload() -> Vec<(&'static str, Run)> {
         ("classic-b", |client| Box::pin(classic_group::run(client))),
         ("consumer-a", |client| Box::pin(consumer_group::run(client))),
         ("consumer-b", |client| Box::pin(consumer_group::run(client))),
+        ("standalone", |client| Box::pin(offsets::run_standalone(client))),
     ];
     let sometimes: Vec<(_, Run)> = vec![
         ("rival-v1", |client| Box::pin(transactional::run_rival(client, "one", V1))),

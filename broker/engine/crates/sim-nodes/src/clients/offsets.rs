@@ -100,6 +100,18 @@ impl Member {
     }
 }
 
+/// Consumes without joining the group, as with `assign()`. Its offsets can therefore expire.
+pub async fn run_standalone(mut client: Client) {
+    let member = Member { partitions: (0..TOPICS[0].1).collect(), ..Member::none("standalone") };
+    loop {
+        let is_last_round = client.recorder.faults_ended();
+        if member.consume(&mut client).await && is_last_round {
+            return;
+        }
+        sleep_between(500, 3_000).await;
+    }
+}
+
 /// Returns the group's stable offsets for all partitions of the events topic.
 pub async fn fetch(client: &mut Client, member: &Member) -> Option<BTreeMap<i32, i64>> {
     let node = client.coordinator(Coordinator::Group(member.group)).await;

@@ -1,0 +1,95 @@
+//! Forces the recovery of groups with two damaged replicas, as docs/operate/recovery.md advises.
+//!
+//! Such a group may be unable to prove that a log has every committed record. The steps are those
+//! of `headrace.cluster.recovery`, and the history must show no loss afterward.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use headrace_cluster::controller::command::Reassignment;
+use headrace_cluster::image::CONTROLLER_GROUP;
+use headrace_cluster::{ControllerCommand, Node, NodeId, RecoverableLog, ReplicaGroupId};
+use headrace_sim_runtime::system::now_ms;
+use tokio::time::sleep;
+
+/// Longer than any automatic recovery.
+const PATIENCE_MS: u64 = 20_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// Runs until every group has a leader.
+pub async fn run(node: Node) {
+    recover_if_offline(&node, CONTROLLER_GROUP, now_ms() + PATIENCE_MS).await;
+    let (image, deadline_ms) = (node.image(), now_ms() + PATIENCE_MS);
+    for partition in image.partitions() {
+        recover_if_offline(&node, partition.group, deadline_ms).await;
+    }
+}
+
+async fn recover_if_offline(node: &Node, group: ReplicaGroupId, deadline_ms: u64) {
+    while node.progress(group).await.is_err() && !replicas(node, group).is_empty() {
+        sleep(POLL_INTERVAL).await;
+        if now_ms() < deadline_ms {
+            continue;
+        }
+        let replicas = replicas(node, group);
+        let Some(logs) = inspect(node, group, &replicas).await else { continue };
+        // One damaged or replaced replica must never need an operator.
+        let is_harmed =
+            |id: &&NodeId| !node.is_alive(**id) || logs.get(id).is_some_and(|log| log.is_damaged);
+        if replicas.iter().filter(is_harmed).count() >= 2 {
+            return recover(node, group, logs).await;
+        }
+    }
+}
+
+fn replicas(node: &Node, group: ReplicaGroupId) -> Vec<NodeId> {
+    let image = node.image();
+    match image.group(group) {
+        Some((.., partition)) => partition.replicas.clone(),
+        None if group == CONTROLLER_GROUP => image.nodes().map(|node| node.id).collect(),
+        None => Vec::new(),
+    }
+}
+
+type Logs = BTreeMap<NodeId, RecoverableLog>;
+
+async fn inspect(node: &Node, group: ReplicaGroupId, replicas: &[NodeId]) -> Option<Logs> {
+    let mut logs = Logs::new();
+    for &id in replicas.iter().filter(|&&id| node.is_alive(id)) {
+        logs.extend(node.inspect_log(group, id).await.ok()?.map(|log| (id, log)));
+    }
+    Some(logs)
+}
+
+async fn recover(node: &Node, group: ReplicaGroupId, logs: Logs) {
+    let (&source, _) = logs.iter().max_by_key(|(_, log)| log.rank()).expect("two logs");
+    tracing::warn!(group, source, ?logs, "forcing a recovery");
+    let mut followers = replicas(node, group);
+    followers.retain(|&id| id != source && node.is_alive(id));
+    followers.truncate(2);
+    reassign(node, group, vec![source]).await;
+    let term = logs.values().map(|log| log.term).max().unwrap_or_default();
+    node.force_single_member(group, source, term).await.expect("the recovery succeeds");
+    while group != CONTROLLER_GROUP
+        && (replicas(node, group).len() > 1
+            || inspect(node, group, &followers).await != Some(Logs::new()))
+    {
+        sleep(POLL_INTERVAL).await;
+    }
+    reassign(node, group, [vec![source], followers].concat()).await;
+}
+
+async fn reassign(node: &Node, group: ReplicaGroupId, replicas: Vec<NodeId>) {
+    let image = node.image();
+    let Some((topic, partition, _)) = image.group(group) else { return };
+    let change =
+        Reassignment { topic: topic.name.to_string(), partition, replicas: Some(replicas) };
+    let command = ControllerCommand::AlterReassignments {
+        changes: vec![change],
+        allow_factor_change: true,
+        automatic: false,
+    };
+    while node.controller_request(command.clone()).await.is_err() {
+        sleep(POLL_INTERVAL).await;
+    }
+}
