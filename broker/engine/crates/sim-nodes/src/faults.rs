@@ -329,6 +329,10 @@ fn disturb(
             let by_ms = by_ms.clamp(-limit_ms, limit_ms);
             tracing::warn!(node, by_ms, "shifting a clock");
             shift_clock(machine, by_ms);
+            if one_in(3) {
+                // The host boots with a wrong clock.
+                machine.stop(Stop::Kill);
+            }
             return Some(Repair::Clock { node, by_ms: -by_ms });
         }
         Fault::SlowStart => {

@@ -164,7 +164,9 @@ impl World {
     fn audit(&mut self) -> Result<(), String> {
         let read = |client| clients::consumer::read_all_replicas(client, Vec::new());
         let audit = self.spawn("audit", 0..self.machines.len() as Host, read);
-        self.wait_for_clients(&[audit])?;
+        let offsets =
+            self.spawn("audit-offsets", 0..self.machines.len() as Host, clients::offsets::audit);
+        self.wait_for_clients(&[audit, offsets])?;
         // Followers apply the last entries later than their leader.
         let deadline_ms = now_ms() + RECOVERY_LIMIT_MS;
         loop {

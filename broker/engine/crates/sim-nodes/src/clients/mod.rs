@@ -7,7 +7,7 @@ mod classic_group;
 mod connection;
 pub mod consumer;
 mod consumer_group;
-mod offsets;
+pub mod offsets;
 pub mod probe;
 mod producer;
 mod share_group;

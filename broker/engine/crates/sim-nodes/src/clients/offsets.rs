@@ -14,6 +14,8 @@ use headrace_wire::{ErrorCode, Str};
 use super::connection::{error_code, Coordinator};
 use super::{consumer, Client, TopicPartition, EVENTS, TOPICS, VALIDATED};
 
+const STANDALONE: &str = "standalone";
+
 pub struct Member {
     pub group: &'static str,
     pub id: Str,
@@ -102,13 +104,23 @@ impl Member {
 
 /// Consumes without joining the group, as with `assign()`. Its offsets can therefore expire.
 pub async fn run_standalone(mut client: Client) {
-    let member = Member { partitions: (0..TOPICS[0].1).collect(), ..Member::none("standalone") };
+    let member = Member { partitions: (0..TOPICS[0].1).collect(), ..Member::none(STANDALONE) };
     loop {
         let is_last_round = client.recorder.faults_ended();
         if member.consume(&mut client).await && is_last_round {
             return;
         }
         sleep_between(500, 3_000).await;
+    }
+}
+
+/// Reads that consumer's offsets before and after their coordinator has checked for expired ones.
+pub async fn audit(mut client: Client) {
+    for delay_ms in [0, 1_500] {
+        sleep_between(delay_ms, delay_ms).await;
+        while fetch(&mut client, &Member::none(STANDALONE)).await.is_none() {
+            client.backoff().await;
+        }
     }
 }
 
