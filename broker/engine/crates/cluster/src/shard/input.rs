@@ -101,7 +101,7 @@ pub enum Input {
     },
     /// The connection to a node broke.
     Unreachable { node: NodeId },
-    /// Opens a replica. Idempotent.
+    /// Opens a replica, or applies its settings if it is already open.
     Open {
         replica: Box<NewReplica>,
         /// Runs on the shard thread, before the replica reports any leadership.

@@ -290,13 +290,7 @@ impl Shard {
             Input::Unreachable { node } => self.unreachable(node),
             Input::Open { replica, on_open } => on_open(self.open_replica(*replica)),
             Input::Remove { group, moved, reply } => drop(reply.send(self.remove(group, moved))),
-            Input::Configure { group, settings } => {
-                self.touch(group);
-                self.store.borrow_mut().set_config(group, settings.log.clone());
-                if let Some(replica) = self.replicas.get_mut(&group) {
-                    replica.settings = settings;
-                }
-            }
+            Input::Configure { group, settings } => self.configure(group, settings),
             Input::Transfer { group, to, reply } => drop(reply.send(self.transfer(group, to))),
             Input::Progress { group, reply } => drop(reply.send(self.progress(group))),
             Input::Membership { group, change } => self.propose_membership(group, change, 0),

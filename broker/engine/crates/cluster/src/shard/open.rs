@@ -108,8 +108,10 @@ impl Shard {
 
     pub(super) fn open_replica(&mut self, new: NewReplica) -> OpenResult {
         let group = new.group;
-        if let Some(replica) = self.replicas.get(&group) {
-            return Ok(replica.shared.clone());
+        if let Some(shared) = self.replicas.get(&group).map(|replica| replica.shared.clone()) {
+            // Two tasks can open a replica at once, and the node records the later one's settings.
+            self.configure(group, new.settings);
+            return Ok(shared);
         }
         if let Some((_, reason)) = self.fenced.get(&group) {
             return Err(PartitionError::Fenced(reason.clone()));
@@ -131,6 +133,14 @@ impl Shard {
         self.quiescence.add(group);
         self.dirty.insert(group);
         Ok(shared)
+    }
+
+    pub(super) fn configure(&mut self, group: ReplicaGroupId, settings: Arc<ReplicaSettings>) {
+        self.touch(group);
+        self.store.borrow_mut().set_config(group, settings.log.clone());
+        if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.settings = settings;
+        }
     }
 
     fn build_replica(&mut self, new: NewReplica) -> Result<Replica, String> {

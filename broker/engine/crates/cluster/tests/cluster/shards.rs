@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use headrace_cluster::image::ReplicaGoal;
 use headrace_cluster::shard::{Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
 use headrace_cluster::{
     Acks, AppendOptions, Appended, NodeId, Offsets, PartitionConfig, PartitionError, ReplicaGroupId,
@@ -619,4 +620,14 @@ fn panic_fences_only_its_replica() {
     let mut response = shards.append(0, batch("x"));
     shards.settle();
     response.try_recv().expect("completed").expect("appended");
+}
+
+#[test]
+fn opening_an_open_replica_applies_its_settings() {
+    let (mut shards, mut again) = (Shards::new(), replica(0));
+    let goal = ReplicaGoal { nodes: vec![0, 1], version: 1 };
+    Arc::make_mut(&mut again.settings).goal = Some(goal);
+    shards.handle(0, Input::Open { replica: Box::new(again), on_open: Box::new(drop) });
+    shards.tick(&[0, 1, 2], 100);
+    assert_eq!(shards.nodes[0].1.members(GROUP).expect("is open").voters, [1, 2]);
 }
