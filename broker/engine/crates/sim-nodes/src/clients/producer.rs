@@ -70,7 +70,7 @@ impl Batch {
         let mut records = Vec::new();
         for _ in 0..between(1, 3) {
             let id = client.recorder.next_id();
-            let key = (partition.topic == TABLE).then(|| between(1, KEYS).to_string());
+            let key = (partition.topic == TABLE).then(random_key);
             let tombstone = key.is_some() && one_in(3);
             // Each value begins with the magic byte and a schema ID, some of which are rare.
             let mut value = vec![0, 0, 0, 0, pick(&[1, between(2, 255) as u8])];
@@ -107,6 +107,14 @@ impl Batch {
             client.recorder.acknowledge(*record, (response.base_offset >= 0).then_some(offset));
         }
         Ok(())
+    }
+}
+
+/// Half of the keys fall out of use, so that no later record hides one that was wrongly revived.
+fn random_key() -> String {
+    match one_in(2) {
+        true => between(1, KEYS).to_string(),
+        false => format!("recent-{}", now_ms() / 500 + between(0, 6)),
     }
 }
 
@@ -223,6 +231,8 @@ pub async fn run_idempotent(mut client: Client) {
                 (0..between(1, 5)).map(|_| identity.batch(&client, partition, None)).collect();
             match deliver(&mut client, batches).await {
                 Ok(()) if is_last_round => return,
+                // After a restart, no write restores a producer that a replica has forgotten.
+                Ok(()) if one_in(20) => break,
                 Ok(()) => {}
                 Err(_) => break,
             }
