@@ -65,7 +65,7 @@ async fn backfill(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<
     let other = log_position(inner, group, node).await?;
     let own = inner.shards.call(group, |reply| Input::LogPosition { group, reply }).await.ok()?;
     let (_, last_index) = own.filter(|own| Backfill::is_needed(own, &other))?.end;
-    // The entry at `last_index` shows whether the logs match. It may fill a response by itself.
+    // The entry at `last_index` shows whether the logs match. It may fill a whole response.
     let fetch = |range| request(inner, node, group, range);
     let mut entries = fetch(last_index..last_index + 1).await.ok()?;
     entries.retain(|entry| entry.index == last_index);

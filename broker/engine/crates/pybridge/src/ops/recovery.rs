@@ -48,7 +48,7 @@ pub struct ReplicaLog {
     copy: Option<RecoverableLog>,
     /// Why the replica could not be inspected.
     error: Option<String>,
-    /// No inspected replica has more of the committed records.
+    /// It has the latest leader epoch, and then the most records.
     is_recommended: bool,
 }
 
