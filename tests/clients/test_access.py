@@ -21,8 +21,6 @@ from securedcluster import (
     settings,
 )
 
-pytestmark = pytest.mark.timeout(300)
-
 
 def test_acl_and_security_init_commands(secured, tmp_path):
     flags = ("--admin", secured.node(0)["admin"])

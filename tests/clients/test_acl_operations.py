@@ -155,7 +155,6 @@ def denials(response: Body | str) -> list[int] | str:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_each_permission_matches_apache_kafka(tmp_path: Path) -> None:
     messages = Messages(assemble(cache_dir()) / CLIENTS_JAR)
     ours = replay("headrace", messages, tmp_path / "headrace")

@@ -31,8 +31,6 @@ from rawkafka import batch
 from records import WAIT_SECONDS, eventually
 from securedcluster import PASSWORD, TOPIC, as_ann, create, deliver, settings
 
-pytestmark = pytest.mark.timeout(300)
-
 AUDIT_LOG = "__audit_log"
 MARKERS = (f"marker-{number}" for number in itertools.count())
 

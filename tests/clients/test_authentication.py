@@ -6,7 +6,6 @@ import contextlib
 from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 
-import pytest
 from confluent_kafka.admin import (
     AdminClient,
     ScramCredentialInfo,
@@ -16,8 +15,6 @@ from confluent_kafka.admin import (
 from logins import CLUSTER, create_user, http, login_response, start_login
 from records import WAIT_SECONDS
 from securedcluster import PASSWORD, TOPIC, as_ann, deliver, settings
-
-pytestmark = pytest.mark.timeout(300)
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 

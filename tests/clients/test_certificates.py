@@ -17,7 +17,6 @@ from records import WAIT_SECONDS, eventually
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = pytest.mark.timeout(300)
 CA_SCRIPT = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
 TOPIC = "hers"
 

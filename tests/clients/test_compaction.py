@@ -148,7 +148,6 @@ def java_read(version: str, bootstrap: str, topic: str, last: bytes) -> dict[byt
     return {key.encode(): None if v == "NULL" else v.encode() for key, v in pairs}
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.integration
 def test_every_client_reads_a_compacted_topic(bootstrap, make_topic):
     topic = make_topic(**COMPACTED)

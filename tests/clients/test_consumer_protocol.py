@@ -26,7 +26,6 @@ TOOLS = "org.apache.kafka.tools"
 GROUPS = f"{TOOLS}.consumer.group.ConsumerGroupCommand"
 CONSOLE = f"{TOOLS}.consumer.ConsoleConsumer"
 PARTITIONS = 6
-pytestmark = pytest.mark.timeout(300)
 
 
 @pytest.fixture

@@ -18,8 +18,6 @@ from kafka.protocol.metadata import FindCoordinatorRequest
 from rawkafka import RawConnection
 from records import WAIT_SECONDS, eventually
 
-pytestmark = pytest.mark.timeout(300)
-
 TRANSACTION = 1
 # State before failover -> (state after it, whether the first record ends up committed).
 TRANSITIONS = {

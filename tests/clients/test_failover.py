@@ -8,7 +8,6 @@ import threading
 import time
 from pathlib import Path
 
-import pytest
 import steadyload
 from anyrequest import fetch, only_partition, send_request
 from confluent_kafka import KafkaError, Producer, TopicPartition
@@ -19,8 +18,6 @@ from rawkafka import Produced, RawConnection, batch
 from records import WAIT_SECONDS, consume, eventually, produce, read_partition
 
 from headrace.cli.clients.consumer import GroupConsumer
-
-pytestmark = pytest.mark.timeout(300)
 
 
 def broker_on(cluster, address):

@@ -13,7 +13,6 @@ ROOT = Path(__file__).parents[2]
 GENERATOR = ROOT / "broker/engine/crates/wire/generate.py"
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.integration
 def test_the_messages_are_up_to_date():
     cargo = Path.home() / ".cargo/bin"

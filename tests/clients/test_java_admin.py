@@ -19,7 +19,6 @@ if TYPE_CHECKING:
     from devcluster import DevCluster
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.integration
 def test_every_method(dev_cluster: DevCluster, unique: Callable[[str], str]) -> None:
     output = run_admin_check(JavaTools.assemble(VERSION), dev_cluster.bootstrap, unique("java"))

@@ -27,7 +27,7 @@ CONSUMER = f"{TOOLS}.consumer.ConsoleConsumer"
 PRODUCER = {"3.9.1": "kafka.tools.ConsoleProducer", "4.4.0": f"{TOOLS}.ConsoleProducer"}
 # Codec framing is the same in both releases, so two codecs suffice for the older one.
 CODECS = {"3.9.1": ["snappy", "lz4"], "4.4.0": ["none", "gzip", "snappy", "lz4", "zstd"]}
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module", params=["3.9.1", "4.4.0"])

@@ -163,7 +163,6 @@ def first_record(bootstrap: str, topic: str) -> tuple[bytes | None, bytes | None
 
 
 @pytest.mark.long
-@pytest.mark.timeout(600)
 def test_all_configs_and_records_are_mirrored(clusters, request):
     source, target = (AdminClient({"bootstrap.servers": cluster.bootstrap}) for cluster in clusters)
     values = VALUES | SYSTEM_SPECIFIC_VALUES[clusters[0].target]

@@ -76,7 +76,6 @@ def test_script_covers_every_api_version() -> None:
 
 
 @pytest.mark.long
-@pytest.mark.timeout(900)
 def test_every_difference_is_documented(tmp_path: Path) -> None:
     messages = Messages(assemble(cache_dir()) / CLIENTS_JAR)
     ours = replay("headrace", messages, tmp_path / "headrace")

@@ -15,8 +15,6 @@ from securedcluster import TOPIC, as_ann, create, settings
 
 from headrace.cli.clients.consumer import GroupConsumer
 
-pytestmark = pytest.mark.timeout(300)
-
 DENIED = KafkaError.CLUSTER_AUTHORIZATION_FAILED
 BROKER = 4
 SET, DELETE, APPEND, SUBTRACT = range(4)

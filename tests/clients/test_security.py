@@ -33,7 +33,6 @@ from securedcluster import (
     settings,
 )
 
-pytestmark = pytest.mark.timeout(300)
 FLOOD_CONNECTIONS = 10_000
 # The broker keeps half of the connections at a time; TLS costs a few kilobytes each.
 FLOOD_GROWTH_MIB = 150

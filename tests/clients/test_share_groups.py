@@ -14,7 +14,7 @@ TOOLS = "org.apache.kafka.tools"
 GROUPS = f"{TOOLS}.consumer.group.ShareGroupCommand"
 CONSUMER = f"{TOOLS}.consumer.ConsoleShareConsumer"
 CONFIGS = f"{TOOLS}.ConfigCommand"
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 
 @pytest.fixture(scope="module")

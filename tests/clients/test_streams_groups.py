@@ -21,7 +21,7 @@ PROGRAM = JAVA / "WordCount.java"
 GROUPS = "org.apache.kafka.tools.streams.StreamsGroupCommand"
 CONFIGS = "org.apache.kafka.tools.ConfigCommand"
 SETTLE_SECONDS = 120
-pytestmark = [pytest.mark.integration, pytest.mark.timeout(600)]
+pytestmark = pytest.mark.integration
 
 
 class Instance:

@@ -29,7 +29,6 @@ from securedcluster import create, java_client_config, settings
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-pytestmark = pytest.mark.timeout(300)
 ISSUER = "https://idp.example/realm"
 TOPIC = "hers"
 REAUTH_MS = 4000

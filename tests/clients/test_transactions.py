@@ -14,8 +14,6 @@ from confluent_kafka import (
 from confluent_kafka.admin import NewTopic
 from records import WAIT_SECONDS, consume, eventually, read_partition
 
-pytestmark = pytest.mark.timeout(300)
-
 
 @pytest.fixture
 def producer(bootstrap):

@@ -37,7 +37,6 @@ def large_topic(bootstrap, admin) -> str:
     return topic
 
 
-@pytest.mark.timeout(900)
 def test_search_finds_one_record_among_a_million(page, browser, large_topic, dev_cluster):
     page.goto(f"/topics/{large_topic}?start=oldest")
     search(page, 'key = "c-700001"')

@@ -127,7 +127,6 @@ def transact(producer: Producer) -> None:
     producer.commit_transaction(ADMIN_SECONDS)
 
 
-@pytest.mark.timeout(600)
 @pytest.mark.integration
 def test_offsets_and_transactions_survive_compaction(start_cluster):
     cluster = start_cluster(3)

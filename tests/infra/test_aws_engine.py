@@ -19,7 +19,7 @@ from headrace_infra import engine, inventory, outputs, paths
 REGION, NAME = "eu-central-1", "test"
 NODES = {"a1": {"zone": "a"}, "b1": {"zone": "b"}, "c1": {"zone": "c"}}
 EXTRA_NODES = {"a2": {"zone": "a"}, "b2": {"zone": "b"}}
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.hosts
 
 
 class Stack:

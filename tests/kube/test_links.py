@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import json
 
-import pytest
 from kubecluster import poll, run
 from kubecontrollers import issue_certificate
 
-pytestmark = pytest.mark.timeout(900)
 PASSWORD = "for the link alone"
 SOURCE = "source.default.svc.cluster.local:9093"
 TARGET = "target.default.svc.cluster.local:9092"

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import subprocess
 
-import pytest
 from kubecluster import poll, run
 from kubecontrollers import issue_certificate
 
-pytestmark = pytest.mark.timeout(900)
 PASSWORD = "for this test alone"
 CLIENT_CONFIG = {
     "bootstrap.servers": "secured:9093",

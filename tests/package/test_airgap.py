@@ -11,7 +11,7 @@ from singlehost import single_host
 
 from headrace_infra.local import podman
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.hosts
 ROOT = Path(__file__).parents[2]
 NAME, ADDRESS = "headrace-test-airgap", "10.9.8.7"
 

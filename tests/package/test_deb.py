@@ -9,7 +9,7 @@ from singlehost import newest_package, single_host
 
 from headrace_infra.local import podman
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.hosts
 NAME = "headrace-test-package"
 CONFIG = "/etc/headrace/headrace.yaml"
 # Mimics 0.1.0, which shipped a conffile. dpkg prompts if both the user and a package change one.

@@ -18,7 +18,7 @@ from records import eventually
 
 from headrace_infra.local import podman
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.hosts
 
 FILES = Path(__file__).with_name("dropin")
 # Testcontainers for Python reads the tag as a Confluent Platform version in KRaft mode.

@@ -9,7 +9,6 @@ from devcluster import ROOT
 GZIP_MAGIC = b"\x1f\x8b"
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.parametrize("options", [[], ["--dev"]], ids=["production", "development"])
 def test_every_component_has_a_license_and_its_text(options, tmp_path):
     arch = subprocess.check_output(["dpkg", "--print-architecture"], text=True).strip()

@@ -8,7 +8,7 @@ from singlehost import newest_package, single_host
 
 from headrace_infra.local import podman
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.hosts
 SINGLE_NODE = "--self 127.0.0.1 --ips 127.0.0.1"
 
 

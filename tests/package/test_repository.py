@@ -12,7 +12,7 @@ import pytest
 from playbooks import play
 from singlehost import newest_package, single_host
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
+pytestmark = pytest.mark.hosts
 ROOT = Path(__file__).parents[2]
 PROXY = r'Port 3128\nLogFile "/srv/proxy.log"\nLogLevel Connect\nMaxClients 20\n'
 

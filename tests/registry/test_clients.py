@@ -87,7 +87,6 @@ def test_client_survives_node_failures(tmp_path):
         cluster.down()
 
 
-@pytest.mark.timeout(900)
 @pytest.mark.integration
 def test_flink_uses_the_registry_during_node_failures(tmp_path):
     tools = JavaTools.assemble(FLINK, JAVA / "flink.xml", "flink-registry")

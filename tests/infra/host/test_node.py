@@ -11,8 +11,6 @@ import pytest
 REPORT = "/run/headrace-tuner/report.json"
 TOPIC = "headrace-verify"
 
-pytestmark = pytest.mark.timeout(600)
-
 
 def test_configured_package_is_installed(host, host_vars):
     package = host.package("headrace")
