@@ -72,6 +72,9 @@ class Recovery:
             return (await self._leader_and_replicas())[0] == source
 
         await _wait_until(is_leader, f"node {source} leads {group}")
+        # The other replicas may have supplied records that the source had lost.
+        recovered = (await self._logs([source]))[source]
+        logs[source]["missing"] = recovered.get("missing", logs[source]["missing"])
         if group.topic is None:
             return [source], logs[source]
         try:

@@ -37,7 +37,7 @@ impl ClusterTime {
 /// local clock never reaches a stored timestamp.
 pub struct FollowingClock {
     origin_ms: i64,
-    is_confirmed: bool,
+    pub is_confirmed: bool,
 }
 
 impl FollowingClock {

@@ -30,6 +30,6 @@ pub use store::{
 };
 pub use types::{
     Cleanable, Compaction, Damage, HardState, LogConfig, LogEnd, LogEntry, LogId, LogMeta,
-    LogSlice, LogStart, RecoveryReport, Removable, RetentionCheck, SalvagePreview, StoreConfig,
-    TimestampedOffset,
+    LogSlice, LogStart, LostEntries, RecoveryReport, Removable, RetentionCheck, SalvagePreview,
+    StoreConfig, TimestampedOffset,
 };

@@ -191,6 +191,16 @@ pub struct SalvagePreview {
     /// The term of the last readable entry.
     pub last_term: u64,
     pub is_damaged: bool,
+    /// What a salvage would replace with fillers.
+    pub lost: Vec<LostEntries>,
+}
+
+/// Consecutive entries that a replica cannot read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LostEntries {
+    pub indexes: std::ops::Range<u64>,
+    /// Terms whose leaders had these entries.
+    pub terms: std::collections::BTreeSet<u64>,
 }
 
 /// Batches read from a log.

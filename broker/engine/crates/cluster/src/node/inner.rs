@@ -204,19 +204,24 @@ impl Inner {
 
     /// Returns whether a majority of nodes agree with the local time `wall_ms`.
     pub fn clock_is_confirmed(&self, wall_ms: i64) -> bool {
-        let Some(local_id) = self.node_id() else { return false };
-        let nodes: Vec<NodeId> = self.view.image().nodes().map(|node| node.id).collect();
+        let Some((local_id, nodes)) = self.clock_voters() else { return false };
         let now = Moment { wall_ms, monotonic_ms: self.monotonic_ms() };
         self.clocks().is_confirmed(local_id, &nodes, now)
     }
 
     pub fn cluster_time(&self) -> ClusterTime {
         let now = self.env.clock.moment();
-        let Some(local_id) = self.node_id() else {
-            return ClusterTime { now_ms: now.wall_ms, is_confirmed: false };
-        };
+        match self.clock_voters() {
+            Some((local_id, nodes)) => self.clocks().cluster_time(local_id, &nodes, now),
+            None => ClusterTime { now_ms: now.wall_ms, is_confirmed: false },
+        }
+    }
+
+    /// Returns this node and all nodes. Stale metadata must not make a single clock the majority.
+    fn clock_voters(&self) -> Option<(NodeId, Vec<NodeId>)> {
+        let is_current = self.lifecycle.is_registered();
         let nodes: Vec<NodeId> = self.view.image().nodes().map(|node| node.id).collect();
-        self.clocks().cluster_time(local_id, &nodes, now)
+        (is_current || nodes.len() > 1).then_some((self.node_id()?, nodes))
     }
 
     /// Returns the live nodes whose clocks disagree with the majority.

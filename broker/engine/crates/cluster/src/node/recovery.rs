@@ -4,10 +4,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_log::InspectJob;
 use headrace_raft::ConfState;
 
 use super::inner::Inner;
-use super::reconcile;
+use super::{reconcile, repair, rescue};
 use crate::controller::health::LostOffsets;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::RecoverableLog;
@@ -106,11 +107,8 @@ pub(super) async fn inspect_local_log(
     inner: &Arc<Inner>,
     group: ReplicaGroupId,
 ) -> Result<Option<RecoverableLog>, String> {
-    let survey = inner.shards.call(group, |reply| Input::InspectLog { group, reply }).await;
-    let Some(survey) = survey.map_err(|e| e.to_string())? else { return Ok(None) };
-    let scanned = inner.env.threads.spawn_blocking(move || survey.run()).await;
-    let remaining = scanned.map_err(|e| e.to_string())?.map_err(|e| e.to_string())?;
-    Ok((remaining.end_index > 0).then(|| RecoverableLog::from(remaining)))
+    let preview = rescue::inspect(inner, group, InspectJob::run).await?;
+    Ok(preview.filter(|preview| preview.end_index > 0).map(RecoverableLog::from))
 }
 
 /// Makes the replica on `node` the only member of its group. `above_term` is the highest term seen
@@ -137,9 +135,27 @@ pub(super) async fn force_single_member_local(
     above_term: u64,
 ) -> Result<(), String> {
     let initial_members = wait_for_sole_assignment(inner, group).await?;
+    rescue_lost_entries(inner, group).await?;
     let input = |reply| Input::ForceSingleMember { group, initial_members, above_term, reply };
     inner.shards.call(group, input).await.and_then(|forced| forced).map_err(|e| e.to_string())?;
     reconcile::reopen(inner, group).await
+}
+
+/// Copies what this replica has lost from the other ones, which are about to discard their logs.
+async fn rescue_lost_entries(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<(), String> {
+    for node in repair::peers(inner, group).into_iter().filter(|&node| inner.is_alive(node)) {
+        let preview = rescue::inspect(inner, group, InspectJob::run).await?;
+        let Some(preview) = preview.filter(|preview| !preview.lost.is_empty()) else { break };
+        // Releases that report no epoch cannot serve the request.
+        if matches!(inspect_log(inner, group, node).await, Ok(Some(log)) if log.last_epoch.is_none())
+        {
+            continue;
+        }
+        for lost in preview.lost {
+            rescue::for_salvage(inner, group, node, lost).await?;
+        }
+    }
+    Ok(())
 }
 
 /// Waits until the metadata assigns only this node, then returns the group's initial members. With

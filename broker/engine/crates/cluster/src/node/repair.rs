@@ -5,29 +5,28 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_log::LogEntry;
 
+use super::entries::{self, Fetched, MAX_BYTES};
 use super::inner::Inner;
-use super::{reconcile, topic_metrics};
+use super::{reconcile, rescue, topic_metrics};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::policy::{Backfill, LogPosition};
-use crate::rpc::hello::Purpose;
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
-/// Maximum size of the entries in one response.
-const MAX_BYTES: u64 = 32 << 20;
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// Per-entry header: index, term and length.
-const HEADER_BYTES: usize = 20;
-
-type Fetched = Result<Vec<LogEntry>, String>;
 
 /// Fetches `gaps` from the other replicas and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
     let (partition, peers) = (inner.name_of(group), peers(&inner, group));
-    match fetch_from_any(&peers, &gaps, |node, range| request(&inner, node, group, range)).await {
+    let committed =
+        fetch_from_any(&peers, &gaps, |node, range| request(&inner, node, group, range));
+    let fetched = match committed.await {
+        Ok(entries) => Ok(entries),
+        Err(why) => rescue::for_repair(&inner, group, &peers, &gaps).await.ok_or(why),
+    };
+    match fetched {
         Ok(entries) => {
             tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
             // If the queue is full, the shard requests the entries again later.
@@ -113,7 +112,7 @@ pub(super) async fn reopen(inner: Arc<Inner>, group: ReplicaGroupId) {
 }
 
 /// Returns the other nodes that the metadata assigns the group to.
-fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
+pub(super) fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
     let image = inner.view.image();
     let is_local = |node| Some(node) == inner.node_id();
     let mut nodes: Vec<NodeId> = match image.group(group) {
@@ -130,11 +129,8 @@ fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
 }
 
 async fn request(inner: &Inner, node: NodeId, group: ReplicaGroupId, range: Range<u64>) -> Fetched {
-    let address = inner.node_address(node).ok_or("unknown node address")?;
     let request = Request::Entries { group, from: range.start, upto: range.end };
-    let hello = inner.hello(Purpose::Requests);
-    let response = inner.client.entries(&address, &hello, &request, TIMEOUT).await;
-    Ok(decode(response.map_err(|e| e.to_string())?).ok_or("malformed response")?)
+    entries::request(inner, node, &request, TIMEOUT).await
 }
 
 /// Returns the entries in `gaps`. The oldest are left out only if every peer has deleted them.
@@ -183,40 +179,20 @@ async fn fetch_from<F: Future<Output = Fetched>>(
 }
 
 /// Returns the committed entries in `range` that fit in one response.
-pub(super) async fn serve(inner: &Inner, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
-    let Some(handle) = inner.replicas.get(group) else { return Bytes::new() };
+pub(super) async fn serve(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    range: Range<u64>,
+) -> Vec<LogEntry> {
+    let Some(handle) = inner.replicas.get(group) else { return Vec::new() };
     let read = inner.env.threads.spawn_blocking(move || handle.committed_entries(range, MAX_BYTES));
-    encode(&read.await.unwrap_or_default())
-}
-
-fn encode(entries: &[LogEntry]) -> Bytes {
-    let mut out = BytesMut::new();
-    for entry in entries {
-        out.put_u64(entry.index);
-        out.put_u64(entry.term);
-        out.put_u32(u32::try_from(entry.batch.len()).expect("a batch is below 2 GiB"));
-        out.put_slice(&entry.batch);
-    }
-    out.freeze()
-}
-
-fn decode(mut input: Bytes) -> Option<Vec<LogEntry>> {
-    let mut entries = Vec::new();
-    while !input.is_empty() {
-        if input.len() < HEADER_BYTES {
-            return None;
-        }
-        let (index, term, len) = (input.get_u64(), input.get_u64(), input.get_u32() as usize);
-        if input.len() < len {
-            return None;
-        }
-        entries.push(LogEntry { index, term, batch: input.split_to(len) });
-    }
-    Some(entries)
+    read.await.unwrap_or_default()
 }
 
 #[cfg(test)]
 mod tests {
+    use bytes::Bytes;
+
     use super::*;
 
     /// Fetches from peers whose logs start at `starts`. `None` is a peer that is down.
@@ -242,18 +218,6 @@ mod tests {
             let complete = (a <= 3).then(|| from(a));
             assert_eq!(fetch_indexes(&[Some(a), None], &gaps), complete);
             assert_eq!(fetch_indexes(&[None, Some(a)], &gaps), complete);
-        }
-    }
-
-    #[test]
-    fn entries_round_trip_and_truncation_is_detected() {
-        let entry = |index, text: &'static str| LogEntry { index, term: 3, batch: text.into() };
-        let entries = vec![entry(7, "one"), entry(8, ""), entry(9, "three")];
-        let bytes = encode(&entries);
-        assert_eq!(decode(bytes.clone()), Some(entries));
-        assert_eq!(decode(Bytes::new()), Some(Vec::new()));
-        for len in [1, HEADER_BYTES, HEADER_BYTES + 2, bytes.len() - 1] {
-            assert_eq!(decode(bytes.slice(..len)), None, "{len} bytes");
         }
     }
 }

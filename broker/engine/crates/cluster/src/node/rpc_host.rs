@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_log::LostEntries;
 use headrace_raft::RaftMessage;
 use uuid::Uuid;
 
 use super::inner::Inner;
-use super::{balance, bootstrap, controller, recovery, repair, verify_replica};
+use super::{balance, bootstrap, controller, entries, recovery, repair, rescue, verify_replica};
 use crate::error::PartitionError;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
 use crate::rpc::gossip::Gossip;
@@ -141,14 +141,20 @@ impl ServerHost for Inner {
         }
     }
 
-    async fn entries(self: Arc<Self>, group: ReplicaGroupId, range: Range<u64>) -> Bytes {
-        repair::serve(&self, group, range).await
+    async fn entries(self: Arc<Self>, request: Request) -> Result<Bytes, String> {
+        Ok(entries::encode(&match request {
+            Request::Entries { group, from, upto } => repair::serve(&self, group, from..upto).await,
+            Request::Rescue { group, indexes, terms } => {
+                rescue::serve(&self, group, LostEntries { indexes, terms }).await?
+            }
+            _ => return Err("unexpected request".to_owned()),
+        }))
     }
 
     async fn request(self: Arc<Self>, caller: Hello, request: Request) -> Response {
         match request {
             // Handled separately, because the response has its own frame kind.
-            Request::Entries { .. } => {
+            Request::Entries { .. } | Request::Rescue { .. } => {
                 Response::Failed { reason: "unexpected request".to_string() }
             }
             Request::Discover => {

@@ -344,8 +344,8 @@ impl Leader {
     }
 
     /// Expires producers inactive since before `before_ms`, and stale verifications.
-    pub fn expire(&mut self, before_ms: i64, now_ms: i64) {
-        self.producers.expire(before_ms);
+    pub fn expire(&mut self, before_ms: i64, activity_ms: i64, now_ms: i64) {
+        self.producers.expire(before_ms, activity_ms);
         self.verifications.expire(now_ms - GUARD_TTL_MS);
     }
 

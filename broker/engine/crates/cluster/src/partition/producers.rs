@@ -19,6 +19,9 @@ use super::types::ProducerChecks;
 pub(super) const RETAINED_BATCHES: usize = 5;
 /// No coordinator has ended a transaction here yet.
 const NO_COORDINATOR: i32 = -1;
+/// The time of a producer's activity until the clock is confirmed. A wrong time would spread
+/// through saved states and snapshots, and expire the producer early.
+pub(crate) const UNDATED: i64 = i64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct BatchMetadata {
@@ -253,8 +256,14 @@ impl Producers {
     }
 
     /// Removes producers inactive since before `before_ms` that have no open transaction.
-    pub fn expire(&mut self, before_ms: i64) {
-        self.by_id.retain(|_, p| p.last_ms >= before_ms || p.txn_start.is_some());
+    /// [`UNDATED`] ones count as active at `activity_ms`.
+    pub fn expire(&mut self, before_ms: i64, activity_ms: i64) {
+        self.by_id.retain(|_, producer| {
+            if producer.last_ms == UNDATED {
+                producer.last_ms = activity_ms;
+            }
+            producer.last_ms >= before_ms || producer.txn_start.is_some()
+        });
     }
 
     /// Counts every producer as active at `now_ms`.
@@ -349,10 +358,20 @@ mod tests {
         let mut producers = Producers::default();
         assert_eq!(producers.check(&batch(9, 4, 77, 1, 0), false), Verdict::New);
         producers.record(&batch(9, 4, 77, 1, 0), 1000);
-        producers.expire(1000);
+        producers.expire(1000, UNDATED);
         assert_eq!(producers.check(&batch(9, 4, 99, 1, 0), false), Verdict::OutOfOrder);
-        producers.expire(1001);
+        producers.expire(1001, UNDATED);
         assert_eq!(producers.check(&batch(9, 4, 99, 1, 0), false), Verdict::New);
+    }
+
+    #[test]
+    fn undated_producer_expires_from_when_the_clock_is_confirmed() {
+        let mut producers = Producers::default();
+        producers.record(&batch(9, 0, 0, 1, 0), UNDATED);
+        for (before_ms, activity_ms, count) in [(900, UNDATED, 1), (40, 50, 1), (51, 61, 0)] {
+            producers.expire(before_ms, activity_ms);
+            assert_eq!(producers.list().len(), count);
+        }
     }
 
     fn transactional(header: BatchHeader) -> BatchHeader {
@@ -374,7 +393,7 @@ mod tests {
         assert!(producers.in_transaction(1, 0) && !producers.in_transaction(1, 1));
         let plain = batch(1, 0, 3, 1, 14);
         assert_eq!(producers.check(&plain, false), Verdict::NotInTransaction);
-        producers.expire(i64::MAX);
+        producers.expire(i64::MAX, UNDATED);
         assert_eq!(producers.list().len(), 2, "open transactions do not expire");
         let ended = producers.end(&marker(0, false, 5), 14, 0).expect("was open");
         let expected =

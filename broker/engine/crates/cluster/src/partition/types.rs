@@ -178,9 +178,12 @@ pub struct RecoverableLog {
 impl RecoverableLog {
     /// Orders logs by how much of the committed history they have. As in an election, the epoch
     /// comes first: the extra records of a longer log with an older epoch were never committed.
-    pub fn rank(&self) -> Option<(u64, i64, bool)> {
+    /// The last readable record is next, because a recovery fills earlier gaps from the other logs.
+    pub fn rank(&self) -> Option<(u64, i64, i64, bool)> {
+        let lost_tail = self.missing.iter().find(|(_, upto)| *upto == self.log_end);
+        let readable_end = lost_tail.map_or(self.log_end, |&(from, _)| from);
         let lost: i64 = self.missing.iter().map(|(from, upto)| upto - from).sum();
-        Some((self.last_epoch?, self.log_end - lost, !self.is_damaged))
+        Some((self.last_epoch?, readable_end, -lost, !self.is_damaged))
     }
 }
 

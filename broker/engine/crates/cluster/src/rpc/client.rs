@@ -118,7 +118,10 @@ impl Client {
         let call = Call { kind: kind::REQUEST, body: body.into(), timeout };
         match self.exchange(address, hello, call, true).await? {
             (kind::ENTRIES, body) => Ok(body),
-            (other, _) => Err(RequestError::Unknown(unexpected_frame(other))),
+            (other, body) => Err(RequestError::Unknown(match serde_json::from_slice(&body) {
+                Ok(Response::Failed { reason }) => std::io::Error::other(reason),
+                _ => unexpected_frame(other),
+            })),
         }
     }
 

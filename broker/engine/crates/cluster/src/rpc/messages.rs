@@ -59,6 +59,12 @@ pub enum Request {
     Progress { group: ReplicaGroupId },
     /// Fetches entries for log repair. The response is an `ENTRIES` frame.
     Entries { group: ReplicaGroupId, from: u64, upto: u64 },
+    /// Like `Entries`, but also reads past corruption and from quarantined files.
+    Rescue {
+        group: ReplicaGroupId,
+        indexes: std::ops::Range<u64>,
+        terms: std::collections::BTreeSet<u64>,
+    },
     /// Requests a partition's members and producers, for a replica that has lost them.
     State { group: ReplicaGroupId },
     /// Requests the offset up to which the peer's replica is compacted.

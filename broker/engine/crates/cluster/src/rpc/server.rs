@@ -2,7 +2,6 @@
 
 use std::io;
 use std::net::SocketAddr;
-use std::ops::Range;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -61,12 +60,11 @@ pub(crate) trait ServerHost: Send + Sync + 'static {
         caller: Hello,
         request: Request,
     ) -> impl std::future::Future<Output = Response> + Send;
-    /// Returns committed entries for a peer's log repair.
+    /// Handles a request whose response is an `ENTRIES` frame.
     fn entries(
         self: Arc<Self>,
-        group: ReplicaGroupId,
-        range: Range<u64>,
-    ) -> impl std::future::Future<Output = Bytes> + Send;
+        request: Request,
+    ) -> impl std::future::Future<Output = Result<Bytes, String>> + Send;
     /// Handles a request from a peer's server layer. An error closes the connection.
     fn forwarded(
         self: Arc<Self>,
@@ -217,10 +215,14 @@ async fn requests<H: ServerHost>(
             Ok(request) if !host.authorize(&caller, &request) => {
                 Response::NotLeader { leader: None }
             }
-            Ok(Request::Entries { group, from, upto }) => {
-                let entries = host.clone().entries(group, from..upto).await;
-                requests.respond(kind::ENTRIES, entries).await?;
-                continue;
+            Ok(request @ (Request::Entries { .. } | Request::Rescue { .. })) => {
+                match host.clone().entries(request).await {
+                    Ok(entries) => {
+                        requests.respond(kind::ENTRIES, entries).await?;
+                        continue;
+                    }
+                    Err(reason) => Response::Failed { reason },
+                }
             }
             Ok(request) => host.clone().request(caller.clone(), request).await,
             Err(error) => Response::Failed { reason: format!("invalid request: {error}") },

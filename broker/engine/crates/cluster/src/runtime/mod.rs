@@ -270,6 +270,7 @@ impl Driver {
             let cluster_time = (now >= next_maintain).then(|| self.output.cluster_time()).flatten();
             let was_behind = cluster_time.is_some_and(|time| clock.follow(time, local));
             let moment = clock.at(local);
+            self.shard.set_time_confirmed(clock.is_confirmed);
             if was_behind {
                 self.shard.renew_producers(moment.wall_ms);
             }

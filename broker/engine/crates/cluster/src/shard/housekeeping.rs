@@ -120,15 +120,16 @@ impl Shard {
             return None;
         }
         self.update_quiescence(now_ms);
+        let activity_ms = self.activity_ms();
         for replica in self.replicas.values_mut() {
             let before_ms = match clock_is_confirmed {
                 true => wall_ms.saturating_sub(replica.settings.config.producer_expiration_ms),
                 false => i64::MIN,
             };
             let log_start = replica.shared.offsets().log_start;
-            replica.app.borrow_mut().expire(before_ms, log_start);
+            replica.app.borrow_mut().expire(before_ms, activity_ms, log_start);
             if let Some(leader) = &mut replica.leader {
-                leader.expire(before_ms, now_ms);
+                leader.expire(before_ms, activity_ms, now_ms);
             }
         }
         let by_age = clock_is_confirmed && self.age_checks.due(now_ms);
@@ -155,10 +156,22 @@ impl Shard {
         self.states_due(now_ms)
     }
 
-    /// Keeps producers from expiring early, after they were stamped by a clock that was behind.
+    /// Sets whether the times that the shard receives are those of a majority of the nodes.
+    pub fn set_time_confirmed(&mut self, is_confirmed: bool) {
+        self.time_is_confirmed = is_confirmed;
+    }
+
+    /// Returns the timestamp for a producer's activity.
+    pub(super) fn activity_ms(&self) -> i64 {
+        match self.time_is_confirmed {
+            true => self.now.wall_ms,
+            false => crate::partition::producers::UNDATED,
+        }
+    }
+
+    /// Keeps leaders from expiring producers that they stamped with a clock that was behind.
     pub fn renew_producers(&mut self, wall_ms: i64) {
         for replica in self.replicas.values_mut() {
-            replica.app.borrow_mut().renew_producers(wall_ms);
             replica.leader.iter_mut().for_each(|leader| leader.renew_producers(wall_ms));
         }
     }

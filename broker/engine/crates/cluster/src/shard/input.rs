@@ -210,6 +210,12 @@ pub enum Input {
         /// Receives whether the log has grown.
         reply: oneshot::Sender<bool>,
     },
+    /// Entries of another replica, for a damaged log that is about to be salvaged.
+    Rescued {
+        group: ReplicaGroupId,
+        entries: Vec<LogEntry>,
+        reply: oneshot::Sender<Result<(), PartitionError>>,
+    },
     /// Prepares a scan for the recoverable part of a log.
     InspectLog {
         group: ReplicaGroupId,

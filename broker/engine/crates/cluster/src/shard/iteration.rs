@@ -4,7 +4,6 @@ use std::cell::RefCell;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use headrace_env::Moment;
 use headrace_log::Store;
 use headrace_raft::{GroupReady, PeerId, RaftMessage, Status};
 
@@ -70,6 +69,7 @@ impl Shard {
         let node = self.config.node;
         let time = Timing {
             now: self.now,
+            activity_ms: self.activity_ms(),
             lag_ms: self.config.replica_lag_ms,
             silence_ms: self.config.silence_ms(),
         };
@@ -165,7 +165,7 @@ fn process(
     let mut readies = 0;
     while readies < MAX_READIES && !replica.waits_for_files {
         let Some(ready) = replica.raft.ready().map_err(|e| e.to_string())? else { break };
-        staged |= handle_ready(replica, store, outbox, ready, time.now)?;
+        staged |= handle_ready(replica, store, outbox, ready, time)?;
         readies += 1;
     }
     let status = replica.sync_role(peer_of(node), time)?;
@@ -227,13 +227,13 @@ fn handle_ready(
     store: &Rc<RefCell<Store>>,
     outbox: &mut Outbox,
     mut ready: GroupReady,
-    now: Moment,
+    time: &Timing,
 ) -> Result<bool, String> {
     let group = replica.group;
     replica.throttle_state.charge(group, &ready.messages_now);
     outbox.send(group, std::mem::take(&mut ready.messages_now));
     if ready.must_sync || !ready.committed.is_empty() {
-        replica.active_ms = now.monotonic_ms;
+        replica.active_ms = time.now.monotonic_ms;
     }
     if let Some(snapshot) = ready.snapshot.take() {
         replica.install_snapshot(&snapshot)?;
@@ -242,7 +242,7 @@ fn handle_ready(
         let entries = std::mem::take(&mut ready.entries);
         replica.stage(&mut store.borrow_mut(), entries, ready.hard_state)?;
     }
-    replica.apply(std::mem::take(&mut ready.committed), now.wall_ms);
+    replica.apply(std::mem::take(&mut ready.committed), time.activity_ms);
     replica.raft.staged();
     if replica.settings.config.write_caching && may_cache(&store.borrow(), group) {
         let cache_acks = replica.raft.cached(&ready.messages_after_persist);

@@ -251,6 +251,8 @@ pub struct Shard {
     next_balance_ms: i64,
     next_members_ms: i64,
     next_incomplete_report_ms: i64,
+    /// Whether `now` is the time of a majority of the nodes.
+    time_is_confirmed: bool,
     next_states_ms: i64,
     saving_states: bool,
     catch_up: catch_up::CatchUp,
@@ -327,6 +329,9 @@ impl Shard {
             }
             Input::Backfill { group, entries, reply } => {
                 let _ = reply.send(self.backfill(group, entries));
+            }
+            Input::Rescued { group, entries, reply } => {
+                drop(reply.send(self.add_rescued(group, &entries)))
             }
             Input::InspectLog { group, reply } => {
                 let _ = reply.send(self.store.borrow().inspect(group));
@@ -568,7 +573,11 @@ impl Shard {
         // A leader can acknowledge a batch before it applies it.
         let app = replica.app.borrow();
         let producers = replica.leader.as_ref().map(|l| l.producers()).or(app.producers());
-        Ok(producers.map(|p| p.list()).unwrap_or_default())
+        let mut producers = producers.map(|p| p.list()).unwrap_or_default();
+        for producer in &mut producers {
+            producer.last_timestamp_ms = producer.last_timestamp_ms.min(self.now.wall_ms);
+        }
+        Ok(producers)
     }
 
     /// Returns whether a journal round, checkpoint or file job is in flight.

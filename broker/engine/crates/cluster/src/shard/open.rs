@@ -85,6 +85,7 @@ impl Shard {
             next_balance_ms: 0,
             next_members_ms: 0,
             next_incomplete_report_ms: 0,
+            time_is_confirmed: true,
             next_states_ms: 0,
             saving_states: false,
             catch_up: Default::default(),

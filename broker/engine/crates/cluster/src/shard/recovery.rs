@@ -50,6 +50,15 @@ impl Shard {
         Ok(())
     }
 
+    pub(super) fn add_rescued(
+        &mut self,
+        group: ReplicaGroupId,
+        entries: &[LogEntry],
+    ) -> Result<(), PartitionError> {
+        let stored = self.store.borrow_mut().add_rescued(group, entries);
+        stored.map_err(|error| PartitionError::Storage(error.to_string()))
+    }
+
     /// Closes a replica and retains its state for reopening.
     fn close_replica(&mut self, group: ReplicaGroupId) {
         self.fenced.remove(&group);

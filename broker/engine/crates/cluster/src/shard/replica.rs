@@ -125,15 +125,11 @@ impl AppState {
         self.producers.as_ref()?.first_unstable()
     }
 
-    pub fn renew_producers(&mut self, now_ms: i64) {
-        self.producers.iter_mut().for_each(|producers| producers.renew(now_ms));
-    }
-
     /// Removes producers inactive since before `before_ms` and aborted transactions below
     /// `log_start`.
-    pub fn expire(&mut self, before_ms: i64, log_start: i64) {
+    pub fn expire(&mut self, before_ms: i64, activity_ms: i64, log_start: i64) {
         if let Some(producers) = &mut self.producers {
-            producers.expire(before_ms);
+            producers.expire(before_ms, activity_ms);
         }
         self.aborted.remove_before(log_start);
     }
@@ -151,6 +147,8 @@ pub(crate) struct Unsynced {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Timing {
     pub now: Moment,
+    /// The timestamp for a producer's activity.
+    pub activity_ms: i64,
     /// How long a follower may lag and remain in the ISR.
     pub lag_ms: i64,
     /// The silence after which a follower is considered down.

@@ -1,12 +1,13 @@
 //! Damaged files lose nothing that another replica has, and no more than is corrupt otherwise.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::command::TopicRef;
 use headrace_cluster::{Acks, AppendOptions, ControllerCommand, Isolation, Node, PartitionHandle};
-use headrace_env::{Disk, OpenMode};
+use headrace_env::{Disk, Env, OpenMode};
 use headrace_sim_runtime::scenario::{self, disk, simulate};
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::marker::Marker;
@@ -16,6 +17,7 @@ use tokio::time::sleep;
 use crate::harness::{batch, idempotent_batch, now_ms, read_values, try_start, Cluster};
 use crate::membership::{reassign, wait_for_reassignment};
 use crate::repair::{compact_away, put, remaining_offsets, EAGER_COMPACTION};
+use crate::replication::SkewedClock;
 
 const SMALL_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "2048")];
 /// Long enough for both states files to be written, and for repairs to be retried.
@@ -431,6 +433,87 @@ fn a_forced_recovery_needs_no_saved_state() {
         assert!(cluster.node(0).partition(group).is_none());
         force_recovery(&cluster, group).await;
         assert_eq!(cluster.read_all(group).await.len(), 10);
+        cluster.stop_all().await;
+    });
+}
+
+/// Node 2 is gone. The other two have lost different records, so that each has one intact copy.
+/// The first `cut_nodes` of them also lack a segment, which quarantines the rest of their logs.
+async fn keeps_the_last_copies(cut_nodes: usize, seed: usize) {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 3, &SMALL_SEGMENTS).await[0];
+    for n in 0..60 {
+        cluster.append(group, batch(&format!("value-{n:03}-{}", "x".repeat(100)))).await;
+        if n == 20 + 7 * seed {
+            cluster.stop_all().await;
+            cluster.start_all();
+        }
+    }
+    sleep(SETTLE).await;
+    let written = cluster.read_all(group).await;
+    cluster.stop_all().await;
+    let locate = |node, n: usize| find(&cluster, node, group, format!("value-{n:03}").as_bytes());
+    for n in (28 + seed..56).step_by(2 * seed + 1) {
+        flip(locate(n % 2, n));
+    }
+    for node in 0..cut_nodes {
+        disk().remove_file(&locate(node, 15 * ((node + seed) % 2)).0).expect("exists");
+    }
+    (0..2).for_each(|node| cluster.start(node));
+    sleep(4 * SETTLE).await;
+    if cut_nodes == 2 {
+        force_recovery(&cluster, group).await;
+    }
+    assert_eq!(cluster.read_all(group).await, written, "seed {seed}");
+    cluster.stop_all().await;
+}
+
+#[test]
+fn two_corrupt_replicas_repair_each_other() {
+    simulate(async {
+        for seed in 0..4 {
+            keeps_the_last_copies(0, seed).await;
+        }
+    });
+}
+
+#[test]
+fn a_leader_is_repaired_from_the_quarantined_files_of_a_follower() {
+    simulate(async {
+        for seed in 0..4 {
+            keeps_the_last_copies(1, seed).await;
+        }
+    });
+}
+
+#[test]
+fn a_forced_recovery_merges_the_quarantined_files_of_all_replicas() {
+    simulate(async {
+        for seed in 0..4 {
+            keeps_the_last_copies(2, seed).await;
+        }
+    });
+}
+
+#[test]
+fn a_producer_that_was_replayed_with_a_wrong_clock_does_not_expire() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        cluster.append(group, idempotent_batch(8, 0, 0)).await;
+        sleep(SETTLE).await;
+        cluster.stop_all().await;
+        for name in ["states", "states.before"] {
+            disk().remove_file(&shard_dir(&cluster, 0, group).join(name)).expect("exists");
+        }
+        let env = scenario::env(0);
+        cluster.start_in(0, Env { clock: Arc::new(SkewedClock(env.clock.clone(), -7)), ..env });
+        for _restart in 0..2 {
+            sleep(SETTLE).await;
+            assert_eq!(replica(&cluster, 0, group).await.producers().await.unwrap().len(), 1);
+            cluster.stop_all().await;
+            cluster.start_all();
+        }
         cluster.stop_all().await;
     });
 }

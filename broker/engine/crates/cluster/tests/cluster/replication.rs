@@ -187,12 +187,12 @@ fn deleted_records_stay_deleted_on_every_replica() {
     });
 }
 
-/// A clock that is one week fast.
-pub struct SkewedClock(pub Arc<dyn Clock>);
+/// A clock that is ahead by a number of days.
+pub struct SkewedClock(pub Arc<dyn Clock>, pub i64);
 
 impl Clock for SkewedClock {
     fn now_ms(&self) -> i64 {
-        self.0.now_ms() + 7 * 86_400_000
+        self.0.now_ms() + self.1 * 86_400_000
     }
 
     fn monotonic_ns(&self) -> u64 {
@@ -205,7 +205,8 @@ fn retention_is_replicated_and_pauses_on_clock_skew() {
     simulate(async {
         let mut cluster = Cluster::new(3, false);
         let env = env(1);
-        cluster.start_in(1, Env { clock: Arc::new(SkewedClock(env.clock.clone())), ..env.clone() });
+        cluster
+            .start_in(1, Env { clock: Arc::new(SkewedClock(env.clock.clone(), 7)), ..env.clone() });
         cluster.start_all();
         cluster.ready().await;
         for index in 0..3 {

@@ -280,7 +280,7 @@ fn a_value_that_is_superseded_during_the_scan_is_no_difference() {
     simulate(async {
         let mut cluster = Cluster::new(3, false);
         // A node with a wrong clock does not compact.
-        cluster.start_in(2, Env { clock: Arc::new(SkewedClock(env(2).clock)), ..env(2) });
+        cluster.start_in(2, Env { clock: Arc::new(SkewedClock(env(2).clock, 7)), ..env(2) });
         cluster.start_all();
         cluster.ready().await;
         let configs = [

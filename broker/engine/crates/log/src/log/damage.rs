@@ -117,9 +117,7 @@ impl Log {
         let quarantine = Quarantine::new(disk, &self.dir)?;
         // A run can start where a segment does, so it needs a generation of its own.
         let from_journal = Quarantine { generation: quarantine.generation + 1, ..quarantine };
-        for run in remains.entries.chunk_by(|previous, next| previous.index + 1 == next.index) {
-            from_journal.write(self.meta, run)?;
-        }
+        from_journal.write_all(self.meta, &remains.entries)?;
         for path in &remains.files {
             quarantine.take(path)?;
         }
@@ -138,6 +136,15 @@ impl Log {
         disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
         self.damage = Some(end);
         Ok(end)
+    }
+
+    /// Adds entries to the quarantined files. The directory is not synced.
+    pub(crate) fn quarantine_entries(
+        &self,
+        disk: &dyn Disk,
+        entries: &[LogEntry],
+    ) -> Result<(), StoreError> {
+        Quarantine::new(disk, &self.dir)?.write_all(self.meta, entries)
     }
 
     /// Quarantines the unreadable entry at `index` and everything after it, up to `end`.
@@ -310,7 +317,12 @@ impl<'a> Quarantine<'a> {
         Ok(())
     }
 
-    /// Writes journal-only entries to a quarantined segment.
+    /// Writes each run of consecutive entries to a quarantined segment.
+    fn write_all(&self, meta: LogMeta, entries: &[LogEntry]) -> Result<(), StoreError> {
+        let mut runs = entries.chunk_by(|previous, next| previous.index + 1 == next.index);
+        runs.try_for_each(|run| self.write(meta, run))
+    }
+
     fn write(&self, meta: LogMeta, run: &[LogEntry]) -> Result<(), StoreError> {
         let Some(first) = run.first() else { return Ok(()) };
         let Ok(head) = BatchHeader::parse(&first.batch) else { return Ok(()) };

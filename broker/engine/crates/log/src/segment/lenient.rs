@@ -25,6 +25,7 @@ struct UncheckedHeader {
 /// Reads a segment's valid batches, skipping corrupt ones.
 pub(crate) struct LenientReader {
     pub(crate) path: PathBuf,
+    pub(crate) base_offset: i64,
     file: Arc<dyn DiskFile>,
     end: u64,
     marks: Vec<IndexEntry>,
@@ -82,6 +83,7 @@ impl LenientReader {
             Walker::new(&path, file.clone(), HEADER_BYTES, end, CHUNK_BYTES).with_cursor(cursor);
         LenientReader {
             path,
+            base_offset: offset,
             file,
             end,
             marks,
@@ -92,6 +94,15 @@ impl LenientReader {
             may_guess: false,
             io_error: OnceCell::new(),
         }
+    }
+
+    /// Moves to the last sparse index entry up to `index`, and never guesses an index afterward.
+    pub(crate) fn exact_from(mut self, index: u64) -> LenientReader {
+        let mark = self.marks.iter().rfind(|mark| mark.index <= index && mark.position < self.end);
+        if let Some(mark) = mark {
+            self.walker = self.walk(mark.position, mark.index, Some(mark.offset));
+        }
+        LenientReader { may_guess: false, ..self }
     }
 
     /// Fails if an I/O error has occurred. Skipped data must then not be treated as lost.

@@ -6,6 +6,7 @@
 
 mod index;
 mod lenient;
+mod merged;
 mod rewrite;
 mod walk;
 
@@ -24,6 +25,7 @@ use crate::pack::StoredBatches;
 use crate::{LogMeta, StoreError};
 pub(crate) use index::{IndexEntry, SegmentState, TermStart};
 pub(crate) use lenient::LenientReader;
+pub(crate) use merged::MergedReader;
 pub(crate) use rewrite::{remove_leftovers, Purpose, Replacement, Rewrite};
 pub(crate) use walk::{Frame, LocatedBatch, LogCursor, Next, Walker};
 

@@ -10,6 +10,7 @@ mod files;
 mod lost;
 mod maintain;
 mod repair;
+mod rescue;
 mod salvage;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};

@@ -11,7 +11,8 @@ use crate::filler::{self, Markers};
 use crate::frame::Change;
 use crate::log::damage::{self, DAMAGE_FILE};
 use crate::log::Log;
-use crate::types::{HardState, LogEnd, LogEntry, SalvagePreview, UNKNOWN_TERM};
+use crate::segment::MergedReader;
+use crate::types::{HardState, LogEnd, LogEntry, LostEntries, SalvagePreview, UNKNOWN_TERM};
 use crate::{LogId, LogReader, Store, StoreError};
 
 /// Size of each write.
@@ -30,6 +31,7 @@ struct Salvager<'a> {
     newest_ms: i64,
     /// The original term of the last recovered entry.
     last_term: u64,
+    lost: Vec<LostEntries>,
 }
 
 impl<'a> Salvager<'a> {
@@ -51,6 +53,7 @@ impl<'a> Salvager<'a> {
             missing,
             newest_ms,
             last_term,
+            lost: Vec::new(),
         }
     }
 
@@ -62,31 +65,33 @@ impl<'a> Salvager<'a> {
         dir: &Path,
         end: LogEnd,
     ) -> Result<Vec<PathBuf>, StoreError> {
-        let mut obsolete = Vec::new();
-        for reader in damage::quarantined(disk, dir)? {
-            let mut reader = reader?;
-            while let Some((index, header, batch)) = reader.next() {
-                reader.check_io()?;
-                self.put(index, &header, &batch)?;
-            }
-            reader.check_io()?;
-            if reader.intact {
-                obsolete.push(reader.path);
-            }
+        let mut reader = MergedReader::new(damage::quarantined(disk, dir)?);
+        while let Some((index, header, batch)) = reader.next_after(self.end)? {
+            self.put(index, &header, &batch)?;
         }
+        self.note_lost(end.index + 1, self.last_term);
         self.fill(end.index + 1, end.offset)?;
         self.flush()?;
-        Ok(obsolete)
+        Ok(reader.intact)
+    }
+
+    /// Notes that the entries before `index` are lost, and that the leader of `term` had them.
+    fn note_lost(&mut self, index: u64, term: u64) {
+        if term > self.last_term {
+            self.lost.iter_mut().for_each(|lost| lost.terms.extend([term]));
+        }
+        if index > self.end.index + 1 {
+            self.lost
+                .push(LostEntries { indexes: self.end.index + 1..index, terms: [term].into() });
+        }
     }
 
     fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
-        let duplicate = header.is_raft_only() && index <= self.end.index;
-        if duplicate || header.base_offset < self.end.offset {
-            return Ok(());
-        }
+        let term = header.leader_epoch.try_into().unwrap_or(0);
+        self.note_lost(index, term);
         self.fill(index, header.base_offset)?;
         self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);
-        self.last_term = self.last_term.max(header.leader_epoch.try_into().unwrap_or(0));
+        self.last_term = self.last_term.max(term);
         self.push(bytes.to_vec(), header.next_offset())
     }
 
@@ -118,13 +123,14 @@ impl<'a> Salvager<'a> {
     }
 }
 
-/// A dry run of a salvage. It reads all quarantined files, so it needs a thread that may block.
+/// Reads a log together with its quarantined files, so it needs a thread that may block.
 pub struct InspectJob {
-    disk: Arc<dyn Disk>,
-    dir: PathBuf,
-    log: LogReader,
+    pub(super) disk: Arc<dyn Disk>,
+    pub(super) dir: PathBuf,
+    pub(super) log: LogReader,
+    pub(super) commit: u64,
+    pub(super) damage: Option<LogEnd>,
     term: u64,
-    damage: Option<LogEnd>,
     missing: Vec<(i64, i64)>,
 }
 
@@ -135,10 +141,14 @@ impl std::fmt::Debug for InspectJob {
 }
 
 impl InspectJob {
-    /// Returns what a salvage would keep. Fails if the files or the newest record cannot be read.
+    /// Returns what a salvage would keep. Fails on an I/O error.
     pub fn run(self) -> Result<SalvagePreview, StoreError> {
         let (start, end) = (self.log.start_offset(), self.log.end());
-        let newest = self.log.max_timestamp(start, end.offset)?;
+        let newest = match self.log.max_timestamp(start, end.offset) {
+            Err(error @ StoreError::Io { .. }) => return Err(error),
+            // A corrupt batch must not rule out a replica that may have the last copy of others.
+            newest => newest.ok().flatten(),
+        };
         let mut remaining = SalvagePreview {
             start_offset: start,
             end_offset: end.offset,
@@ -148,6 +158,7 @@ impl InspectJob {
             newest_ms: newest.map_or(-1, |newest| newest.timestamp_ms),
             last_term: end.term,
             is_damaged: self.damage.is_some(),
+            lost: Vec::new(),
         };
         if let Some(damage) = self.damage {
             let mut discard = |_: &[LogEntry]| Ok(());
@@ -159,6 +170,7 @@ impl InspectJob {
             remaining.newest_ms = remaining.newest_ms.max(salvager.newest_ms);
             remaining.last_term = salvager.last_term.min(damage.term).max(end.term);
             remaining.missing.append(&mut salvager.missing);
+            remaining.lost = salvager.lost;
         }
         Ok(remaining)
     }
@@ -172,6 +184,7 @@ impl Store {
             disk: self.disk.clone(),
             dir: log.dir.clone(),
             log: log.reader(),
+            commit: log.hard.commit,
             term: log.hard.term,
             damage: log.damage,
             missing: self.missing(id),

@@ -6,8 +6,8 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode};
 use headrace_log::{
-    HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, Markers, RecoveryReport,
-    RepairStatus, Store, StoreConfig,
+    HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, LostEntries, Markers,
+    RecoveryReport, RepairStatus, Store, StoreConfig,
 };
 use headrace_wire::batch::{stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, RecordIter};
@@ -580,7 +580,7 @@ fn replay_does_not_overwrite_entries_that_bypassed_the_journal() {
     let (mut store, _) = open(&sim);
     assert_eq!(store.damage(LOG), Some(END));
     store.salvage(LOG, &Markers::new(), 0).unwrap();
-    assert_eq!(records(&store), all_but(|index| index == 2));
+    assert_eq!(records(&store), all_but(|_| false));
 }
 
 #[test]
@@ -721,4 +721,19 @@ fn salvage_keeps_entries_of_a_term_that_the_index_does_not_know() {
     store.salvage(LOG, &Markers::new(), deleted_before).unwrap();
     assert_eq!(records(&store).last(), Some(&(END.offset + 1, ENTRIES + 1)));
     assert_eq!(store.missing(LOG), []);
+}
+
+#[test]
+fn only_committed_entries_and_those_of_a_common_leader_are_rescued() {
+    let sim = populated_env();
+    let [lost, quarantined] = [1, 2].map(|n| first_index(&segments(&sim)[n]));
+    sim.disk.remove_file(&segments(&sim)[1]).unwrap();
+    let job = open(&sim).0.inspect(LOG).unwrap();
+    let rescue = |term, max_bytes| -> Vec<u64> {
+        let lost = LostEntries { indexes: 3..50, terms: [term].into() };
+        job.rescue(&lost, max_bytes).unwrap().iter().map(|entry| entry.index).collect()
+    };
+    assert_eq!(rescue(TERM, u64::MAX), Vec::from_iter((3..lost).chain(quarantined..50)));
+    assert_eq!(rescue(TERM + 1, u64::MAX), Vec::from_iter(3..lost));
+    assert_eq!(rescue(TERM, 1), [3]);
 }

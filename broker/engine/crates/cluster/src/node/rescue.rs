@@ -1,0 +1,99 @@
+//! The last resort for lost entries: whatever is readable on the other replicas, including their
+//! quarantined files. Two damaged replicas may each have the only copy of what the other has lost.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::time::Duration;
+
+use headrace_log::{InspectJob, LogEntry, LostEntries};
+
+use super::entries::{self, Fetched, MAX_BYTES};
+use super::inner::Inner;
+use crate::image::{NodeId, ReplicaGroupId};
+use crate::rpc::messages::Request;
+use crate::shard::Input;
+
+/// A quarantined segment without an index is read from its start.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Runs `work` on a thread that may block. Returns `None` if the group has no log here.
+pub(super) async fn inspect<T: Send + 'static>(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    work: impl FnOnce(InspectJob) -> Result<T, headrace_log::StoreError> + Send + 'static,
+) -> Result<Option<T>, String> {
+    let job = inner.shards.call(group, |reply| Input::InspectLog { group, reply }).await;
+    let Some(job) = job.map_err(|e| e.to_string())? else { return Ok(None) };
+    let done = inner.env.threads.spawn_blocking(move || work(job)).await;
+    done.map_err(|e| e.to_string())?.map(Some).map_err(|e| e.to_string())
+}
+
+pub(super) async fn serve(inner: &Inner, group: ReplicaGroupId, lost: LostEntries) -> Fetched {
+    Ok(inspect(inner, group, move |job| job.rescue(&lost, MAX_BYTES)).await?.unwrap_or_default())
+}
+
+/// Returns the next of the `lost` entries that `node` has, and advances `lost` past them.
+async fn fetch_next(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    node: NodeId,
+    lost: &mut LostEntries,
+) -> Fetched {
+    let LostEntries { indexes, terms } = lost.clone();
+    let request = Request::Rescue { group, indexes, terms };
+    let mut entries = entries::request(inner, node, &request, TIMEOUT).await?;
+    entries.retain(|entry| lost.indexes.contains(&entry.index));
+    lost.indexes.start = entries.last().map_or(lost.indexes.end, |entry| entry.index + 1);
+    Ok(entries)
+}
+
+/// Returns the unreadable entries of a running replica, if `peers` have all of them together.
+pub(super) async fn for_repair(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    peers: &[NodeId],
+    gaps: &[Range<u64>],
+) -> Option<Vec<LogEntry>> {
+    let log = inspect(inner, group, Ok).await.ok()??;
+    let mut rescued = BTreeMap::new();
+    for gap in gaps {
+        let first_missing =
+            |rescued: &BTreeMap<_, _>| gap.clone().find(|index| !rescued.contains_key(index));
+        for &node in peers.iter().filter(|&&node| inner.is_alive(node)) {
+            let Some(first) = first_missing(&rescued) else { break };
+            let terms = gap.clone().filter_map(|index| log.term_at(index)).collect();
+            let mut lost = LostEntries { indexes: first..gap.end, terms };
+            while !lost.indexes.is_empty() {
+                let Ok(mut entries) = fetch_next(inner, group, node, &mut lost).await else {
+                    break;
+                };
+                entries.retain(|entry| log.term_at(entry.index) == Some(entry.term));
+                rescued.extend(entries.into_iter().map(|entry| (entry.index, entry)));
+            }
+        }
+        if first_missing(&rescued).is_some() {
+            return None;
+        }
+    }
+    Some(rescued.into_values().collect())
+}
+
+/// Stores those of the `lost` entries that `node` has, so that a salvage keeps them.
+pub(super) async fn for_salvage(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    node: NodeId,
+    mut lost: LostEntries,
+) -> Result<(), String> {
+    while !lost.indexes.is_empty() {
+        let entries = fetch_next(inner, group, node, &mut lost).await.map_err(|reason| {
+            format!(
+                "cannot copy lost records from node {node}: {reason}; try again, or stop that \
+                 node to recover without them"
+            )
+        })?;
+        let stored = inner.shards.call(group, |reply| Input::Rescued { group, entries, reply });
+        stored.await.and_then(|stored| stored).map_err(|e| e.to_string())?;
+    }
+    Ok(())
+}

@@ -1,0 +1,68 @@
+//! Reads overlapping, corrupt segments as one log, so that each fills the gaps of the others.
+
+use std::iter::Peekable;
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use headrace_wire::batch::BatchHeader;
+
+use super::LenientReader;
+use crate::types::LogEnd;
+use crate::StoreError;
+
+type Entry = (u64, BatchHeader, Bytes);
+
+pub(crate) struct MergedReader<I: Iterator> {
+    /// In log order. Only overlapping segments are open at the same time.
+    unopened: Peekable<I>,
+    open: Vec<(Entry, LenientReader)>,
+    /// The files that have been read to their end without a gap.
+    pub(crate) intact: Vec<PathBuf>,
+}
+
+impl<I: Iterator<Item = Result<LenientReader, StoreError>>> MergedReader<I> {
+    pub(crate) fn new(segments: I) -> Self {
+        MergedReader { unopened: segments.peekable(), open: Vec::new(), intact: Vec::new() }
+    }
+
+    /// Returns the first readable entry after `end`. Fails on an I/O error.
+    pub(crate) fn next_after(&mut self, end: LogEnd) -> Result<Option<Entry>, StoreError> {
+        for (entry, reader) in std::mem::take(&mut self.open) {
+            self.advance(Some(entry), reader, end)?;
+        }
+        loop {
+            // Segments can disagree about uncommitted entries, so the first is used until a gap.
+            let order =
+                |(index, header, _): &&Entry| (header.base_offset, *index != end.index + 1, *index);
+            let first = self.open.iter().map(|(entry, _)| entry).min_by_key(order);
+            let overlaps = |reader: &I::Item| match (reader, first) {
+                (Ok(reader), Some((_, header, _))) => reader.base_offset <= header.base_offset,
+                _ => true,
+            };
+            let Some(mut reader) = self.unopened.next_if(overlaps).transpose()? else {
+                return Ok(first.cloned());
+            };
+            self.advance(reader.next(), reader, end)?;
+        }
+    }
+
+    fn advance(
+        &mut self,
+        mut entry: Option<Entry>,
+        mut reader: LenientReader,
+        end: LogEnd,
+    ) -> Result<(), StoreError> {
+        let is_covered = |(index, header, _): &Entry| {
+            header.base_offset < end.offset || (header.is_raft_only() && *index <= end.index)
+        };
+        while entry.as_ref().is_some_and(is_covered) {
+            entry = reader.next();
+        }
+        reader.check_io()?;
+        match entry {
+            Some(entry) => self.open.push((entry, reader)),
+            None => self.intact.extend(reader.intact.then_some(reader.path)),
+        }
+        Ok(())
+    }
+}
