@@ -75,6 +75,7 @@ class Recovery:
         # The other replicas may have supplied records that the source had lost.
         recovered = (await self._logs([source]))[source]
         logs[source]["missing"] = recovered.get("missing", logs[source]["missing"])
+        logs[source]["is_damaged"] = False
         if group.topic is None:
             return [source], logs[source]
         try:

@@ -14,6 +14,14 @@ from headrace.words import describe_loss
 
 app = command_group("Recover offline partitions, and acknowledge lost records.")
 CONTROLLER = "headrace/controller"
+CONTROLLER_NOTE = (
+    "Recover the leaderless partitions next, and then decommission the lost nodes.\n"
+    "Time-based retention can pause while a majority of the nodes is down."
+)
+PARTITION_NOTE = (
+    "Only running nodes get a replica. Restore the others with: headrace cluster reassign\n"
+    "If read_committed consumers stall, abort the transaction that has lost its marker."
+)
 TopicArgument = Annotated[
     str,
     typer.Argument(
@@ -66,6 +74,7 @@ def recover(
     recovery = api.post(f"{path}/recover?source={source}")
     replicas = ", ".join(map(str, recovery["replicas"]))
     text = f"node {recovery['leader_id']} is the leader; replicas: {replicas}"
+    text = f"{CONTROLLER_NOTE if name == CONTROLLER else PARTITION_NOTE}\n\n{text}"
     emit(fmt, recovery, f"{_replica_table([recovery['copy']])}\n\n{text}")
 
 

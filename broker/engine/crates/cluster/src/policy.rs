@@ -194,12 +194,19 @@ impl Backfill {
     }
 }
 
+/// No replica's committed log has all lost entries, so they come from whatever is readable.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Rescue {
+    ForRepair,
+    ForSalvage,
+}
+
 /// An operator has chosen the replica that continues as the only member.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ForcedRecovery;
 
 /// Names each decision for the metric `headrace_damage_actions_total`.
-pub const DAMAGE_ACTIONS: [&str; 15] = [
+pub const DAMAGE_ACTIONS: [&str; 17] = [
     "wait_for_assignment",
     "fetch_state",
     "refetch_log",
@@ -214,6 +221,8 @@ pub const DAMAGE_ACTIONS: [&str; 15] = [
     "resume_longest_log",
     "continue_alone",
     "backfill",
+    "rescue_for_repair",
+    "rescue_for_salvage",
     "forced_recovery",
 ];
 
@@ -268,6 +277,15 @@ impl Decision for ForElection {
 impl Decision for Backfill {
     fn action(self) -> Option<&'static str> {
         Some("backfill")
+    }
+}
+
+impl Decision for Rescue {
+    fn action(self) -> Option<&'static str> {
+        Some(match self {
+            Rescue::ForRepair => "rescue_for_repair",
+            Rescue::ForSalvage => "rescue_for_salvage",
+        })
     }
 }
 

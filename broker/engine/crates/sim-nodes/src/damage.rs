@@ -77,6 +77,7 @@ pub fn pick_file(disk: &SimDisk) -> Option<PathBuf> {
 pub struct ClosedSegment {
     pub path: PathBuf,
     pub group: ReplicaGroupId,
+    pub base_offset: i64,
     pub end_offset: i64,
 }
 
@@ -87,8 +88,9 @@ impl ClosedSegment {
         let closed = |pair: &[PathBuf]| {
             let dir = pair[0].parent().filter(|&dir| Some(dir) == pair[1].parent())?;
             let group = u64::from_str_radix(dir.file_name()?.to_str()?, 16).ok()?;
-            let end_offset = pair[1].file_stem()?.to_str()?.split_once('-')?.0.parse().ok()?;
-            Some(ClosedSegment { path: pair[0].clone(), group, end_offset })
+            let offset = |path: &Path| path.file_stem()?.to_str()?.split_once('-')?.0.parse().ok();
+            let (base_offset, end_offset) = (offset(&pair[0])?, offset(&pair[1])?);
+            Some(ClosedSegment { path: pair[0].clone(), group, base_offset, end_offset })
         };
         segments.windows(2).filter_map(closed).collect()
     }

@@ -9,6 +9,7 @@ use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sample
 
 use crate::damage::{self, Damage, DATA_DIR};
 use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES, NORMAL_DISK_LATENCY_MS};
+use crate::scatter::ScatteredDamage;
 use crate::second_node::SecondNode;
 
 const HOUR_MS: i64 = 3_600_000;
@@ -63,6 +64,8 @@ faults! {
     ReadErrorAtStart,
     /// Stops a second node and damages its files, and then those of the unlucky node.
     DamageFilesElsewhere,
+    /// Damages different segments on several nodes, and kills some of those nodes.
+    DamageEverywhere,
 }
 
 impl Fault {
@@ -90,6 +93,8 @@ pub struct Faults {
     /// and the next node can lose what a third one has.
     pub unlucky_node: Host,
     pub second_node: SecondNode,
+    /// Any node may then have the last copy of a record, so this replaces all other damage.
+    scattered: Option<ScatteredDamage>,
     /// No other node is disturbed, so a majority is healthy throughout.
     spares_majority: bool,
     /// Allows a second corrupt replica, and a replaced disk. Clients of a link know only the
@@ -109,13 +114,17 @@ pub struct Faults {
 impl Faults {
     pub fn new(nodes: usize, clients: Vec<Host>) -> Faults {
         let unlucky_node = random().below(nodes as u64) as Host;
+        let enabled = enabled_faults();
+        let scatters =
+            enabled.contains(&Fault::DamageEverywhere) && (enabled.len() < ALL.len() || one_in(4));
         Faults {
-            enabled: enabled_faults(),
+            enabled,
+            scattered: scatters.then(ScatteredDamage::default),
             injected: 0,
             clients,
             unlucky_node,
             second_node: SecondNode::after(unlucky_node.into(), nodes),
-            spares_majority: one_in(4),
+            spares_majority: !scatters && one_in(4),
             keeps_three_replicas: false,
             has_replaced_disk: false,
             disturbed_until_ms: vec![now_ms(); nodes],
@@ -129,7 +138,9 @@ impl Faults {
 
     /// Returns whether one of only a few enabled faults needs three replicas to have its effect.
     pub fn focuses_on_second_node(&self) -> bool {
-        self.enabled.len() < ALL.len() && self.enabled.contains(&Fault::DamageFilesElsewhere)
+        self.scattered.is_some()
+            || (self.enabled.len() < ALL.len()
+                && self.enabled.contains(&Fault::DamageFilesElsewhere))
     }
 
     pub fn are_over(&self) -> bool {
@@ -181,6 +192,7 @@ impl Faults {
             hosts.sort_by_key(|host| *host != self.unlucky_node);
         }
         let node = usize::from(hosts[0]);
+        let Some(fault) = self.scatter_damage(fault, machines, &hosts, end_ms) else { return };
         let Some(fault) = self.involve_second_node(fault, machines, end_ms) else { return };
         let fault = self.survivable(fault, &machines[node]);
         self.record_disturbance(fault, node, end_ms);
@@ -223,6 +235,34 @@ impl Faults {
             fault @ (Fault::BitRotElsewhere | Fault::DamageFilesElsewhere) => (fault, true),
             fault => (fault, fault.destroys_data()),
         }
+    }
+
+    /// Applies `DamageEverywhere` in place of any damage if the run allows it. Returns other faults.
+    fn scatter_damage(
+        &mut self,
+        fault: Fault,
+        machines: &mut [Machine],
+        hosts: &[Host],
+        end_ms: u64,
+    ) -> Option<Fault> {
+        use Fault::{BitRotElsewhere, DamageEverywhere, DamageFilesElsewhere};
+        let is_damage = fault.destroys_data()
+            || matches!(fault, BitRotElsewhere | DamageFilesElsewhere | DamageEverywhere);
+        let Some(scattered) =
+            self.scattered.as_mut().filter(|_| is_damage && self.keeps_three_replicas)
+        else {
+            return Some(if fault == DamageEverywhere { Fault::Kill } else { fault });
+        };
+        for node in hosts.iter().take(pick(&[1, 2, hosts.len()])).map(|&host| usize::from(host)) {
+            if one_in(2) {
+                machines[node].stopped_until_ms = between(now_ms(), end_ms);
+                machines[node].stop(pick(&[Stop::Kill, Stop::PowerLoss]));
+            }
+            scattered.inflict(machines, node);
+            self.disturbed_until_ms[node] = u64::MAX;
+        }
+        self.second_node.is_damaged = true;
+        None
     }
 
     /// Applies the part of a fault that concerns the second node, and returns the rest.

@@ -8,6 +8,7 @@ mod migration;
 mod operator;
 mod recorder;
 mod replicas;
+mod scatter;
 mod second_node;
 mod world;
 

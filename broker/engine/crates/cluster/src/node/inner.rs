@@ -1,5 +1,6 @@
 //! The parts of a node that its tasks and threads share, and the queries that span several parts.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -64,6 +65,8 @@ pub(crate) struct Inner {
     pub shards: Shards,
     pub replicas: Replicas,
     pub losses: Losses,
+    /// The groups that are being backfilled.
+    pub backfills: Mutex<BTreeSet<ReplicaGroupId>>,
     pub verifications: Verifications,
     pub throttle: Arc<Throttle>,
     pub space: Arc<SpaceBudget>,
@@ -111,6 +114,7 @@ impl Inner {
             replicas: Replicas::default(),
             clocks: Mutex::default(),
             losses: Losses::default(),
+            backfills: Mutex::default(),
             verifications: Verifications::default(),
             throttle: Arc::default(),
             space: Arc::default(),

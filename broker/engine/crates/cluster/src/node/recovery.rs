@@ -143,7 +143,12 @@ pub(super) async fn force_single_member_local(
 
 /// Copies what this replica has lost from the other ones, which are about to discard their logs.
 async fn rescue_lost_entries(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<(), String> {
-    for node in repair::peers(inner, group).into_iter().filter(|&node| inner.is_alive(node)) {
+    let mut peers = repair::peers(inner, group);
+    peers.retain(|&node| inner.is_alive(node));
+    if !peers.is_empty() {
+        rescue::scrub(inner, group).await?;
+    }
+    for node in peers {
         let preview = rescue::inspect(inner, group, InspectJob::run).await?;
         let Some(preview) = preview.filter(|preview| !preview.lost.is_empty()) else { break };
         // Releases that report no epoch cannot serve the request.

@@ -54,9 +54,14 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
         return;
     }
     compare_logs(inner.clone(), group).await;
+    let backfills = || inner.backfills.lock().expect("not poisoned");
+    if !backfills().insert(group) {
+        return;
+    }
     for node in peers(&inner, group) {
         while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
     }
+    backfills().remove(&group);
 }
 
 /// Copies some of the committed entries that only `node` has. Returns whether the log has grown.

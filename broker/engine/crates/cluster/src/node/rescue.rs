@@ -10,11 +10,16 @@ use headrace_log::{InspectJob, LogEntry, LostEntries};
 use super::entries::{self, Fetched, MAX_BYTES};
 use super::inner::Inner;
 use crate::image::{NodeId, ReplicaGroupId};
+use crate::policy::{Decision, Rescue};
 use crate::rpc::messages::Request;
 use crate::shard::Input;
 
 /// A quarantined segment without an index is read from its start.
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// Limits on the time that a forced recovery spends on finding and on repairing corruption.
+const SCRUB_LIMIT_MS: i64 = 240_000;
+const REPAIR_LIMIT_MS: i64 = 60_000;
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs `work` on a thread that may block. Returns `None` if the group has no log here.
 pub(super) async fn inspect<T: Send + 'static>(
@@ -75,6 +80,7 @@ pub(super) async fn for_repair(
             return None;
         }
     }
+    count(inner, Rescue::ForRepair);
     Some(rescued.into_values().collect())
 }
 
@@ -92,8 +98,30 @@ pub(super) async fn for_salvage(
                  node to recover without them"
             )
         })?;
+        if entries.is_empty() {
+            break;
+        }
+        count(inner, Rescue::ForSalvage);
         let stored = inner.shards.call(group, |reply| Input::Rescued { group, entries, reply });
         stored.await.and_then(|stored| stored).map_err(|e| e.to_string())?;
     }
     Ok(())
+}
+
+/// Finds corruption that no read has met yet, and waits for its repair.
+pub(super) async fn scrub(inner: &Inner, group: ReplicaGroupId) -> Result<(), String> {
+    let (mut next, deadline_ms) = (Some(u64::MAX), inner.monotonic_ms() + SCRUB_LIMIT_MS);
+    while let Some(index) = next.filter(|_| inner.monotonic_ms() < deadline_ms) {
+        next = inspect(inner, group, move |job| Ok(job.scrub_before(index))).await?.flatten();
+    }
+    let Some(log) = inspect(inner, group, Ok).await? else { return Ok(()) };
+    let deadline_ms = inner.monotonic_ms() + REPAIR_LIMIT_MS;
+    while log.awaits_repair() && inner.monotonic_ms() < deadline_ms {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn count(inner: &Inner, rescue: Rescue) {
+    rescue.action().inspect(|action| inner.metrics.record_damage_action(action));
 }

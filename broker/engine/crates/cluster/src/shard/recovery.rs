@@ -42,6 +42,7 @@ impl Shard {
                 store.truncate_prefix(group, start).map_err(|e| e.to_string())?;
             }
             self.check_unapplied(group, &name, applied, Peers::None)?;
+            self.store.borrow_mut().exclude_superseded(group).map_err(|e| e.to_string())?;
             self.salvage_as_single_member(group, initial_members, above_term)?;
             self.store.borrow_mut().unmark_lost(group).map_err(|e| e.to_string())
         });

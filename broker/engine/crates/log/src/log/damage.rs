@@ -25,6 +25,8 @@ const UNKNOWN_END: LogEnd = LogEnd { index: 0, term: UNKNOWN_TERM, offset: 0 };
 pub(crate) const DAMAGE_FILE: &str = "damage";
 /// Records the offset ranges that are permanently lost.
 const MISSING_FILE: &str = "missing";
+/// Records the log's last term before a forced salvage, which restamps the entries that it appends.
+const MIN_TERM_FILE: &str = "min-term.aside";
 /// Extension of quarantined segments. Their names include a generation number, because a log can be
 /// damaged again before it is repaired.
 const QUARANTINE_SUFFIX: &str = "aside";
@@ -138,6 +140,23 @@ impl Log {
         Ok(end)
     }
 
+    /// Returns the last term that the commit index or a second entry confirms.
+    pub(crate) fn confirmed_term(&self) -> u64 {
+        let last = self.last_index();
+        self.term_at(if last <= self.hard.commit { last } else { last - 1 }).unwrap_or(0)
+    }
+
+    /// Durably records the confirmed term, unless an interrupted salvage has done so.
+    pub(crate) fn record_min_term(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        if self.damage.is_none() || disk.exists(&self.dir.join(MIN_TERM_FILE)) {
+            return Ok(());
+        }
+        let mut out = BytesMut::new();
+        out.put_u64(self.confirmed_term());
+        self.metadata_file(MIN_TERM_FILE, codec::with_checksum(out)).write(disk)?;
+        disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))
+    }
+
     /// Adds entries to the quarantined files. The directory is not synced.
     pub(crate) fn quarantine_entries(
         &self,
@@ -196,6 +215,15 @@ impl Log {
     }
 }
 
+/// Returns what [`Log::record_min_term`] has recorded. A corrupt file excludes no term.
+pub(crate) fn min_term(disk: &dyn Disk, dir: &Path) -> Result<Option<u64>, StoreError> {
+    let path = dir.join(MIN_TERM_FILE);
+    if !disk.exists(&path) {
+        return Ok(None);
+    }
+    Ok(MetadataFile::read(disk, &path)?.and_then(|mut data| codec::u64(&mut data).ok()).or(Some(0)))
+}
+
 /// Durably removes the quarantined files and the damage marker.
 pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
@@ -211,11 +239,16 @@ pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
 pub(crate) fn abandon(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     tracing::warn!(dir = %dir.display(), "keeping the quarantined files of a discarded log");
     retire_quarantined(disk, dir)?;
-    let marker = dir.join(DAMAGE_FILE);
-    if disk.exists(&marker) {
+    for marker in markers(disk, dir) {
         disk.remove_file(&marker).map_err(StoreError::io("remove", &marker))?;
     }
     disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
+}
+
+/// Returns the marker files of a damaged log, in the order of their removal.
+pub(crate) fn markers(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
+    let paths = [DAMAGE_FILE, MIN_TERM_FILE].map(|name| dir.join(name));
+    paths.into_iter().filter(|path| disk.exists(path)).collect()
 }
 
 /// Marks a log as damaged with an unknown end.

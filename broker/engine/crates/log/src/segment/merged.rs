@@ -1,5 +1,6 @@
 //! Reads overlapping, corrupt segments as one log, so that each fills the gaps of the others.
 
+use std::cmp::Reverse;
 use std::iter::Peekable;
 use std::path::PathBuf;
 
@@ -25,15 +26,17 @@ impl<I: Iterator<Item = Result<LenientReader, StoreError>>> MergedReader<I> {
         MergedReader { unopened: segments.peekable(), open: Vec::new(), intact: Vec::new() }
     }
 
-    /// Returns the first readable entry after `end`. Fails on an I/O error.
+    /// Returns the first readable entry after `end`. Entries of an earlier term are skipped,
+    /// because a later leader has replaced them. Fails on an I/O error.
     pub(crate) fn next_after(&mut self, end: LogEnd) -> Result<Option<Entry>, StoreError> {
         for (entry, reader) in std::mem::take(&mut self.open) {
             self.advance(Some(entry), reader, end)?;
         }
         loop {
-            // Segments can disagree about uncommitted entries, so the first is used until a gap.
-            let order =
-                |(index, header, _): &&Entry| (header.base_offset, *index != end.index + 1, *index);
+            // Segments can disagree about uncommitted entries, and the later leader then wins.
+            let order = |(index, header, _): &&Entry| {
+                (header.base_offset, *index != end.index + 1, *index, Reverse(header.leader_epoch))
+            };
             let first = self.open.iter().map(|(entry, _)| entry).min_by_key(order);
             let overlaps = |reader: &I::Item| match (reader, first) {
                 (Ok(reader), Some((_, header, _))) => reader.base_offset <= header.base_offset,
@@ -52,10 +55,13 @@ impl<I: Iterator<Item = Result<LenientReader, StoreError>>> MergedReader<I> {
         mut reader: LenientReader,
         end: LogEnd,
     ) -> Result<(), StoreError> {
-        let is_covered = |(index, header, _): &Entry| {
-            header.base_offset < end.offset || (header.is_raft_only() && *index <= end.index)
-        };
-        while entry.as_ref().is_some_and(is_covered) {
+        while let Some((index, header, _)) = &entry {
+            let is_covered =
+                header.base_offset < end.offset || (header.is_raft_only() && *index <= end.index);
+            if !is_covered && header.leader_epoch.try_into().unwrap_or(0) >= end.term {
+                break;
+            }
+            reader.intact &= is_covered;
             entry = reader.next();
         }
         reader.check_io()?;

@@ -62,6 +62,22 @@ impl InspectJob {
         self.log.term_at(index)
     }
 
+    /// Flags the newest segment that starts before `index` for repair if it is corrupt. Returns its
+    /// first index.
+    pub fn scrub_before(&self, index: u64) -> Option<u64> {
+        let segment = self
+            .log
+            .with(|state| state.segments.iter().rfind(|s| s.header.base_index < index).cloned())?;
+        if segment.next_index() > LenientReader::for_segment(&segment).first_gap() {
+            self.log.flag_suspect(&segment);
+        }
+        Some(segment.header.base_index)
+    }
+
+    pub fn awaits_repair(&self) -> bool {
+        self.log.with(|state| state.segments.iter().any(|segment| segment.is_suspect()))
+    }
+
     /// Returns the first of another replica's lost entries that this log or its quarantined files
     /// have. They are in order, and may have gaps.
     pub fn rescue(&self, lost: &LostEntries, max_bytes: u64) -> Result<Vec<LogEntry>, StoreError> {

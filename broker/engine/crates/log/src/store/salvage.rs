@@ -9,7 +9,7 @@ use headrace_wire::batch::{self, BatchHeader};
 
 use crate::filler::{self, Markers};
 use crate::frame::Change;
-use crate::log::damage::{self, DAMAGE_FILE};
+use crate::log::damage;
 use crate::log::Log;
 use crate::segment::MergedReader;
 use crate::types::{HardState, LogEnd, LogEntry, LostEntries, SalvagePreview, UNKNOWN_TERM};
@@ -32,6 +32,8 @@ struct Salvager<'a> {
     /// The original term of the last recovered entry.
     last_term: u64,
     lost: Vec<LostEntries>,
+    /// Entries of earlier terms are superseded. An only replica has none of those.
+    min_term: Option<u64>,
 }
 
 impl<'a> Salvager<'a> {
@@ -53,6 +55,7 @@ impl<'a> Salvager<'a> {
             missing,
             newest_ms,
             last_term,
+            min_term: None,
             lost: Vec::new(),
         }
     }
@@ -66,8 +69,15 @@ impl<'a> Salvager<'a> {
         end: LogEnd,
     ) -> Result<Vec<PathBuf>, StoreError> {
         let mut reader = MergedReader::new(damage::quarantined(disk, dir)?);
-        while let Some((index, header, batch)) = reader.next_after(self.end)? {
-            self.put(index, &header, &batch)?;
+        let (mut min_term, mut previous_term) = (damage::min_term(disk, dir)?.or(self.min_term), 0);
+        while let Some((index, header, batch)) =
+            reader.next_after(LogEnd { term: min_term.unwrap_or(0), ..self.end })?
+        {
+            // No checksum covers a term, so it takes two entries to raise the minimum.
+            let term = header.leader_epoch.try_into().unwrap_or(0);
+            min_term = min_term.map(|min_term| min_term.max(term.min(previous_term)));
+            previous_term = term;
+            self.put(index, term, &header, &batch)?;
         }
         self.note_lost(end.index + 1, self.last_term);
         self.fill(end.index + 1, end.offset)?;
@@ -86,8 +96,13 @@ impl<'a> Salvager<'a> {
         }
     }
 
-    fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
-        let term = header.leader_epoch.try_into().unwrap_or(0);
+    fn put(
+        &mut self,
+        index: u64,
+        term: u64,
+        header: &BatchHeader,
+        bytes: &[u8],
+    ) -> Result<(), StoreError> {
         self.note_lost(index, term);
         self.fill(index, header.base_offset)?;
         self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);
@@ -131,6 +146,7 @@ pub struct InspectJob {
     pub(super) commit: u64,
     pub(super) damage: Option<LogEnd>,
     term: u64,
+    confirmed_term: u64,
     missing: Vec<(i64, i64)>,
 }
 
@@ -164,6 +180,7 @@ impl InspectJob {
             let mut discard = |_: &[LogEntry]| Ok(());
             let markers = Markers::new();
             let mut salvager = Salvager::new(end, end.term, &markers, &mut discard);
+            salvager.min_term = Some(self.confirmed_term);
             salvager.build(&*self.disk, &self.dir, damage)?;
             remaining.end_offset = salvager.end.offset;
             remaining.end_index = salvager.end.index;
@@ -184,11 +201,21 @@ impl Store {
             disk: self.disk.clone(),
             dir: log.dir.clone(),
             log: log.reader(),
+            confirmed_term: log.confirmed_term(),
             commit: log.hard.commit,
             term: log.hard.term,
             damage: log.damage,
             missing: self.missing(id),
         })
+    }
+
+    /// Makes the next salvage skip the entries that a later leader has replaced. A log that has
+    /// grown since it was damaged may have left the history of its quarantined files.
+    pub fn exclude_superseded(&mut self, id: LogId) -> Result<(), StoreError> {
+        self.check_usable()?;
+        let log = self.logs.get(&id).ok_or(StoreError::UnknownLog(id))?;
+        let recorded = log.record_min_term(&*self.disk);
+        self.poison_on_io_error(recorded)
     }
 
     /// Restores all readable quarantined entries, blocking until they are durable. The offsets of
@@ -254,7 +281,7 @@ impl Log {
             }
         }
         disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;
-        obsolete.push(dir.join(DAMAGE_FILE));
+        obsolete.extend(damage::markers(disk, &dir));
         for path in obsolete {
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }

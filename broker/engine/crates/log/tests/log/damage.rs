@@ -724,6 +724,37 @@ fn salvage_keeps_entries_of_a_term_that_the_index_does_not_know() {
 }
 
 #[test]
+fn a_forced_salvage_skips_superseded_entries_even_if_it_is_interrupted() {
+    for (term, last) in [(TERM, ENTRIES), (TERM + 1, 2)] {
+        for operations in 0..80 {
+            let sim = populated_env();
+            let lost = first_index(&segments(&sim)[1]);
+            sim.disk.remove_file(&segments(&sim)[0]).unwrap();
+            let (mut store, _) = open(&sim);
+            let backfilled = [1, 2].map(|index| {
+                let mut batch = entry(index, 0).batch.to_vec();
+                stamp(&mut batch, 2 * (index as i64 - 1), term as i32);
+                LogEntry { index, term, batch: batch.into() }
+            });
+            store
+                .stage(LOG, backfilled.into(), Some(HardState { term, vote: 1, commit: 2 }))
+                .unwrap();
+            round(&mut store);
+            let salvage = |store: &mut Store| {
+                store.exclude_superseded(LOG).and_then(|()| store.salvage(LOG, &Markers::new(), 0))
+            };
+            sim.disk.cut_power_after(operations);
+            drop((salvage(&mut store), store));
+            sim.disk.kill();
+            let (mut store, _) = open(&sim);
+            salvage(&mut store).unwrap();
+            let expected = all_but(|index| (3..lost).contains(&index) || index > last);
+            assert_eq!(records(&store), expected, "term {term}, {operations} operations");
+        }
+    }
+}
+
+#[test]
 fn only_committed_entries_and_those_of_a_common_leader_are_rescued() {
     let sim = populated_env();
     let [lost, quarantined] = [1, 2].map(|n| first_index(&segments(&sim)[n]));
