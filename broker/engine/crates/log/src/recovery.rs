@@ -614,25 +614,35 @@ impl ReplayedLog {
         }
         remains.entries = entries.split_off(&(self.log.last_index() + 1)).into_values().collect();
         let end = self.log.quarantine(disk, self.end, remains)?;
-        if self.has_doubtful_epoch() {
-            self.log.quarantine_from(disk, self.log.last_index(), end)?;
+        if let Some(index) = self.first_doubtful_epoch() {
+            self.log.quarantine_from(disk, index, end)?;
         }
         self.adopt_last_term();
         Ok(end)
     }
 
-    /// Whether the last entry's epoch may be corrupt. No checksum covers it, and no later entry
-    /// confirms it. A higher one would let a short log win an election.
-    fn has_doubtful_epoch(&self) -> bool {
+    /// Returns the first of the last entries if their epoch may be corrupt. No checksum covers it,
+    /// and no later entry confirms it. A higher one would let a short log win an election.
+    fn first_doubtful_epoch(&self) -> Option<u64> {
         let LogEnd { index, term, .. } = self.log.end();
         let is_comparable = self.end.term != UNKNOWN_TERM && self.opened.truncation.is_none();
         if !is_comparable || !(self.log.first_index()..=self.end.index).contains(&index) {
-            return false;
+            return None;
         }
-        match index == self.end.index {
+        // The entries of a pack share one stored epoch, so they cannot confirm each other.
+        let segment = self
+            .log
+            .with(|state| state.segments.iter().rfind(|s| s.header.base_index <= index).cloned())?;
+        let term_start = segment.with(|body| body.terms.last().map(|start| start.index));
+        let first = term_start
+            .filter(|_| segment.header.cleaned_ms > 0)
+            .unwrap_or(index)
+            .max(self.log.first_index());
+        let is_doubtful = match index == self.end.index {
             true => term != self.end.term,
-            false => self.log.term_at(index - 1) != Some(term),
-        }
+            false => self.log.term_at(first - 1) != Some(term),
+        };
+        is_doubtful.then_some(first)
     }
 
     /// Discards invalid data after replay. Returns a reason instead if the log is damaged.
@@ -658,7 +668,7 @@ impl ReplayedLog {
         if self.journal_damaged {
             return Ok(Some("the journal may have lost entries of this log".into()));
         }
-        if self.has_doubtful_epoch() {
+        if self.first_doubtful_epoch().is_some() {
             return Ok(Some(format!("entry {last} has an unexpected leader epoch")));
         }
         self.drop_torn()?;

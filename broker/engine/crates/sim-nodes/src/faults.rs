@@ -237,7 +237,7 @@ impl Faults {
         }
     }
 
-    /// Applies `DamageEverywhere` in place of any damage if the run allows it. Returns other faults.
+    /// Applies `DamageEverywhere` instead of any damage, if the run has it. Returns other faults.
     fn scatter_damage(
         &mut self,
         fault: Fault,

@@ -152,8 +152,8 @@ async fn rescue_lost_entries(inner: &Arc<Inner>, group: ReplicaGroupId) -> Resul
         let preview = rescue::inspect(inner, group, InspectJob::run).await?;
         let Some(preview) = preview.filter(|preview| !preview.lost.is_empty()) else { break };
         // Releases that report no epoch cannot serve the request.
-        if matches!(inspect_log(inner, group, node).await, Ok(Some(log)) if log.last_epoch.is_none())
-        {
+        let log = inspect_log(inner, group, node).await.ok().flatten();
+        if log.is_some_and(|log| log.last_epoch.is_none()) {
             continue;
         }
         for lost in preview.lost {

@@ -34,7 +34,7 @@ pub(crate) struct LenientReader {
     /// Whether nothing has been skipped so far.
     pub(crate) intact: bool,
     /// In a compacted segment, a corrupt batch may be a pack with any number of entries.
-    has_packs: bool,
+    pub(super) has_packs: bool,
     /// Whether the caller tolerates underestimated indexes.
     may_guess: bool,
     /// The first I/O error. What was skipped because of it may be intact.

@@ -26,7 +26,8 @@ impl Collector<'_> {
         commit: u64,
     ) -> Result<bool, StoreError> {
         let LostEntries { indexes, terms } = self.lost;
-        let mut reader = MergedReader::new(segments.map(|s| Ok(s?.exact_from(indexes.start))));
+        let segments = segments.map(|segment| Ok(segment?.exact_from(indexes.start)));
+        let mut reader = MergedReader::new(segments, Some(end.term));
         while let Some((index, header, batch)) = reader.next_after(end)? {
             let is_wanted = index > end.index && self.wants(index, &header);
             let term = header.leader_epoch.try_into().unwrap_or(0);
@@ -41,6 +42,9 @@ impl Collector<'_> {
             }
             // Two logs with entries of one term are equal up to the earlier of those entries.
             if index <= commit || terms.contains(&term) {
+                // An earlier entry with a higher term is corrupt.
+                let unproven = self.entries.split_off(self.proven);
+                self.entries.extend(unproven.into_iter().filter(|entry| entry.term <= term));
                 self.proven = self.entries.len();
             }
             let has_all = index + 1 >= indexes.end || self.remaining_bytes == 0;
@@ -88,7 +92,8 @@ impl InspectJob {
         let live = segments.iter().map(|segment| Ok(LenientReader::for_segment(segment)));
         let start = LogEnd { index: self.log.first_index() - 1, term: 0, offset: 0 };
         if collector.scan(live, start, self.commit)? && self.damage.is_some() {
-            collector.scan(damage::quarantined(&*self.disk, &self.dir)?, self.log.end(), 0)?;
+            let end = LogEnd { term: self.confirmed_term, ..self.log.end() };
+            collector.scan(damage::quarantined(&*self.disk, &self.dir)?, end, 0)?;
         }
         collector.entries.truncate(collector.proven);
         Ok(collector.entries)

@@ -68,16 +68,10 @@ impl<'a> Salvager<'a> {
         dir: &Path,
         end: LogEnd,
     ) -> Result<Vec<PathBuf>, StoreError> {
-        let mut reader = MergedReader::new(damage::quarantined(disk, dir)?);
-        let (mut min_term, mut previous_term) = (damage::min_term(disk, dir)?.or(self.min_term), 0);
-        while let Some((index, header, batch)) =
-            reader.next_after(LogEnd { term: min_term.unwrap_or(0), ..self.end })?
-        {
-            // No checksum covers a term, so it takes two entries to raise the minimum.
-            let term = header.leader_epoch.try_into().unwrap_or(0);
-            min_term = min_term.map(|min_term| min_term.max(term.min(previous_term)));
-            previous_term = term;
-            self.put(index, term, &header, &batch)?;
+        let min_term = damage::min_term(disk, dir)?.or(self.min_term);
+        let mut reader = MergedReader::new(damage::quarantined(disk, dir)?, min_term);
+        while let Some((index, header, batch)) = reader.next_after(self.end)? {
+            self.put(index, header.leader_epoch.try_into().unwrap_or(0), &header, &batch)?;
         }
         self.note_lost(end.index + 1, self.last_term);
         self.fill(end.index + 1, end.offset)?;
@@ -87,7 +81,7 @@ impl<'a> Salvager<'a> {
 
     /// Notes that the entries before `index` are lost, and that the leader of `term` had them.
     fn note_lost(&mut self, index: u64, term: u64) {
-        if term > self.last_term {
+        if self.lost.last().is_some_and(|lost| !lost.terms.contains(&term)) {
             self.lost.iter_mut().for_each(|lost| lost.terms.extend([term]));
         }
         if index > self.end.index + 1 {
@@ -146,7 +140,7 @@ pub struct InspectJob {
     pub(super) commit: u64,
     pub(super) damage: Option<LogEnd>,
     term: u64,
-    confirmed_term: u64,
+    pub(super) confirmed_term: u64,
     missing: Vec<(i64, i64)>,
 }
 

@@ -457,3 +457,27 @@ fn a_failed_pass_leaves_no_file() {
         assert_eq!((log.read().len(), log.temporary_files()), (200, 0));
     }
 }
+
+#[test]
+fn corrupt_epoch_of_a_pack_is_not_adopted_and_hides_no_later_records() {
+    let mut log = Log::new();
+    (0..9).for_each(|_| log.put(&[("a", Some("old"))]));
+    log.put(&[("a", Some("new"))]);
+    log.close_segment();
+    assert_eq!(log.clean(1, &[]), 1);
+    log.put(&[("b", Some("new"))]);
+    log.store.flush_and_close().unwrap();
+    let files = log.sim.disk.files(Path::new("/data"));
+    let path = files.iter().find(|path| path.extension().is_some_and(|e| e == "log")).unwrap();
+    log.sim.disk.tamper(&path.with_extension("idx"), |bytes| bytes.clear());
+    // The pack follows the segment's header, and becomes the last readable batch.
+    log.sim.disk.tamper(path, |bytes| {
+        bytes[64 + 14] ^= 2;
+        bytes.pop();
+    });
+    log.store = Store::open(&log.sim.env, Path::new("/data"), 0, StoreConfig::default()).unwrap().0;
+    assert_eq!(log.store.hard_state(LOG).term, 1);
+    log.store.exclude_superseded(LOG).unwrap();
+    log.store.salvage(LOG, &Default::default(), 0).unwrap();
+    assert_eq!(log.dump(), "10:b=new");
+}

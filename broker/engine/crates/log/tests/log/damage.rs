@@ -759,12 +759,14 @@ fn only_committed_entries_and_those_of_a_common_leader_are_rescued() {
     let sim = populated_env();
     let [lost, quarantined] = [1, 2].map(|n| first_index(&segments(&sim)[n]));
     sim.disk.remove_file(&segments(&sim)[1]).unwrap();
+    // A corrupt epoch must not hide the entries after it.
+    flip(&sim, &segments(&sim)[1], 64 + 14);
     let job = open(&sim).0.inspect(LOG).unwrap();
     let rescue = |term, max_bytes| -> Vec<u64> {
         let lost = LostEntries { indexes: 3..50, terms: [term].into() };
         job.rescue(&lost, max_bytes).unwrap().iter().map(|entry| entry.index).collect()
     };
-    assert_eq!(rescue(TERM, u64::MAX), Vec::from_iter((3..lost).chain(quarantined..50)));
+    assert_eq!(rescue(TERM, u64::MAX), Vec::from_iter((3..lost).chain(quarantined + 1..50)));
     assert_eq!(rescue(TERM + 1, u64::MAX), Vec::from_iter(3..lost));
     assert_eq!(rescue(TERM, 1), [3]);
 }
