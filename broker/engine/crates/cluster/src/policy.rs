@@ -120,7 +120,7 @@ pub struct LogPosition {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum ForElection {
+pub enum ForElection {
     Wait,
     /// Vote for a candidate whose log reaches this term and index.
     VoteFor((u64, u64)),
@@ -128,6 +128,9 @@ pub(crate) enum ForElection {
     Resume,
     /// Keep everything that is readable, and continue as the only member.
     Salvage,
+    /// No other replica can lead, but one has entries beyond the valid prefix. Rescue them, and
+    /// decide again by where a salvage would end.
+    Rescue,
 }
 
 /// Decides for an incomplete replica whose group has no leader, given all other replicas. With one
@@ -154,8 +157,11 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
     // Replicas that were removed while they were down still consider themselves voters.
     let was_alone = others.iter().any(|other| other.end == best && other.voters == [peer]);
     if candidates.peek().is_none() || (was_alone && own.voters == [peer]) {
-        let has_everything = own.health == LogHealth::Damaged && own.end >= best;
-        return if has_everything { ForElection::Salvage } else { ForElection::Wait };
+        return match (own.health, own.end >= best) {
+            (LogHealth::Damaged, true) => ForElection::Salvage,
+            (LogHealth::Damaged, false) => ForElection::Rescue,
+            _ => ForElection::Wait,
+        };
     }
     let is_present = |&voter: &PeerId| {
         voter == peer || others.iter().any(|o| o.peer == voter && o.health == LogHealth::Whole)
@@ -196,7 +202,7 @@ impl Backfill {
 
 /// No replica's committed log has all lost entries, so they come from whatever is readable.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Rescue {
+pub(crate) enum Rescued {
     ForRepair,
     ForSalvage,
 }
@@ -266,7 +272,7 @@ impl Decision for ForPrefix {
 impl Decision for ForElection {
     fn action(self) -> Option<&'static str> {
         match self {
-            ForElection::Wait => None,
+            ForElection::Wait | ForElection::Rescue => None,
             ForElection::VoteFor(_) => Some("vote_for_complete_log"),
             ForElection::Resume => Some("resume_longest_log"),
             ForElection::Salvage => Some("continue_alone"),
@@ -280,11 +286,11 @@ impl Decision for Backfill {
     }
 }
 
-impl Decision for Rescue {
+impl Decision for Rescued {
     fn action(self) -> Option<&'static str> {
         Some(match self {
-            Rescue::ForRepair => "rescue_for_repair",
-            Rescue::ForSalvage => "rescue_for_salvage",
+            Rescued::ForRepair => "rescue_for_repair",
+            Rescued::ForSalvage => "rescue_for_salvage",
         })
     }
 }
@@ -319,7 +325,7 @@ mod tests {
         assert_eq!(decide(log(Damaged, 5, both), log(Whole, 7, both)), VoteFor((1, 7)));
         assert_eq!(decide(log(Damaged, 9, both), log(Whole, 7, both)), Resume);
         assert_eq!(decide(log(Damaged, 9, alone), log(Lost, 7, alone)), Salvage);
-        assert_eq!(decide(log(Damaged, 5, alone), log(Whole, 7, alone)), Wait, "it has more");
+        assert_eq!(decide(log(Damaged, 5, alone), log(Whole, 7, alone)), Rescue, "it has more");
         assert_eq!(decide(log(Damaged, 9, alone), log(Whole, 7, both)), Resume);
         let newer = LogPosition { end: (3, 5), ..log(Damaged, 5, both) };
         for (term, committed, decision) in [(3, 4, Resume), (1, 4, Wait), (3, 6, Wait)] {

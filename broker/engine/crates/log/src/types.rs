@@ -195,6 +195,14 @@ pub struct SalvagePreview {
     pub lost: Vec<LostEntries>,
 }
 
+impl SalvagePreview {
+    /// Returns the term and index of the last readable entry.
+    pub fn readable_end(&self) -> (u64, u64) {
+        let lost_tail = self.lost.last().filter(|lost| lost.indexes.end > self.end_index);
+        (self.last_term, lost_tail.map_or(self.end_index, |lost| lost.indexes.start - 1))
+    }
+}
+
 /// Consecutive entries that a replica cannot read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostEntries {

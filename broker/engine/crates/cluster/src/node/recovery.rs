@@ -142,7 +142,10 @@ pub(super) async fn force_single_member_local(
 }
 
 /// Copies what this replica has lost from the other ones, which are about to discard their logs.
-async fn rescue_lost_entries(inner: &Arc<Inner>, group: ReplicaGroupId) -> Result<(), String> {
+pub(super) async fn rescue_lost_entries(
+    inner: &Arc<Inner>,
+    group: ReplicaGroupId,
+) -> Result<(), String> {
     let mut peers = repair::peers(inner, group);
     peers.retain(|&node| inner.is_alive(node));
     if !peers.is_empty() {

@@ -5,13 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_log::LogEntry;
+use headrace_log::{InspectJob, LogEntry};
 
 use super::entries::{self, Fetched, MAX_BYTES};
 use super::inner::Inner;
-use super::{reconcile, rescue, topic_metrics};
+use super::{reconcile, recovery, rescue, topic_metrics};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
-use crate::policy::{Backfill, LogPosition};
+use crate::policy::{Backfill, ForElection, LogPosition};
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
@@ -53,13 +53,17 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     if inner.has_live_leader(group) {
         return;
     }
-    compare_logs(inner.clone(), group).await;
+    let needs_rescue = compare_logs(inner.clone(), group, None).await == Some(ForElection::Rescue);
     let backfills = || inner.backfills.lock().expect("not poisoned");
     if !backfills().insert(group) {
         return;
     }
     for node in peers(&inner, group) {
         while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
+    }
+    if needs_rescue && recovery::rescue_lost_entries(&inner, group).await.is_ok() {
+        let preview = rescue::inspect(&inner, group, InspectJob::run).await.ok().flatten();
+        compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
     }
     backfills().remove(&group);
 }
@@ -88,25 +92,28 @@ async fn log_position(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Opt
 }
 
 /// Tells an incomplete replica where the other replicas end, if all respond.
-async fn compare_logs(inner: Arc<Inner>, group: ReplicaGroupId) {
+async fn compare_logs(
+    inner: Arc<Inner>,
+    group: ReplicaGroupId,
+    salvage_end: Option<(u64, u64)>,
+) -> Option<ForElection> {
     // Order matters: an image read after registration names all replicas, except the controller's.
     if !inner.lifecycle.is_registered() || group == CONTROLLER_GROUP {
-        return;
+        return None;
     }
     let (nodes, mut others) = (peers(&inner, group), Vec::new());
     for &node in &nodes {
-        let Some(position) = log_position(&inner, group, node).await else { return };
-        others.push(position);
+        others.push(log_position(&inner, group, node).await?);
     }
     let image = inner.view.image();
-    let Some((.., partition)) = image.group(group).filter(|_| peers(&inner, group) == nodes) else {
-        return;
-    };
+    let (.., partition) = image.group(group).filter(|_| peers(&inner, group) == nodes)?;
     let initial_members = reconcile::voters(partition.initial_voters().iter().copied());
-    let input = |reply| Input::CompareLogs { group, initial_members, others, reply };
-    if inner.shards.call(group, input).await.unwrap_or(false) {
+    let input = |reply| Input::CompareLogs { group, initial_members, others, salvage_end, reply };
+    let decision = inner.shards.call(group, input).await.ok()?;
+    if decision == ForElection::Salvage {
         reopen(inner, group).await;
     }
+    Some(decision)
 }
 
 /// Opens a replica that its shard has closed.

@@ -10,7 +10,7 @@ use headrace_log::{InspectJob, LogEntry, LostEntries};
 use super::entries::{self, Fetched, MAX_BYTES};
 use super::inner::Inner;
 use crate::image::{NodeId, ReplicaGroupId};
-use crate::policy::{Decision, Rescue};
+use crate::policy::{Decision, Rescued};
 use crate::rpc::messages::Request;
 use crate::shard::Input;
 
@@ -80,7 +80,7 @@ pub(super) async fn for_repair(
             return None;
         }
     }
-    count(inner, Rescue::ForRepair);
+    count(inner, Rescued::ForRepair);
     Some(rescued.into_values().collect())
 }
 
@@ -101,7 +101,7 @@ pub(super) async fn for_salvage(
         if entries.is_empty() {
             break;
         }
-        count(inner, Rescue::ForSalvage);
+        count(inner, Rescued::ForSalvage);
         let stored = inner.shards.call(group, |reply| Input::Rescued { group, entries, reply });
         stored.await.and_then(|stored| stored).map_err(|e| e.to_string())?;
     }
@@ -122,6 +122,6 @@ pub(super) async fn scrub(inner: &Inner, group: ReplicaGroupId) -> Result<(), St
     Ok(())
 }
 
-fn count(inner: &Inner, rescue: Rescue) {
-    rescue.action().inspect(|action| inner.metrics.record_damage_action(action));
+fn count(inner: &Inner, rescued: Rescued) {
+    rescued.action().inspect(|action| inner.metrics.record_damage_action(action));
 }

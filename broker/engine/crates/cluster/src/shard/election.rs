@@ -64,32 +64,39 @@ impl Shard {
         self.replicas.get(&group).filter(is_idle).and_then(|_| self.log_position(group))
     }
 
-    /// Acts on the positions of all other replicas. Returns whether the replica must be reopened.
+    /// Acts on the positions of all other replicas. A salvage closes the replica.
     pub(super) fn compare_logs(
         &mut self,
         group: ReplicaGroupId,
         initial_members: &ConfState,
         others: &[LogPosition],
-    ) -> bool {
-        let Some(own) = self.idle_position(group) else { return false };
+        salvage_end: Option<(u64, u64)>,
+    ) -> ForElection {
+        let Some(own) = self.idle_position(group) else { return ForElection::Wait };
         let term = others.iter().map(|other| other.term).fold(own.term, u64::max);
-        let decision = self.count(policy::for_election(&own, others));
+        let decision = self.count(match (policy::for_election(&own, others), salvage_end) {
+            (ForElection::Rescue, Some(end)) => {
+                policy::for_election(&LogPosition { end, ..own.clone() }, others)
+            }
+            (decision, _) => decision,
+        });
+        tracing::debug!(group, ?decision, ?own, ?others, "compared the logs");
         let lost_log = match decision {
-            ForElection::Wait => return false,
+            ForElection::Wait | ForElection::Rescue => return decision,
             ForElection::VoteFor(end) => Some(LostLog { end: Some(end) }),
             ForElection::Resume => None,
             ForElection::Salvage => {
                 if let Err(error) = self.force_single_member(group, initial_members, term) {
                     tracing::error!(group, %error, "cannot salvage the only voter");
                 }
-                return true;
+                return decision;
             }
         };
         let partition = &*self.replicas[&group].name;
         tracing::warn!(partition, ?decision, "compared an incomplete log with all other replicas");
         let voting = catching_panics(|| self.allow_votes(group, term, lost_log));
         voting.unwrap_or_else(|reason| self.fence(group, reason));
-        false
+        decision
     }
 
     /// A lost vote cannot be from after `term`, so the replica votes only in later terms.

@@ -20,7 +20,7 @@ use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
-use crate::policy::LogPosition;
+use crate::policy::{ForElection, LogPosition};
 use crate::queue::{queue, Receiver, Sender, TrySendError};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
@@ -200,8 +200,10 @@ pub enum Input {
         group: ReplicaGroupId,
         initial_members: ConfState,
         others: Vec<LogPosition>,
-        /// Receives whether the replica was closed, so that [`Input::Open`] must follow.
-        reply: oneshot::Sender<bool>,
+        /// The term and index of the last entry that a salvage would keep, after a rescue.
+        salvage_end: Option<(u64, u64)>,
+        /// After a salvage, the replica must be reopened.
+        reply: oneshot::Sender<ForElection>,
     },
     /// Committed entries of another replica, for a damaged log whose group has no leader.
     Backfill {

@@ -324,8 +324,9 @@ impl Shard {
             }
             Input::State { group, state } => self.receive_state(group, state),
             Input::LogPosition { group, reply } => drop(reply.send(self.log_position(group))),
-            Input::CompareLogs { group, initial_members, others, reply } => {
-                let _ = reply.send(self.compare_logs(group, &initial_members, &others));
+            Input::CompareLogs { group, initial_members, others, salvage_end, reply } => {
+                let decision = self.compare_logs(group, &initial_members, &others, salvage_end);
+                let _ = reply.send(decision);
             }
             Input::Backfill { group, entries, reply } => {
                 let _ = reply.send(self.backfill(group, entries));
