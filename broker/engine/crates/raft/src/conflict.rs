@@ -23,14 +23,18 @@ impl RaftGroup {
     /// # Errors
     /// If the entry is invalid. The caller must fence the group.
     pub fn conflict(&self) -> Result<Option<LogEntry>, SourceError> {
-        let unstable = self.raw.raft.raft_log.unstable_entries();
-        let Some(first) = unstable.first() else { return Ok(None) };
+        if self.conflict_index().is_none() {
+            return Ok(None);
+        }
+        Ok(self.to_store(self.raw.raft.raft_log.unstable_entries()[..1].to_vec(), None)?.pop())
+    }
+
+    /// Returns the index of [`RaftGroup::conflict`] without reading the entry before it.
+    pub fn conflict_index(&self) -> Option<u64> {
+        let first = self.raw.raft.raft_log.unstable_entries().first()?;
         let source = &self.raw.store().source;
         let last = source.last_index();
         let is_stored = || first.index == last && source.term(last) == Some(first.term);
-        if first.index > last || self.raw.snap().is_some() || is_stored() {
-            return Ok(None);
-        }
-        Ok(self.to_store(vec![first.clone()], None)?.pop())
+        (first.index <= last && self.raw.snap().is_none() && !is_stored()).then_some(first.index)
     }
 }

@@ -27,6 +27,8 @@ struct Processed {
     has_more_work: bool,
     /// A follower waits for entries that are only on disk.
     needs_read: bool,
+    /// Corruption prevents a truncation, and no write is in progress.
+    needs_refetch: bool,
     event: Option<ShardEvent>,
     change: Option<(Change, Arc<str>)>,
 }
@@ -90,6 +92,10 @@ impl Shard {
             self.changes.add(change, partition);
         }
         self.events.extend(done.event);
+        if done.needs_refetch {
+            let refetch = || self.refetch_after_conflict(group, &"an earlier entry is unreadable");
+            super::catching_panics(refetch).unwrap_or_else(|reason| self.fence(group, reason));
+        }
     }
 
     fn take_round(&mut self) -> Option<headrace_log::Round> {
@@ -160,31 +166,43 @@ fn process(
 ) -> Result<Processed, String> {
     let was_leader = replica.leader.is_some();
     propose(replica);
-    replica.prepare_log(&mut store.borrow_mut())?;
+    // An entry that replaces another one starts at the offset where the previous entry ends.
+    let conflict = replica.raft.conflict_index().filter(|_| !replica.waits_for_files);
+    let is_blocked =
+        conflict.is_some_and(|index| replica.log.try_end_offset_at(index - 1).is_none());
+    let waits = |replica: &Replica| is_blocked || replica.waits_for_files;
+    if !is_blocked {
+        replica.prepare_log(&mut store.borrow_mut())?;
+    }
     let mut staged = false;
     let mut readies = 0;
-    while readies < MAX_READIES && !replica.waits_for_files {
+    while readies < MAX_READIES && !waits(replica) {
         let Some(ready) = replica.raft.ready().map_err(|e| e.to_string())? else { break };
         staged |= handle_ready(replica, store, outbox, ready, time)?;
         readies += 1;
     }
     let status = replica.sync_role(peer_of(node), time)?;
     // During a truncation or reset, Raft's indexes refer to entries that the log does not have yet.
-    if !replica.waits_for_files {
+    if !waits(replica) {
         replica.advance_positions(&status);
     }
     // Publish before acknowledging, so that a producer can immediately read its own record.
     let event = replica.publish(&status, node);
     replica.acknowledge(&status);
     replica.apply_throttle(time.now.monotonic_ms);
-    replica.finish_recovery(&mut store.borrow_mut())?;
-    if !replica.waits_for_files {
+    if !is_blocked {
+        replica.finish_recovery(&mut store.borrow_mut())?;
+    }
+    if !waits(replica) {
         outbox.send(replica.group, std::mem::take(&mut replica.withheld));
     }
     Ok(Processed {
         staged,
-        has_more_work: !replica.waits_for_files && replica.raft.has_ready(),
+        has_more_work: !waits(replica) && replica.raft.has_ready(),
         needs_read: replica.raft.has_read_requests(),
+        needs_refetch: is_blocked
+            && replica.unsynced.is_empty()
+            && !store.borrow().has_file_tasks(replica.group),
         event,
         change: leadership_change(replica, was_leader, &status, node),
     })

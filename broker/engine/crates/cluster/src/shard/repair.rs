@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use headrace_log::{Gap, LogEntry, RepairJob, RepairStatus, StoreError, Unreadable};
+use headrace_log::{Gap, LogEntry, RepairJob, RepairStatus, Unreadable};
 use headrace_raft::LostLog;
 use headrace_wire::batch::BatchHeader;
 
@@ -205,17 +205,15 @@ impl Shard {
     pub(super) fn refetch_after_conflict(
         &mut self,
         group: ReplicaGroupId,
-        error: &StoreError,
+        error: &dyn std::fmt::Display,
     ) -> Result<(), String> {
         // A busy replica repeats the truncation, and so returns here.
         let Some(replica) = self.idle_follower(group) else { return Ok(()) };
-        let Some(entry) = replica.raft.conflict().map_err(|e| e.to_string())? else {
-            return Ok(());
-        };
+        let Some(index) = replica.raft.conflict_index() else { return Ok(()) };
         let partition = replica.name.clone();
         tracing::error!(%partition, %error, "cannot truncate the log; refetching from the leader");
         self.count(policy::at_open(Peers::Some, LogHealth::Damaged, true));
-        let quarantined = self.store.borrow_mut().quarantine_from(group, entry.index - 1);
+        let quarantined = self.store.borrow_mut().quarantine_from(group, index - 1);
         quarantined.map_err(|e| e.to_string())?;
         self.refetch_quarantined(group)
     }

@@ -32,6 +32,8 @@ struct Shards {
     job_read_bytes: u64,
     /// If set, file jobs collect here instead of running.
     held_files: Option<Vec<FileJob>>,
+    /// Only quarantining may block the shard thread.
+    expects_quarantine: bool,
 }
 
 fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
@@ -94,8 +96,14 @@ impl Shards {
     fn with(replica: fn(usize) -> NewReplica) -> Shards {
         let sims = (0..3).map(|node| (SimEnv::new(node as u64), node));
         let nodes = sims.map(|(sim, node)| (sim.clone(), open(&sim, node, replica))).collect();
-        let mut shards =
-            Shards { nodes, holding: None, held: Vec::new(), job_read_bytes: 0, held_files: None };
+        let mut shards = Shards {
+            nodes,
+            holding: None,
+            held: Vec::new(),
+            job_read_bytes: 0,
+            held_files: None,
+            expects_quarantine: false,
+        };
         shards.tick(&[0, 1, 2], 5);
         assert!(shards.offsets(0).is_leader);
         shards
@@ -165,7 +173,12 @@ impl Shards {
     fn iterate(&mut self, node: usize) -> bool {
         let before = self.syncs(node);
         let output = self.nodes[node].1.run_iteration();
-        assert_eq!(self.syncs(node), before, "the shard thread waited for a sync");
+        if self.syncs(node) != before {
+            assert!(
+                std::mem::take(&mut self.expects_quarantine),
+                "the shard thread waited for a sync"
+            );
+        }
         let has_jobs =
             output.round.is_some() || output.catch_up.is_some() || output.files.is_some();
         let busy = output.has_more_work || has_jobs || !output.frames.is_empty();
@@ -279,6 +292,15 @@ fn leader_lists_a_producer_as_soon_as_its_batch_is_acknowledged() {
 
 /// Leaves node 0 with a batch that the new leader has replaced, and holds its truncation.
 fn truncating() -> (Shards, FileJob) {
+    let mut shards = diverged();
+    (shards.holding, shards.held_files) = (None, Some(Vec::new()));
+    shards.tick(&[0, 1, 2], 10);
+    let job = shards.held_files.take().and_then(|mut held| held.pop()).expect("a truncation");
+    (shards, job)
+}
+
+/// Node 0 is cut off, and has a batch that the new leader lacks.
+fn diverged() -> Shards {
     let mut shards = Shards::new();
     shards.append(0, idempotent_batch(7, 0, 0));
     shards.tick(&[0, 1, 2], 5);
@@ -292,10 +314,29 @@ fn truncating() -> (Shards, FileJob) {
     let leader = (1..3).find(|&node| shards.offsets(node).is_leader).expect("elected");
     (0..3).for_each(|sequence| drop(shards.append(leader, idempotent_batch(8, 0, sequence))));
     shards.settle();
+    shards
+}
+
+fn zero_batches(sim: &SimEnv) {
+    let files = sim.disk.files(Path::new("/data/shard-0/groups"));
+    let segment = files.iter().find(|path| path.extension().is_some_and(|e| e == "log"));
+    sim.disk
+        .tamper(segment.expect("exists"), |bytes| bytes.iter_mut().skip(64).for_each(|b| *b = 0));
+}
+
+#[test]
+fn a_conflict_after_an_unreadable_entry_starts_no_truncation() {
+    let mut shards = diverged();
+    // The restart empties the cache of batch headers.
+    let sim = shards.nodes.remove(0).0;
+    sim.disk.kill();
+    shards.nodes.insert(0, (sim.clone(), open(&sim, 0, replica)));
+    shards.tick(&[0], 1);
+    zero_batches(&sim);
+    shards.expects_quarantine = true;
     (shards.holding, shards.held_files) = (None, Some(Vec::new()));
-    shards.tick(&[0, 1, 2], 10);
-    let job = shards.held_files.take().and_then(|mut held| held.pop()).expect("a truncation");
-    (shards, job)
+    shards.tick(&[0, 1, 2], 50);
+    assert_eq!(shards.entries(0), shards.entries(1));
 }
 
 #[test]
@@ -314,10 +355,7 @@ fn replaced_batches_stay_hidden_while_another_thread_truncates_the_log() {
 fn a_log_that_is_too_corrupt_to_truncate_is_fetched_again() {
     let (mut shards, mut job) = truncating();
     let (sim, shard) = &mut shards.nodes[0];
-    let files = sim.disk.files(Path::new("/data/shard-0/groups"));
-    let segment = files.iter().find(|path| path.extension().is_some_and(|e| e == "log"));
-    sim.disk
-        .tamper(segment.expect("exists"), |bytes| bytes.iter_mut().skip(64).for_each(|b| *b = 0));
+    zero_batches(sim);
     job.run();
     shard.handle(Input::FilesDone(job), sim.env.clock.moment());
     shards.tick(&[0, 1, 2], 50);

@@ -471,10 +471,7 @@ impl Segment {
 
     /// Copies the entries before `index` of a quarantined segment back to its original path.
     pub(crate) fn copy_prefix(&self, disk: &dyn Disk, index: u64) -> Result<Segment, StoreError> {
-        let Prefix { kept: body, rest } = match index < self.next_index() {
-            true => self.prefix(index)?,
-            false => Prefix { kept: self.body(), rest: Vec::new() },
-        };
+        let Prefix { kept: body, rest } = self.prefix(index)?;
         let copy = || {
             let file = disk.open(&self.path, OpenMode::Create)?;
             file.set_len(0)?;
@@ -537,6 +534,10 @@ impl Segment {
 
     /// Returns the part of the file before `index`.
     fn prefix(&self, index: u64) -> Result<Prefix, StoreError> {
+        if index >= self.next_index() {
+            // Nothing is read, so corruption here cannot prevent the removal of later segments.
+            return Ok(Prefix { kept: self.body(), rest: Vec::new() });
+        }
         let entry = self.body().seek(|mark| mark.index <= index);
         let body = self.body();
         let mut kept = SegmentState::empty(&self.header, 1);

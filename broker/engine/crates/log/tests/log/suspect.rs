@@ -125,3 +125,13 @@ fn fillers_replace_only_corrupt_batches_and_keep_the_original() {
     store.salvage(LOG, &Markers::new(), 0).unwrap();
     assert_eq!(store.missing(LOG)[0].0, 0);
 }
+
+#[test]
+fn a_segment_is_quarantined_although_the_previous_one_ends_with_corruption() {
+    let sim = populated_env();
+    let (mut store, _) = open(&sim);
+    let index = first_index(&segments(&sim)[2]);
+    sim.disk.tamper(&segments(&sim)[1], |bytes| *bytes.last_mut().unwrap() ^= 1);
+    store.quarantine_from(LOG, index).unwrap();
+    assert_eq!((store.log(LOG).unwrap().last_index(), store.damage(LOG)), (index - 1, Some(END)));
+}
