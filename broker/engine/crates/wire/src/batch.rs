@@ -130,7 +130,8 @@ impl BatchHeader {
         if self.last_offset_delta < -1 || (self.last_offset_delta == -1 && !self.is_control()) {
             return Err(BatchError::Inconsistent("negative last offset delta"));
         }
-        if self.base_offset.checked_add(i64::from(self.last_offset_delta) + 1).is_none() {
+        let last_offset = self.base_offset.checked_add(i64::from(self.last_offset_delta));
+        if last_offset.is_none_or(|offset| offset == i64::MAX) {
             return Err(BatchError::Inconsistent("offset overflow"));
         }
         Ok(())

@@ -481,3 +481,22 @@ fn corrupt_epoch_of_a_pack_is_not_adopted_and_hides_no_later_records() {
     log.store.salvage(LOG, &Default::default(), 0).unwrap();
     assert_eq!(log.dump(), "10:b=new");
 }
+
+#[test]
+fn every_flipped_bit_in_the_offset_of_an_entry_without_records_is_detected() {
+    for bit in 0..64 {
+        let mut log = Log::new();
+        log.append(1, &raft_only(0, 1, -1, &[0]));
+        log.put(&[("a", Some("1"))]);
+        log.store.flush_and_close().unwrap();
+        let files = log.sim.disk.files(Path::new("/data"));
+        let path = files.iter().find(|path| path.extension().is_some_and(|e| e == "log")).unwrap();
+        log.sim.disk.tamper(&path.with_extension("idx"), |bytes| bytes.clear());
+        log.sim.disk.tamper(path, |bytes| bytes[64 + bit / 8] ^= 1 << (bit % 8));
+        log.store =
+            Store::open(&log.sim.env, Path::new("/data"), 0, StoreConfig::default()).unwrap().0;
+        assert!(log.store.damage(LOG).is_some(), "bit {bit}");
+        log.store.salvage(LOG, &Default::default(), 0).unwrap();
+        assert_eq!(log.dump(), "0:a=1", "bit {bit}");
+    }
+}
