@@ -9,6 +9,7 @@ use crate::image::NodeId;
 #[derive(Default)]
 pub(crate) struct Draining {
     local: AtomicBool,
+    unregistered: AtomicBool,
     peers: Mutex<BTreeSet<NodeId>>,
 }
 
@@ -17,8 +18,13 @@ impl Draining {
         self.local.store(true, Ordering::Release);
     }
 
+    /// Sets whether this node's registration with the controller is overdue.
+    pub fn set_unregistered(&self, is_overdue: bool) {
+        self.unregistered.store(is_overdue, Ordering::Release);
+    }
+
     pub fn is_local(&self) -> bool {
-        self.local.load(Ordering::Acquire)
+        self.local.load(Ordering::Acquire) || self.unregistered.load(Ordering::Acquire)
     }
 
     /// Records whether a peer reports that it is draining. Returns whether that is a change.

@@ -36,6 +36,8 @@ const BOOTSTRAP_POLL_INTERVAL: Duration = Duration::from_millis(10);
 const INITIAL_MEMBERS_TIMEOUT: Duration = Duration::from_secs(10);
 const OPEN_RETRY: Duration = Duration::from_secs(5);
 const REGISTER_RETRY: Duration = Duration::from_millis(500);
+/// Longer than a controller election.
+const REGISTER_PATIENCE: Duration = Duration::from_secs(5);
 
 pub(crate) fn start(inner: &Arc<Inner>, listener: Box<dyn Listener>) {
     inner.spawn(listen(inner.clone(), listener));
@@ -66,7 +68,15 @@ async fn main(inner: Arc<Inner>) {
     inner.spawn(tombstones::run(inner.clone()));
     inner.spawn(gossip(inner.clone()));
     inner.spawn(run_maintenance(inner.clone()));
-    register(&inner).await;
+    let mut registration = std::pin::pin!(register(&inner));
+    if tokio::time::timeout(REGISTER_PATIENCE, &mut registration).await.is_err() {
+        // The node serves no clients yet, but it can lead if it reaches other replicas.
+        inner.draining.set_unregistered(true);
+        inner.announce_draining();
+        registration.await;
+        inner.draining.set_unregistered(false);
+        inner.announce_draining();
+    }
 }
 
 /// Registers this node with the controller, once per startup.

@@ -91,7 +91,7 @@ impl Shard {
     fn transfer_leaderships(&mut self, now_ms: i64, max: usize) {
         let local_id = self.config.node;
         let reason = match self.draining.contains(&local_id) {
-            true => "this node is stopping, in maintenance mode or low on disk space",
+            true => "this node is starting, stopping, in maintenance mode or low on disk space",
             false => "preferred leader",
         };
         let transfer = |(&group, replica): (&ReplicaGroupId, &Replica)| {

@@ -158,3 +158,34 @@ fn a_request_that_timed_out_is_not_executed_when_it_arrives() {
         cluster.stop_all().await;
     });
 }
+
+#[test]
+fn a_node_that_cannot_register_leads_nothing() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let groups = cluster.create_topic(0, "t", 18, 3, &[]).await;
+        tokio::time::sleep(Duration::from_secs(5)).await;
+        cluster.nodes[0] = None;
+        let controller: headrace_sim_runtime::network::Host =
+            cluster.leader(CONTROLLER_GROUP).await.try_into().expect("a host");
+        network().cut((0, controller));
+        network().cut((controller, 0));
+        // Node 0 can take its partition back only from a leader that it reaches.
+        let is_reachable = |&group: &_| {
+            let (image, leader) = (cluster.node(1).image(), cluster.node(1).leader(group));
+            image.group(group).is_some_and(|(.., partition)| partition.replicas[0] == 0)
+                && leader.is_some_and(|info| info.leader == 3 - i32::from(controller))
+        };
+        cluster
+            .until("a reachable leader", |_| groups.iter().any(is_reachable).then_some(()))
+            .await;
+        cluster.start(0);
+        tokio::time::sleep(Duration::from_secs(15)).await;
+        wait_for_failover(&cluster, &groups).await;
+        network().heal();
+        let leads =
+            |c: &Cluster, group| c.node(0).partition(group).filter(|r| r.offsets().is_leader);
+        cluster.until("node 0 to lead again", |c| groups.iter().find_map(|&g| leads(c, g))).await;
+        cluster.stop_all().await;
+    });
+}
