@@ -9,13 +9,14 @@ import logging
 import pytest
 
 from headrace.bridge.peers import Peers
-from headrace.errors import NotFoundError
+from headrace.errors import NotFoundError, UnavailableError
 
 
 class Engine:
     """Delivers one peer request and records the response."""
 
-    def __init__(self):
+    def __init__(self, is_stopping):
+        self.is_stopping = is_stopping
         self.requests = [(7, json.dumps({"port": "transforms", "question": {"until": 3}}))]
         self.responded = asyncio.Event()
         self.response = None
@@ -24,6 +25,8 @@ class Engine:
         if operation == "answer_question":
             self.response = (arguments["number"], json.loads(arguments["answer"]))
             self.responded.set()
+            if self.is_stopping:
+                raise UnavailableError("unavailable", "the engine is stopping")
             return {}
         assert operation == "next_question"
         if self.requests:
@@ -35,12 +38,13 @@ class Engine:
     ("error", "level"),
     [(NotFoundError("not_found", "topic not found"), "INFO"), (KeyError("until"), "ERROR")],
 )
-def test_only_unexpected_exceptions_are_logged_as_errors(caplog, error, level):
+@pytest.mark.parametrize("is_stopping", [False, True])
+def test_only_unexpected_exceptions_are_logged_as_errors(caplog, error, level, is_stopping):
     async def handler(_request):
         raise error
 
     async def scenario():
-        engine = Engine()
+        engine = Engine(is_stopping)
         peers = Peers(engine)
         peers.serve("transforms", handler)
         serving = asyncio.create_task(peers.run())

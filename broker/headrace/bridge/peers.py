@@ -83,4 +83,8 @@ class Peers:
             except Exception:
                 log.exception("peer request failed: service=%s", envelope["port"])
         arguments = {"number": request_id, "answer": json.dumps(response)}
-        await self._engine.call("answer_question", arguments)
+        try:
+            await self._engine.call("answer_question", arguments)
+        except EngineError as error:
+            # The node is stopping.
+            log.debug("cannot answer a peer request: %s", error)
