@@ -158,6 +158,7 @@ impl Shard {
         let lost_log = self.check_stored(&new)?;
         let StoredState { state, applied, is_complete } = self.stored_state(group, &new.members)?;
         if new.machine.is_some() && !is_complete {
+            self.discard_if_replicated(&new).map_err(|e| e.to_string())?;
             return Err("the snapshot at the log start and its backup are both lost".into());
         }
         let machine = new.machine.map(|machine| restored(machine, &state)).transpose()?;

@@ -90,6 +90,19 @@ impl Shard {
         }
     }
 
+    /// Quarantines and empties the log of a state machine that has lost its snapshot, so that the
+    /// next attempt to open it gets one from the leader. A possible only replica is left as it is.
+    pub(super) fn discard_if_replicated(&self, new: &NewReplica) -> Result<(), StoreError> {
+        if new.sole_member && new.members.voters == [peer_of(self.config.node)] {
+            return Ok(());
+        }
+        self.count(policy::at_open(Peers::Some, LogHealth::Damaged, false));
+        tracing::warn!(partition = &*new.name, "the snapshot is lost; copying the log again");
+        let mut store = self.store.borrow_mut();
+        store.quarantine_from(new.group, 0)?;
+        store.begin_discard(new.group)
+    }
+
     fn peers_at_open(&self, new: &NewReplica) -> Peers {
         match (new.provisional, new.sole_member) {
             (true, _) => Peers::Unknown,

@@ -82,6 +82,14 @@ fn a_follower_behind_the_controllers_log_gets_its_snapshot() {
             })
             .await;
         cluster.caught_up(group).await;
+        // A node that loses both copies of the snapshot gets it again.
+        cluster.stop(2).await;
+        let dir = cluster.data_dir(2).join("shard-0/groups/0000000000000000");
+        for name in ["start", "start-copy"] {
+            disk().tamper(&dir.join(name), |bytes| bytes.clear());
+        }
+        cluster.start(2);
+        cluster.ready().await;
         // All nodes can restart from the snapshot.
         cluster.stop_all().await;
         cluster.start_all();
