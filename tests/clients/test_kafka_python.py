@@ -27,6 +27,9 @@ def kp_admin(servers):
 
 
 def read(consumer, count, seconds=WAIT_SECONDS):
+    # A kafka-python group leader that joins before it has the metadata assigns no partitions.
+    for topic in consumer.subscription() or ():
+        assert consumer.partitions_for_topic(topic)
     received = []
     deadline = time.monotonic() + seconds
     while len(received) < count:
