@@ -1,4 +1,4 @@
-//! The encoding of log entries that one replica requests from another.
+//! Requests for log entries between the replicas of a group.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_log::LogEntry;
 
 use super::inner::Inner;
-use crate::image::NodeId;
+use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::rpc::hello::Purpose;
 use crate::rpc::messages::Request;
 
@@ -16,6 +16,23 @@ pub(super) const MAX_BYTES: u64 = 32 << 20;
 const HEADER_BYTES: usize = 20;
 
 pub(super) type Fetched = Result<Vec<LogEntry>, String>;
+
+/// Returns the other nodes that the metadata assigns the group to.
+pub(super) fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
+    let image = inner.view.image();
+    let is_local = |node| Some(node) == inner.node_id();
+    let mut nodes: Vec<NodeId> = match image.group(group) {
+        Some((_, _, partition)) => partition.replicas.clone(),
+        // The metadata names no other node while the controller's first entries are unreadable.
+        None if group == CONTROLLER_GROUP && image.nodes().all(|node| is_local(node.id)) => {
+            inner.data_dir.initial_members().iter().map(|member| member.node_id).collect()
+        }
+        None if group == CONTROLLER_GROUP => image.nodes().map(|node| node.id).collect(),
+        None => Vec::new(),
+    };
+    nodes.retain(|&node| !is_local(node));
+    nodes
+}
 
 pub(super) async fn request(
     inner: &Inner,

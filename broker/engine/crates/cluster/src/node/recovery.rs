@@ -8,7 +8,7 @@ use headrace_log::InspectJob;
 use headrace_raft::ConfState;
 
 use super::inner::Inner;
-use super::{reconcile, repair, rescue};
+use super::{entries, reconcile, rescue};
 use crate::controller::health::LostOffsets;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::RecoverableLog;
@@ -146,7 +146,7 @@ pub(super) async fn rescue_lost_entries(
     inner: &Arc<Inner>,
     group: ReplicaGroupId,
 ) -> Result<(), String> {
-    let mut peers = repair::peers(inner, group);
+    let mut peers = entries::peers(inner, group);
     peers.retain(|&node| inner.is_alive(node));
     if !peers.is_empty() {
         rescue::scrub(inner, group).await?;

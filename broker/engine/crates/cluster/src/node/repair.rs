@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use headrace_log::{InspectJob, LogEntry};
 
-use super::entries::{self, Fetched, MAX_BYTES};
+use super::entries::{self, peers, Fetched, MAX_BYTES};
 use super::inner::Inner;
 use super::{reconcile, recovery, rescue, topic_metrics};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
@@ -121,23 +121,6 @@ pub(super) async fn reopen(inner: Arc<Inner>, group: ReplicaGroupId) {
     // Reconciliation retries a replica that is not hosted.
     topic_metrics::collect(&inner, inner.replicas.remove(group).as_slice());
     let _ = reconcile::reopen(&inner, group).await;
-}
-
-/// Returns the other nodes that the metadata assigns the group to.
-pub(super) fn peers(inner: &Inner, group: ReplicaGroupId) -> Vec<NodeId> {
-    let image = inner.view.image();
-    let is_local = |node| Some(node) == inner.node_id();
-    let mut nodes: Vec<NodeId> = match image.group(group) {
-        Some((_, _, partition)) => partition.replicas.clone(),
-        // The metadata names no other node while the controller's first entries are unreadable.
-        None if group == CONTROLLER_GROUP && image.nodes().all(|node| is_local(node.id)) => {
-            inner.data_dir.initial_members().iter().map(|member| member.node_id).collect()
-        }
-        None if group == CONTROLLER_GROUP => image.nodes().map(|node| node.id).collect(),
-        None => Vec::new(),
-    };
-    nodes.retain(|&node| !is_local(node));
-    nodes
 }
 
 async fn request(inner: &Inner, node: NodeId, group: ReplicaGroupId, range: Range<u64>) -> Fetched {
