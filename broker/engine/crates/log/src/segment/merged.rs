@@ -86,6 +86,6 @@ impl<I: Iterator<Item = Result<LenientReader, StoreError>>> MergedReader<I> {
     }
 }
 
-fn term_of(header: &BatchHeader) -> u64 {
+pub(crate) fn term_of(header: &BatchHeader) -> u64 {
     header.leader_epoch.try_into().unwrap_or(0)
 }

@@ -25,7 +25,7 @@ use crate::pack::StoredBatches;
 use crate::{LogMeta, StoreError};
 pub(crate) use index::{IndexEntry, SegmentState, TermStart};
 pub(crate) use lenient::LenientReader;
-pub(crate) use merged::MergedReader;
+pub(crate) use merged::{term_of, MergedReader};
 pub(crate) use rewrite::{remove_leftovers, Purpose, Replacement, Rewrite};
 pub(crate) use walk::{Frame, LocatedBatch, LogCursor, Next, Walker};
 

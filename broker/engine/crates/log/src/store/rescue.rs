@@ -4,7 +4,7 @@ use headrace_wire::batch::BatchHeader;
 
 use super::InspectJob;
 use crate::log::damage;
-use crate::segment::{LenientReader, MergedReader};
+use crate::segment::{term_of, LenientReader, MergedReader};
 use crate::types::{LogEnd, LogEntry, LostEntries};
 use crate::{LogId, Store, StoreError};
 
@@ -30,7 +30,7 @@ impl Collector<'_> {
         let mut reader = MergedReader::new(segments, Some(end.term));
         while let Some((index, header, batch)) = reader.next_after(end)? {
             let is_wanted = index > end.index && self.wants(index, &header);
-            let term = header.leader_epoch.try_into().unwrap_or(0);
+            let term = term_of(&header);
             end = LogEnd { index: index.max(end.index), term, offset: header.next_offset() };
             if is_wanted {
                 // Only the first entry may exceed the limit.

@@ -11,7 +11,7 @@ use crate::filler::{self, Markers};
 use crate::frame::Change;
 use crate::log::damage;
 use crate::log::Log;
-use crate::segment::MergedReader;
+use crate::segment::{term_of, MergedReader};
 use crate::types::{HardState, LogEnd, LogEntry, LostEntries, SalvagePreview, UNKNOWN_TERM};
 use crate::{LogId, LogReader, Store, StoreError};
 
@@ -71,7 +71,7 @@ impl<'a> Salvager<'a> {
         let min_term = damage::min_term(disk, dir)?.or(self.min_term);
         let mut reader = MergedReader::new(damage::quarantined(disk, dir)?, min_term);
         while let Some((index, header, batch)) = reader.next_after(self.end)? {
-            self.put(index, header.leader_epoch.try_into().unwrap_or(0), &header, &batch)?;
+            self.put(index, &header, &batch)?;
         }
         self.note_lost(end.index + 1, self.last_term);
         self.fill(end.index + 1, end.offset)?;
@@ -90,13 +90,8 @@ impl<'a> Salvager<'a> {
         }
     }
 
-    fn put(
-        &mut self,
-        index: u64,
-        term: u64,
-        header: &BatchHeader,
-        bytes: &[u8],
-    ) -> Result<(), StoreError> {
+    fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
+        let term = term_of(header);
         self.note_lost(index, term);
         self.fill(index, header.base_offset)?;
         self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);

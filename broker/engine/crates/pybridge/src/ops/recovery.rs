@@ -48,7 +48,7 @@ pub struct ReplicaLog {
     copy: Option<RecoverableLog>,
     /// Why the replica could not be inspected.
     error: Option<String>,
-    /// It has the latest leader epoch, and then the most records.
+    /// It has the latest leader epoch, and then the last record.
     is_recommended: bool,
 }
 
