@@ -373,7 +373,7 @@ class Copy(ResponseModel):
     is_damaged: bool = Field(default=False, description="Whether the log may have lost entries.")
     is_recommended: bool = Field(
         default=False,
-        description="Whether it has the latest leader epoch, and then the most records. False for "
+        description="Whether it has the latest leader epoch, and then the last record. False for "
         "all replicas if one of them runs a release before 0.4.0.",
     )
     error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
