@@ -33,12 +33,15 @@ def build(*, tls: bool = False) -> Path:
     return target / "release/headrace-load"
 
 
+def command_line(mode: str, **options: object) -> list[str]:
+    """Return a load generator command; `options` become its flags, with `_` replaced by `-`."""
+    flags = [f"--{name.replace('_', '-')}={value}" for name, value in options.items()]
+    return [str(peer.cache_dir() / "rdkafka/release/headrace-load"), mode, *flags]
+
+
 def start(mode: str, bootstrap: str, topic: str, **options: float) -> subprocess.Popen[str]:
-    """Start the load generator; `options` become its flags, with `_` replaced by `-`."""
-    command = [str(peer.cache_dir() / "rdkafka/release/headrace-load"), mode]
-    command += ["--bootstrap", bootstrap, "--topic", topic]
-    for name, value in options.items():
-        command += [f"--{name.replace('_', '-')}", str(value)]
+    """Start the load generator."""
+    command = command_line(mode, bootstrap=bootstrap, topic=topic, **options)
     return subprocess.Popen(command, stdout=subprocess.PIPE, text=True)
 
 
@@ -62,12 +65,21 @@ def run(mode: str, bootstrap: str, topic: str, **options: float) -> LoadStats:
     return result(start(mode, bootstrap, topic, **options))
 
 
+def raw(bootstrap: str, topic: str, **options: float) -> LoadStats:
+    """Run the raw-protocol client. Raise RuntimeError with its message if it fails."""
+    completed = subprocess.run(
+        command_line("raw", bootstrap=bootstrap, topic=topic, **options),
+        check=False, capture_output=True, text=True, timeout=RUN_SECONDS,
+    )  # fmt: skip
+    if completed.returncode != 0:
+        raise RuntimeError(f"{topic}: {completed.stderr.strip()}")
+    stats: LoadStats = json.loads(completed.stdout)
+    return stats
+
+
 def floor(directory: Path, **options: float) -> LoadStats:
     """Measure the broker-less baseline on the disk that holds `directory`."""
-    command = [str(peer.cache_dir() / "rdkafka/release/headrace-load"), "floor"]
-    command += ["--folder", str(directory)]
-    for name, value in options.items():
-        command += [f"--{name.replace('_', '-')}", str(value)]
+    command = command_line("floor", folder=directory, **options)
     return result(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import mmap
 import os
 import resource
 import subprocess
@@ -23,6 +24,10 @@ WORKING_BYTES = 10 << 30
 # How much of it is prefaulted as reclaimable page cache.
 PREFAULT_BYTES = 7 << 30
 STEP_BYTES = 1 << 20
+# Missing from the mmap module.
+MAP_LOCKED = 0x2000
+# The share of a page-cache workload's data that may come from disk.
+MAX_DISK_SHARE = 0.02
 
 
 @contextlib.contextmanager
@@ -120,18 +125,58 @@ def cpu_ticks() -> tuple[int, int]:
     return ticks[7], sum(ticks)
 
 
-def evict_page_cache(data_dirs: list[Path]) -> None:
-    """Evict segment files from the page cache, so that reads hit the disk."""
-    os.sync()
+def proc_value(pid: int, file: str, name: str) -> int:
+    """Return a number from a process's `status` or `io` file."""
+    words = Path(f"/proc/{pid}/{file}").read_text(encoding="ascii").split()
+    return int(words[words.index(f"{name}:") + 1])
+
+
+def data_files(data_dirs: list[Path], suffix: str = ".log") -> Iterator[Path]:
+    """Yield the segment or index files. Those of deleted topics may disappear at any time."""
     for directory in data_dirs:
-        # Files of deleted topics may disappear during the walk.
         for base, _, names in os.walk(directory):
-            for name in names:
-                with contextlib.suppress(FileNotFoundError):
-                    _evict(Path(base) / name)
+            yield from (Path(base, name) for name in names if name.endswith(suffix))
 
 
-def _evict(path: Path) -> None:
-    if path.suffix == ".log":
-        with path.open("rb") as file:
+def evict_page_cache(data_dirs: list[Path], suffix: str = ".log") -> None:
+    """Evict segment or index files from the page cache, so that reads hit the disk."""
+    os.sync()
+    for path in data_files(data_dirs, suffix):
+        with contextlib.suppress(FileNotFoundError), path.open("rb") as file:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+@contextlib.contextmanager
+def from_page_cache(data_dirs: list[Path], pids: list[int], data_bytes: float) -> Iterator[None]:
+    """Pin the segments in memory, and raise RuntimeError if the nodes still read from disk.
+
+    `data_bytes` is the size of the data that the workload reads.
+    """
+
+    def read_bytes() -> int:
+        return sum(proc_value(pid, "io", "read_bytes") for pid in pids)
+
+    with contextlib.ExitStack() as stack:
+        for path in data_files(data_dirs):
+            with contextlib.suppress(FileNotFoundError):
+                # Kafka renames the directories of deleted topics and removes them later.
+                if path.stat().st_size and not path.parent.name.endswith("-delete"):
+                    stack.enter_context(_pin(path))
+        before = read_bytes()
+        yield
+        from_disk = read_bytes() - before
+    if from_disk > MAX_DISK_SHARE * data_bytes:
+        raise RuntimeError(
+            f"the nodes read {from_disk / 1e6:.1f} MB from disk while serving "
+            f"{data_bytes / 1e6:.0f} MB of cached data; pinning it needs root or `ulimit -l`"
+        )
+
+
+def _pin(path: Path) -> mmap.mmap:
+    """Load a file into the page cache, and lock it there if RLIMIT_MEMLOCK permits."""
+    flags = mmap.MAP_SHARED | mmap.MAP_POPULATE
+    with path.open("rb") as file:
+        try:
+            return mmap.mmap(file.fileno(), 0, flags | MAP_LOCKED, mmap.PROT_READ)
+        except (BlockingIOError, PermissionError):
+            return mmap.mmap(file.fileno(), 0, flags, mmap.PROT_READ)

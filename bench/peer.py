@@ -93,6 +93,7 @@ class KafkaPeer:
     start_timeout_seconds: int = START_TIMEOUT_SECONDS
     # With scheduler autogrouping, a node in its own session is not starved by the others.
     own_sessions: bool = False
+    extra_properties: tuple[str, ...] = ()
 
     @property
     def bootstrap(self) -> str:
@@ -139,6 +140,7 @@ class KafkaPeer:
             f"transaction.state.log.replication.factor={replicas}",
             f"transaction.state.log.min.isr={max(1, replicas - 1)}",
             "group.initial.rebalance.delay.ms=0",
+            *self.extra_properties,
         ]
         return "\n".join(lines) + "\n"
 
@@ -184,6 +186,8 @@ class KafkaPeer:
         options = [
             f"-Xms{self.heap}",
             f"-Xmx{self.heap}",
+            # The CPU time of a compiler thread that has exited could not be identified.
+            "-XX:-UseDynamicNumberOfCompilerThreads",
             f"-Dpeer.log={node_dir}/server.log",
             f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties",
         ]

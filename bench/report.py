@@ -42,6 +42,7 @@ HEADLINES = (
     "start one node seconds",
 )
 DPI = 110
+STATISTICS = ("median", "min", "max")
 # The load level of the percentile plot, in percent of the slower side's maximum throughput.
 CURVE_LOAD_PERCENT = 30
 # Render without a display.
@@ -105,7 +106,9 @@ def markdown(report: dict[str, Any]) -> str:
     table = _table(report["rows"], pairs)
     if headlines := {name: table[name] for name in HEADLINES if name in table}:
         lines += [*_lines(headlines, pairs), "", "All metrics:", ""]
-    return "\n".join([*lines, *_lines(table, pairs), *_baseline_note(report)]) + "\n"
+    if table:
+        lines += _lines(table, pairs)
+    return "\n".join([*lines, *_baseline_note(report), *_raw_values(report)]) + "\n"
 
 
 # Metric -> pair -> formatted cell.
@@ -130,6 +133,22 @@ def _lines(table: Table, pairs: list[str]) -> list[str]:
         ratios = " | ".join(cells.get(pair, "") for pair in pairs)
         lines.append(f"| {metric} | {better} | {ratios} |")
     return lines
+
+
+def _raw_values(report: dict[str, Any]) -> list[str]:
+    """List the values of the raw-protocol workloads, many of which have only one side."""
+    if not report.get("raw"):
+        return []
+
+    def cell(values: dict[str, float] | None) -> str:
+        if not values:
+            return ""
+        return "{:g} ({:g} to {:g})".format(*(float(f"{values[key]:.3g}") for key in STATISTICS))
+
+    sides = list(report["runs"])
+    flags = " ".join(f"--{name.replace('_', '-')} {n}" for name, n in report["raw"].items())
+    table = {row["figure"]: {side: cell(row.get(side)) for side in sides} for row in report["rows"]}
+    return ["", f"Medians and ranges with `--raw {flags}`:", "", *_lines(table, sides)]
 
 
 def _steal_note(percent: dict[str, list[float]]) -> str:
@@ -169,7 +188,7 @@ def _cell(row: dict[str, Any], pair: str) -> str:
 
 
 def plots(report: dict[str, Any], curves: dict[str, list[Curves]], stem: Path) -> list[Path]:
-    """Plot latency by load, percentile curves and scaling, where measured."""
+    """Plot latency by load, percentile curves, scaling and broker cost, where measured."""
     paths = []
     by_metric = {row["figure"]: row for row in report["rows"]}
     pairs = sorted({f.split(" of ", 1)[1].split(" ")[0] for f in by_metric if "% of " in f})
@@ -188,7 +207,45 @@ def plots(report: dict[str, Any], curves: dict[str, list[Curves]], stem: Path) -
         path = stem.with_name(f"{stem.name}-growth-{axis.rsplit(maxsplit=1)[-1]}.png")
         _growth(by_metric, axis, path)
         paths.append(path)
+    if costs := [f for f in by_metric if f.endswith(" broker cpu_s_per_gb")]:
+        paths.append(stem.with_name(f"{stem.name}-broker-cost.png"))
+        workloads = [name.removesuffix(" broker cpu_s_per_gb") for name in costs]
+        _broker_cost(by_metric, workloads, list(report["runs"]), paths[-1])
     return paths
+
+
+def _broker_cost(by_metric: dict[str, Any], names: list[str], sides: list[str], path: Path) -> None:
+    """Draw a labeled bar for each median, with a whisker for the range.
+
+    Each workload has its own scale, because they differ by two orders of magnitude.
+    """
+    figure, panels = plt.subplots(1, 2, figsize=(11, 1.5 + 0.6 * len(names)), sharey=True)
+    units = (
+        ("broker cpu_s_per_gb", "Broker CPU seconds per GB (lower is better)", ".2f"),
+        ("mb_s", "MB/s (higher is better)", ".0f"),
+    )
+    height, legend = 0.85 / len(sides), {}
+    for axes, (unit, title, number_format) in zip(panels, units, strict=True):
+        for position, name in enumerate(names):
+            row = by_metric[f"{name} {unit}"]
+            measured = [side for side in sides if side in row]
+            scale = max(row[side]["max"] for side in measured)
+            for index, side in enumerate(measured):
+                median, low, high = (row[side][key] / scale for key in STATISTICS)
+                legend[side] = axes.barh(
+                    position + (index - (len(measured) - 1) / 2) * height, median, height,
+                    xerr=[[median - low], [high - median]], color=f"C{sides.index(side)}",
+                )  # fmt: skip
+                label = format(row[side]["median"], number_format)
+                axes.bar_label(legend[side], [label], padding=3, fontsize=8)
+        axes.set(xlabel=f"{title}\nEach workload has its own scale", xlim=(0, 1.15), xticks=[])
+    labels = [name.replace(" ", ": ", 1).replace("_", " ") for name in names]
+    panels[0].set_yticks(range(len(names)), labels)
+    panels[0].invert_yaxis()
+    figure.legend(legend.values(), legend.keys(), loc="upper center", ncols=len(legend))
+    figure.tight_layout(rect=(0, 0, 1, 1 - 0.35 / figure.get_figheight()))
+    figure.savefig(path, dpi=DPI)
+    plt.close(figure)
 
 
 def _over_load(

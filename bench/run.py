@@ -3,6 +3,7 @@
 make bench                          the standard workloads
 bench/run.py --only ladder,small    selected workloads
 bench/run.py --long                 the long workloads: 5,000 partitions, scaling, endurance
+bench/run.py --raw                  the workloads of the raw-protocol client
 """
 
 from __future__ import annotations
@@ -25,12 +26,15 @@ from typing import TYPE_CHECKING, Any
 
 from confluent_kafka import KafkaException
 
+import broker_cost
 import coordinator
 import encryption
 import loads
 import peer
+import recovery
 import report as reports
 from machine import autogroup_disabled, cpu_ticks, delay_syncs, prefaulted_memory
+from raw import RawPlan
 from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, exit_on_signals, running
 from workloads import (
     LONG,
@@ -56,6 +60,20 @@ RESTART_RECORD_BYTES = 10_000
 FLOOR_BATCH_BYTES = 65_536
 FLOOR_RATE = 500
 REPLICAS = 3
+RAW = {
+    "one_node": broker_cost.one_node,
+    "three_nodes": broker_cost.three_nodes,
+    "follower": recovery.follower,
+    "segments": recovery.segments,
+}
+RAW_OPTIONS = {
+    "megabytes": "data per produce load of 128 KB batches; the other loads scale with it",
+    "warm_up_seconds": "time limit for warming up each Kafka cluster",
+    "link_mb_s": "bandwidth into the follower",
+    "round_trip_ms": "round-trip time added between the follower workload's nodes",
+    "backlog_mb": "data that the follower catches up on",
+    "segments": "the smaller segment count; the larger is ten times as many",
+}
 # Failures of a load generator, client or node.
 FAILURES = (RuntimeError, OSError, KafkaException, subprocess.SubprocessError)
 
@@ -116,6 +134,27 @@ class Bench:
                     with self.recording_failure(f"{system}, startup"):
                         measure_startup(system, base / f"{system}-startup")
                 save()
+
+    def run_raw(self, base: Path, save: Callable[[], object]) -> None:
+        """Run the raw-protocol workloads, which start their own nodes, saving after each."""
+        repeat = self.options.repeat
+        self.runs = {side.name: [{} for _ in range(repeat)] for side in self.sides}
+        # The systems run side by side, so steal time is recorded by workload.
+        self.stolen = {}
+        for name in self.names:
+            log(name)
+            (base / name).mkdir(exist_ok=True)
+            plan = RawPlan(base / name, self.sides, repeat, log, **raw_options(self.options))
+            stolen, ticks = cpu_ticks()
+            with self.recording_failure(name):
+                for side, repetition, metrics in RAW[name](plan):
+                    log(f"  repetition {repetition + 1} of {repeat}: {side.name}")
+                    self.runs[side.name][repetition] |= {
+                        f"{name} {figure}": value for figure, value in metrics.items()
+                    }
+            stolen_now, ticks_now = cpu_ticks()
+            self.stolen[name] = [100 * (stolen_now - stolen) / max(1, ticks_now - ticks)]
+            save()
 
     def prepare(self, clusters: list[Cluster]) -> None:
         """Warm up the clusters, find the throughput that each pair sustains, and rehearse."""
@@ -256,6 +295,8 @@ def replicated_floor(base: Path) -> float:
 
 def choices(options: argparse.Namespace) -> list[str]:
     """Return the names of the available measurements."""
+    if options.raw:
+        return list(RAW)
     return [*LONG, RESTART] if options.long else [*STANDARD, FAILOVER, COORDINATOR, START]
 
 
@@ -268,16 +309,37 @@ def int_list(text: str) -> tuple[int, ...]:
         raise argparse.ArgumentTypeError(message) from None
 
 
+def add_raw_options(parser: argparse.ArgumentParser) -> None:
+    group = parser.add_argument_group("options for --raw")
+    for name, text in RAW_OPTIONS.items():
+        group.add_argument(
+            f"--{name.replace('_', '-')}", type=int, default=getattr(RawPlan, name),
+            metavar="N", help=f"{text} (default: %(default)s)",
+        )  # fmt: skip
+
+
+def raw_options(options: argparse.Namespace) -> dict[str, int]:
+    return {name: getattr(options, name) for name in RAW_OPTIONS}
+
+
+def check_raw_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
+    if options.raw and (options.tls or options.long):
+        parser.error("--raw cannot be combined with --tls or --long")
+    for name, value in raw_options(options).items():
+        if value < (minimum := 0 if name == "round_trip_ms" else 1):
+            parser.error(f"--{name.replace('_', '-')} must be at least {minimum}")
+
+
 def parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument(
         "--only", type=lambda text: text.split(","), help="comma-separated workloads"
     )
     parser.add_argument("--long", action="store_true", help="run the long workloads instead")
+    parser.add_argument("--raw", action="store_true", help="run the raw-protocol workloads instead")
     parser.add_argument(
         "--sides",
         type=lambda text: text.split(","),
-        default=[name for name, side in SIDES.items() if side.system != "before"],
         help=f"comma-separated subset of {', '.join(SIDES)}; the last runs the built checkout "
         f"in ${BEFORE_VARIABLE}",
     )
@@ -303,7 +365,12 @@ def parse_args() -> argparse.Namespace:
         "--restart-gb", type=float, default=10, help="log size for the restart test"
     )
     parser.add_argument("--directory", type=Path, help="parent directory for cluster data")
+    add_raw_options(parser)
     options = parser.parse_args()
+    check_raw_options(parser, options)
+    if not options.sides:
+        skipped = ["headrace_before", *(["headrace_caching"] if options.raw else [])]
+        options.sides = [name for name in SIDES if name not in skipped]
     for kind, selected, valid in (
         ("workload", options.only or [], choices(options)),
         ("side", options.sides, SIDES),
@@ -342,6 +409,7 @@ def report_metadata(bench: Bench) -> dict[str, Any]:
         "sync_delay_ms": bench.options.sync_delay_ms,
         "tls": bench.options.tls,
         "load_properties": bench.options.load_properties,
+        "raw": raw_options(bench.options) if bench.options.raw else None,
         "seconds": bench.plan.seconds,
         "loads": bench.plan.loads,
         "sides": [{"name": side.name, "promise": side.durability} for side in bench.sides],
@@ -375,7 +443,8 @@ def main() -> None:
             delay_syncs(options.sync_delay_ms, base)
         log("prefaulting memory")
         with prefaulted_memory(base) as report["memory_kept"]:
-            bench.run(base, save)
+            run = bench.run_raw if options.raw else bench.run
+            run(base, save)
     print(reports.markdown(report))
     for path in save():
         print(f"written: {path.relative_to(ROOT)}")

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import json
 import os
 import signal
@@ -282,16 +283,11 @@ def rss_mib(pid: int) -> float:
 
 def cpu_seconds(pid: int) -> float:
     """Return the user and system time of a process."""
-    try:
-        stat = Path(f"/proc/{pid}/stat").read_text(encoding="ascii")
-    except FileNotFoundError:
+    # The 10 ms ticks in /proc are too coarse for short loads.
+    clock = ctypes.c_int()
+    if ctypes.CDLL(None).clock_getcpuclockid(pid, ctypes.byref(clock)) != 0:
         return 0.0
-    return _used_seconds(stat)
-
-
-def _used_seconds(stat: str) -> float:
-    fields = stat.rsplit(")", 1)[1].split()
-    return (int(fields[11]) + int(fields[12])) / CLOCK_TICKS
+    return time.clock_gettime(clock.value)
 
 
 def _jit_seconds(pid: int) -> float:
@@ -299,10 +295,9 @@ def _jit_seconds(pid: int) -> float:
     for thread in Path(f"/proc/{pid}/task").iterdir():
         # Threads may exit during the scan.
         with contextlib.suppress(FileNotFoundError, ProcessLookupError):
-            stat = (thread / "stat").read_text(encoding="ascii")
             # The kernel truncates names such as "C1 CompilerThread0".
-            if " CompilerThre" in stat:
-                seconds += _used_seconds(stat)
+            if " CompilerThre" in (thread / "comm").read_text(encoding="ascii"):
+                seconds += int((thread / "schedstat").read_text(encoding="ascii").split()[0]) / 1e9
     return seconds
 
 
@@ -321,22 +316,27 @@ def running(
     `keep` reuses and preserves its data. `secondary` selects ports that do not conflict with the
     suspended main clusters.
     """
-    start = _kafka if system == "kafka" else partial(_headrace, system)
+    start = running_kafka if system == "kafka" else partial(_headrace, system)
     with start(directory, nodes, keep, SECONDARY_PORT_OFFSET if secondary else 0) as cluster:
         yield cluster
+
+
+def node_environment(system: str) -> dict[str, str]:
+    """Return the environment that selects a Headrace system's checkout."""
+    checkout = Path(__file__).parents[1]
+    if system == "before":
+        checkout = Path(os.environ[BEFORE_VARIABLE]).resolve()
+    require_optimized(checkout)
+    return os.environ | {"PYTHONPATH": str(checkout / "broker")}
 
 
 @contextlib.contextmanager
 def _headrace(
     system: str, directory: Path, nodes: int, keep: bool, port_offset: int
 ) -> Iterator[Cluster]:
-    checkout, base_port = Path(__file__).parents[1], HEADRACE_BASE_PORT + port_offset
-    if system == "before":
-        checkout = Path(os.environ[BEFORE_VARIABLE]).resolve()
-        base_port = BEFORE_BASE_PORT + port_offset
-    require_optimized(checkout)
+    base_port = (BEFORE_BASE_PORT if system == "before" else HEADRACE_BASE_PORT) + port_offset
     command = [sys.executable, "-m", "headrace", "dev"]
-    env = os.environ | {"PYTHONPATH": str(checkout / "broker")}
+    env = node_environment(system)
     up = ["up", "--dir", str(directory)]
     if not (directory / "cluster.json").exists():
         up += ["--nodes", str(nodes), "--base-port", str(base_port)]
@@ -370,9 +370,17 @@ def _headrace(
 
 
 @contextlib.contextmanager
-def _kafka(directory: Path, nodes: int, keep: bool, port_offset: int) -> Iterator[Cluster]:
+def running_kafka(
+    directory: Path,
+    nodes: int,
+    keep: bool = False,
+    port_offset: int = 0,
+    properties: tuple[str, ...] = (),
+) -> Iterator[Cluster]:
+    """Run Apache Kafka with additional broker `properties`."""
     cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_dir()), nodes)
     cluster.base_port += port_offset
+    cluster.extra_properties = properties
     if not (keep and directory.exists()):
         cluster.format()
     try:

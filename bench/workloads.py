@@ -1,10 +1,11 @@
 """Benchmark workloads. Each runs on one side of a comparison and returns its metrics.
 
-Metric names end in their unit. Higher is better for rates, and lower for everything else.
+Metric names end in their unit. Higher is better for rates and shares, and lower for the rest.
 """
 
 from __future__ import annotations
 
+import contextlib
 import os
 import time
 from dataclasses import dataclass, field
@@ -12,13 +13,13 @@ from typing import TYPE_CHECKING, Any
 
 import loads
 import stalls
-from machine import evict_page_cache
+from machine import evict_page_cache, from_page_cache
 from systems import Cluster, Side, kill
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MORE_IS_BETTER = ("mb_s", "records_s", "transactions_s")
+MORE_IS_BETTER = ("mb_s", "records_s", "transactions_s", "_share")
 Metrics = dict[str, float]
 # (quantile, milliseconds) points by metric.
 Curves = dict[str, list[tuple[float, float]]]
@@ -169,11 +170,15 @@ def consume(run: Run) -> Metrics:
         "java": lambda: loads.java_consume(run.cluster.bootstrap, topic, records),
     }
     metrics: Metrics = {}
+    data_dirs, pids = run.cluster.data_dirs, run.cluster.pids
     for source in ("page cache", "disk"):
         for name, read in consumers.items():
-            if source == "disk":
-                evict_page_cache(run.cluster.data_dirs)
-            with run.cluster.sampled() as usage:
+            with contextlib.ExitStack() as stack:
+                if source == "disk":
+                    evict_page_cache(data_dirs)
+                else:
+                    stack.enter_context(from_page_cache(data_dirs, pids, CONSUMED_BYTES))
+                usage = stack.enter_context(run.cluster.sampled())
                 metrics[f"{name} {source} mb_s"] = read()
             gigabytes = CONSUMED_BYTES / 1e9
             metrics[f"{name} {source} client cpu_s_per_gb"] = usage["client_cpu_s"] / gigabytes

@@ -14,6 +14,7 @@ import rustclient  # noqa: E402
 from javatools import JavaTools  # noqa: E402
 from nodetools import axe_source, node_modules  # noqa: E402
 
+import loads  # noqa: E402
 import peer  # noqa: E402
 
 
@@ -34,6 +35,7 @@ def download() -> None:
 
 if __name__ == "__main__":
     with ThreadPoolExecutor(1) as pool:
-        compiling = pool.submit(rustclient.build)
+        compiling = [pool.submit(rustclient.build), pool.submit(loads.build)]
         download()
-        compiling.result()
+        for build in compiling:
+            build.result()

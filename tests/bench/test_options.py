@@ -50,3 +50,17 @@ def test_tls_keeps_the_client_properties(tmp_path):
     tls = {"security.protocol": "ssl", "ssl.ca.location": str(tmp_path / "tls/ca.crt")}
     assert encryption.client() == tls
     assert encryption.load_properties() == STICKY | tls
+
+
+@pytest.mark.parametrize(
+    ("argument", "message"),
+    [
+        ("--tls", "--raw cannot be combined with --tls"),
+        ("--only=ladder", "choose from one_node, three_nodes"),
+        ("--link-mb-s=0", "--link-mb-s must be at least 1"),
+    ],
+)
+def test_invalid_raw_options_are_refused(monkeypatch, capsys, argument, message):
+    with pytest.raises(SystemExit, match="2"):
+        parse(monkeypatch, "--raw", argument)
+    assert message in capsys.readouterr().err

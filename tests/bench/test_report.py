@@ -111,3 +111,16 @@ def test_warm_up_ends_when_throughput_is_stable_and_the_jit_is_idle():
     for speeds in ([3, 3, 3, 3], [1, 3, 3.1, 3.2, 3.2], [4, 2, 3, 3]):
         assert not warming(speeds), speeds
         assert warming(speeds, compiling=0.3), speeds
+
+
+def test_a_raw_report_has_one_sided_values_and_a_cost_plot(tmp_path):
+    cost = {"one_node produce 1 KB broker cpu_s_per_gb": 2.0, "one_node produce 1 KB mb_s": 90.0}
+    by_side = {
+        "headrace": [cost | {"follower link_share": share} for share in (0.8, 0.95, 0.9)],
+        "kafka": [cost] * 3,
+    }
+    raw_report = make_report(by_side) | {"raw": {"link_mb_s": 50}}
+    _, markdown, plot = report.write(raw_report, {}, tmp_path / "raw")
+    assert "| follower link_share | higher | 0.9 (0.8 to 0.95) |  |" in markdown.read_text()
+    assert "`--raw --link-mb-s 50`" in markdown.read_text()
+    assert plot.read_bytes().startswith(b"\x89PNG")

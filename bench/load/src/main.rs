@@ -1,4 +1,4 @@
-//! A Kafka load generator built on librdkafka. Prints its results as one JSON object.
+//! A Kafka load generator. Prints its results as one JSON object.
 //!
 //! All times come from one monotonic clock. `open` avoids coordinated omission: record i is due at
 //! start + i / rate, and its latency is measured from then, even if the client sends it late.
@@ -7,7 +7,9 @@ mod clients;
 mod floor;
 mod latency;
 mod open;
+mod raw;
 mod read;
+mod relay;
 mod transactions;
 mod write;
 
@@ -34,9 +36,13 @@ enum Mode {
     Transactions(transactions::Options),
     /// Measure a loopback and disk baseline without a broker.
     Floor(floor::Options),
+    /// Produce and fetch prepared batches without a client library.
+    Raw(raw::Options),
+    /// Forward loopback connections with a delay and a bandwidth limit, until killed.
+    Relay(relay::Options),
 }
 
-/// Options shared by all Kafka loads.
+/// Options shared by the librdkafka loads.
 #[derive(Args, Clone)]
 pub struct Target {
     /// host:port,…
@@ -89,6 +95,8 @@ fn main() {
         Mode::Read(options) => read::run(&options),
         Mode::Transactions(options) => transactions::run(&options),
         Mode::Floor(options) => floor::run(&options),
+        Mode::Raw(options) => raw::run(&options).map_err(|error| error.to_string()),
+        Mode::Relay(options) => relay::run(&options).map_err(|error| error.to_string()),
     };
     match outcome {
         Ok(metrics) => println!("{metrics}"),
