@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from headrace.settings.table import NodeSettings
 
 HASH_CHARS = 16
+SENDFILE_MIN_BYTES = 64 * 1024
 # The Helm chart sets it. Not a configuration key, because pods of the previous release share the
 # file during an upgrade and reject unknown keys.
 INITIAL_AUTHORIZATION = "HEADRACE_INITIAL_AUTHORIZATION"
@@ -38,7 +39,10 @@ def engine_config(settings: Settings) -> dict[str, Any]:
         "node": _node(node, config_hash(settings)),
         "kafka": _kafka(node),
         "log": {"level": node.log_level, "format": node.log_format},
-        "process": {"stop_timeout_ms": node.shutdown_timeout_ms},
+        "process": {
+            "stop_timeout_ms": node.shutdown_timeout_ms,
+            "io_threads": node.kafka_threads or 0,
+        },
     }
 
 
@@ -68,6 +72,11 @@ def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
         "journal_bytes": node.journal_bytes,
         "tail_cache_bytes": node.tail_cache_bytes,
         "write_once_bytes": node.write_once_bytes,
+        "rpc_threads": node.rpc_threads,
+        "rpc_data_connections": node.rpc_data_connections,
+        "replication_buffer_bytes": node.replication_buffer_bytes,
+        "background_min_bytes_per_second": node.background_min_bytes_per_second,
+        "scrub_bytes_per_second": node.scrub_bytes_per_second,
         "disk_reserve_bytes": node.disk_reserve_bytes,
         "version": __version__,
         "config_hash": digest,
@@ -85,6 +94,7 @@ def _kafka(node: NodeSettings) -> dict[str, Any]:
         "listeners": [_kafka_listener(node, listener) for listener in node.kafka_api],
         "socket_request_max_bytes": node.kafka_request_max_bytes,
         "max_connections": node.kafka_connections_max,
+        "sendfile_min_bytes": SENDFILE_MIN_BYTES if node.kafka_sendfile else None,
         "max_fetch_sessions": node.kafka_fetch_sessions_max,
         "max_in_flight_requests_per_connection": node.kafka_in_flight_max,
         "connections_max_reauth_ms": node.kafka_connections_max_reauth_ms,

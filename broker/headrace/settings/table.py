@@ -185,6 +185,50 @@ class NodeSettings(Model):
         ge=1,
         le=256,
     )
+    kafka_threads: int | None = prop(
+        None,
+        "Number of threads that serve Kafka clients, including their TLS, checksums and "
+        "decompression. Defaults to the number of usable cores.",
+        ge=1,
+        le=256,
+    )
+    rpc_threads: int | None = prop(
+        None,
+        "Number of threads for traffic between nodes. Defaults to the number of usable cores up to "
+        "four, or half of the cores on a larger host.",
+        ge=1,
+        le=256,
+    )
+    rpc_data_connections: int = prop(
+        4,
+        "Maximum number of connections to each other node for replication, and again for catch-up. "
+        "Each shard uses one of them. Raise it if one TCP connection cannot fill the link.",
+        ge=1,
+        le=32,
+    )
+    replication_buffer_bytes: int = prop(
+        128 * MIB,
+        "Replicated data that all other nodes together may send before this node has synced it. A "
+        "quarter is for catch-up. Raise it for large clusters or long round trips.",
+        unit="bytes",
+        ge=4 * MIB,
+        le=64 * GIB,
+    )
+    background_min_bytes_per_second: int = prop(
+        32 * MIB,
+        "Disk bandwidth that catch-up, compaction, repair and scrubbing keep while producers wait "
+        "for the disk, in addition to the producers' own rate. At other times they take more.",
+        unit="bytes",
+        ge=MIB,
+        le=64 * GIB,
+    )
+    scrub_bytes_per_second: int = prop(
+        8 * MIB,
+        "Rate at which the node reads its closed segments to find corruption. 0 disables it.",
+        unit="bytes",
+        ge=0,
+        le=GIB,
+    )
     journal_bytes: int = prop(
         128 * MIB,
         "Maximum size of each preallocated journal file. At startup the node picks a size up to "
@@ -273,6 +317,12 @@ class NodeSettings(Model):
         "fetch requests.",
         ge=0,
         le=1_000_000,
+    )
+    kafka_sendfile: bool = prop(
+        True,
+        "Send records that were written or verified in the last ten minutes from the page cache to "
+        "plaintext consumers without reading them again. If false, every fetch from a segment "
+        "verifies its checksums, which takes more CPU time.",
     )
     kafka_in_flight_max: int = prop(
         64,

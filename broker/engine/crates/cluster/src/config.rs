@@ -3,12 +3,13 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
+use headrace_log::IoBudget;
+use headrace_rpc::transport::RpcTls;
 use headrace_tls::TlsFiles;
 use serde::{Deserialize, Serialize};
 
 use crate::error::StartError;
 use crate::image::{HostPort, Listener, NodeId};
-use crate::rpc::transport::RpcTls;
 
 /// A node's startup configuration.
 ///
@@ -52,6 +53,16 @@ pub struct NodeConfig {
     pub tail_cache_bytes: usize,
     /// A partition that appends this much in one journal round is synced in its segment instead.
     pub write_once_bytes: u64,
+    /// Threads for traffic between nodes. The default follows the cores.
+    pub rpc_threads: Option<usize>,
+    /// Connections to each peer for live appends, and again for catch-up.
+    pub rpc_data_connections: usize,
+    /// Replicated data that all peers together may send before this node has synced it.
+    pub replication_buffer_bytes: usize,
+    /// The disk bandwidth that background work keeps while producers are waiting.
+    pub background_min_bytes_per_second: u64,
+    /// 0 disables scrubbing.
+    pub scrub_bytes_per_second: u64,
     /// Disk space to keep free. Defaults to a fraction of the volume plus space for journal files.
     pub disk_reserve_bytes: Option<u64>,
     /// A follower that has not caught up for this long is not in sync (`replica.lag.time.max.ms`).
@@ -97,6 +108,11 @@ impl Default for NodeConfig {
             journal_bytes: 128 << 20,
             tail_cache_bytes: 8 << 20,
             write_once_bytes: 96 << 10,
+            rpc_threads: None,
+            rpc_data_connections: 4,
+            replication_buffer_bytes: 128 << 20,
+            background_min_bytes_per_second: IoBudget::MIN_BYTES_PER_SECOND,
+            scrub_bytes_per_second: IoBudget::SCRUB_BYTES_PER_SECOND,
             disk_reserve_bytes: None,
             replica_lag_ms: 10_000,
             leader_balancing: true,
@@ -141,6 +157,9 @@ impl NodeConfig {
         }
         if self.shards == 0 {
             return invalid("shards", "must be at least 1");
+        }
+        if self.rpc_threads == Some(0) {
+            return invalid("rpc_threads", "must be at least 1");
         }
         if self.max_inflight_appends == 0 || self.max_inflight_bytes == 0 {
             return invalid(

@@ -22,6 +22,8 @@ pub use config::NodeConfig;
 pub use controller::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
 pub use headrace_controller::{self as controller, image, MAX_REPLICATED_BATCH_BYTES};
+pub use headrace_log::FileRange;
+pub use headrace_rpc::transport::RpcTls;
 pub use image::{HostPort, Image, Listener, NodeId, ReplicaGroupId};
 pub use metrics::Metrics;
 pub use node::{
@@ -33,7 +35,6 @@ pub use partition::{
     TimestampedOffset,
 };
 pub use policy::{LogPosition, DAMAGE_ACTIONS};
-pub use rpc::transport::RpcTls;
 pub use shard::{PartitionHandle, ReadResult};
 pub use verify::report::{
     Difference, DifferenceKind, NotCompared, Verification, VerificationStatus,
@@ -42,9 +43,9 @@ pub use verify::report::{
 /// The RPC encodings, exported for the fuzz targets only.
 #[doc(hidden)]
 pub mod rpc_codec {
-    pub use crate::rpc::frame::{kind, read_frame, write_frame, MAX_FRAME_BYTES, PREFACE};
     pub use crate::rpc::gossip::Gossip;
     pub use crate::rpc::heartbeat;
-    pub use crate::rpc::hello::{receive as receive_hello, Hello};
     pub use crate::rpc::messages::{Request, Response};
+    pub use headrace_rpc::frame::{kind, read_frame, write_frame, MAX_FRAME_BYTES, PREFACE};
+    pub use headrace_rpc::hello::{receive as receive_hello, Hello};
 }

@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use headrace_env::Space;
+use headrace_rpc::Counters;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -36,10 +37,8 @@ pub struct Metrics {
     pub(crate) leaderships_lost: Counter,
     pub(crate) journal_backlog_bytes: Gauge,
     pub(crate) group_quiescences: Counter,
-    pub(crate) rpc_sent_bytes: Counter,
-    pub(crate) rpc_received_bytes: Counter,
-    pub(crate) rpc_dropped_frames: Counter,
-    pub(crate) rpc_dropped_bytes: Counter,
+    pub(crate) rpc: Counters,
+    pub(crate) background_io_bytes: Counter,
     pub(crate) fenced_replicas: Counter,
     pub(crate) failed_journals: Gauge,
     pub(crate) disk_total_bytes: Gauge,
@@ -90,6 +89,19 @@ fn gauge(registry: &mut Registry, name: &str, help: &str) -> Gauge {
     gauge
 }
 
+fn register_rpc(r: &mut Registry) -> Counters {
+    Counters {
+        sent_bytes: counter(r, "rpc_sent_bytes", "Bytes sent to peers"),
+        received_bytes: counter(r, "rpc_received_bytes", "Bytes received from peers"),
+        dropped_frames: counter(
+            r,
+            "rpc_dropped_frames",
+            "Outgoing frames dropped because the peer was slow or unreachable",
+        ),
+        dropped_bytes: counter(r, "rpc_dropped_bytes", "Bytes in dropped frames"),
+    }
+}
+
 impl Default for Metrics {
     fn default() -> Self {
         let mut registry = Registry::with_prefix("headrace");
@@ -110,14 +122,12 @@ impl Default for Metrics {
                 "Bytes waiting for a journal fsync",
             ),
             group_quiescences: counter(r, "group_sleeps", "Times a local replica quiesced"),
-            rpc_sent_bytes: counter(r, "rpc_sent_bytes", "Bytes sent to peers"),
-            rpc_received_bytes: counter(r, "rpc_received_bytes", "Bytes received from peers"),
-            rpc_dropped_frames: counter(
+            rpc: register_rpc(r),
+            background_io_bytes: counter(
                 r,
-                "rpc_dropped_frames",
-                "Outgoing frames dropped because the peer was slow or unreachable",
+                "background_io_bytes",
+                "Disk I/O for catch-up, compaction, repair and scrubbing",
             ),
-            rpc_dropped_bytes: counter(r, "rpc_dropped_bytes", "Bytes in dropped frames"),
             fenced_replicas: counter(r, "fenced_replicas", "Replicas taken out of service"),
             failed_journals: gauge(r, "failed_journals", "Shards stopped by a disk error"),
             disk_total_bytes: gauge(r, "disk_total_bytes", "Capacity of the data volume"),
@@ -177,12 +187,6 @@ impl Metrics {
 
     pub(crate) fn record_damage_action(&self, action: &'static str) {
         self.damage_actions.get_or_create(&[("action", action)]).inc();
-    }
-
-    /// Records a dropped outgoing frame.
-    pub(crate) fn record_dropped_frame(&self, bytes: usize) {
-        self.rpc_dropped_frames.inc();
-        self.rpc_dropped_bytes.inc_by(bytes as u64);
     }
 
     /// The Prometheus text format, without the closing `# EOF`.

@@ -6,7 +6,7 @@
 
 use std::collections::VecDeque;
 use std::future::poll_fn;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard};
 use std::task::{Poll, Waker};
 use std::time::Instant;
@@ -28,12 +28,13 @@ struct State<T> {
     /// Set instead of `receiver_parked` if the receiver is a simulated thread.
     receiver_task: Option<Waker>,
     parked_senders: usize,
-    senders: usize,
+    has_senders: bool,
     closed: bool,
 }
 
 struct Shared<T> {
     max: usize,
+    senders: AtomicUsize,
     state: Mutex<State<T>>,
     /// Whether `urgent` has items, so that the receiver can check without locking.
     has_urgent: AtomicBool,
@@ -55,11 +56,12 @@ pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
         receiver_parked: false,
         receiver_task: None,
         parked_senders: 0,
-        senders: 1,
+        has_senders: true,
         closed: false,
     };
     let shared = Shared {
         max,
+        senders: AtomicUsize::new(1),
         state: Mutex::new(state),
         has_urgent: AtomicBool::new(false),
         not_empty: Condvar::new(),
@@ -85,29 +87,29 @@ impl<T> std::fmt::Debug for Receiver<T> {
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        self.0.state().senders += 1;
+        self.0.senders.fetch_add(1, Ordering::Relaxed);
         Sender(self.0.clone())
     }
 }
 
 impl<T> Drop for Sender<T> {
     fn drop(&mut self) {
-        let mut state = self.0.state();
-        state.senders -= 1;
-        if state.senders == 0 {
+        if self.0.senders.fetch_sub(1, Ordering::AcqRel) == 1 {
+            let mut state = self.0.state();
+            state.has_senders = false;
             self.wake_receiver(state);
         }
     }
 }
 
 impl<T> Sender<T> {
-    /// Queues `item` without blocking.
-    pub fn try_send(&self, item: T) -> Result<(), TrySendError<T>> {
+    /// Queues `item` without blocking, as if the queue had `extra` more capacity.
+    pub fn try_send(&self, item: T, extra: usize) -> Result<(), TrySendError<T>> {
         let state = self.0.state();
         if state.closed {
             return Err(TrySendError::Closed(item));
         }
-        if state.waiting.len() >= self.0.max {
+        if state.waiting.len() >= self.0.max + extra {
             return Err(TrySendError::Full(item));
         }
         self.put(state, item);
@@ -193,7 +195,7 @@ impl<T> Receiver<T> {
         let next = poll_fn(|cx| {
             let item = self.try_recv();
             let mut state = self.shared.state();
-            if item.is_some() || state.senders == 0 {
+            if item.is_some() || !state.has_senders {
                 return Poll::Ready(item);
             }
             state.receiver_task = Some(cx.waker().clone());
@@ -211,7 +213,7 @@ impl<T> Receiver<T> {
         }
         let shared = self.shared.clone();
         let mut state = shared.state();
-        while state.waiting.is_empty() && state.urgent.is_empty() && state.senders > 0 {
+        while state.waiting.is_empty() && state.urgent.is_empty() && state.has_senders {
             state.receiver_parked = true;
             let remaining =
                 deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
@@ -252,9 +254,9 @@ mod tests {
     #[test]
     fn urgent_items_overtake_a_full_queue() {
         let (sender, mut receiver) = queue(2);
-        [1, 2].into_iter().for_each(|item| sender.try_send(item).unwrap());
+        [1, 2].into_iter().for_each(|item| sender.try_send(item, 0).unwrap());
         assert_eq!(receiver.try_recv(), Some(1));
-        [3, 4].into_iter().for_each(|item| sender.try_send(item).unwrap());
+        [3, 4].into_iter().for_each(|item| sender.try_send(item, 0).unwrap());
         [8, 9].into_iter().for_each(|item| sender.send_urgent(item).unwrap());
         drop(sender);
         let received: Vec<i32> = std::iter::from_fn(|| receiver.wait(None)).collect();
@@ -287,15 +289,15 @@ mod tests {
     #[test]
     fn full_or_closed_queue_returns_the_item() {
         let (sender, mut receiver) = queue(2);
-        sender.try_send(1).expect("has capacity");
-        sender.try_send(2).expect("has capacity");
-        assert!(matches!(sender.try_send(3), Err(TrySendError::Full(3))));
+        sender.try_send(1, 0).expect("has capacity");
+        sender.try_send(2, 0).expect("has capacity");
+        assert!(matches!(sender.try_send(3, 0), Err(TrySendError::Full(3))));
         assert_eq!(receiver.try_recv(), Some(1));
-        sender.try_send(3).expect("capacity was freed");
+        sender.try_send(3, 0).expect("capacity was freed");
         assert_eq!((receiver.try_recv(), receiver.try_recv()), (Some(2), Some(3)));
         assert_eq!(receiver.try_recv(), None);
         drop(receiver);
-        assert!(matches!(sender.try_send(4), Err(TrySendError::Closed(4))));
+        assert!(matches!(sender.try_send(4, 0), Err(TrySendError::Closed(4))));
         assert_eq!(sender.send(5), Err(5));
     }
 
@@ -315,7 +317,7 @@ mod tests {
     #[test]
     fn blocked_sender_wakes_when_the_receiver_is_dropped() {
         let (sender, receiver) = queue(1);
-        sender.try_send(1).expect("has capacity");
+        sender.try_send(1, 0).expect("has capacity");
         let thread = std::thread::spawn(move || sender.send(2));
         std::thread::sleep(Duration::from_millis(20));
         drop(receiver);

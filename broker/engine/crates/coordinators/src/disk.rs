@@ -12,8 +12,8 @@ use headrace_env::Threads;
 use tokio::sync::{oneshot, Semaphore};
 use tokio::task::{JoinError, JoinHandle};
 
-/// Parallel reads improve disk throughput, but more than this would take CPU from the shards.
-const MAX_CLIENT_READS: usize = 8;
+/// Parallel reads improve disk throughput. A larger host runs one per core.
+const CLIENT_READS: usize = 8;
 /// Coordinator loads have their own limit, because groups are unavailable until they finish.
 const MAX_COORDINATOR_LOADS: usize = 4;
 
@@ -27,8 +27,8 @@ pub struct DiskReads {
 impl DiskReads {
     pub fn new(threads: Threads) -> Self {
         DiskReads {
+            clients: Arc::new(FairSemaphore::new(CLIENT_READS.max(threads.cores()))),
             threads,
-            clients: Arc::new(FairSemaphore::new(MAX_CLIENT_READS)),
             loads: Arc::new(Semaphore::new(MAX_COORDINATOR_LOADS)),
         }
     }

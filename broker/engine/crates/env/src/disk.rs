@@ -5,6 +5,8 @@
 //! XFS.
 
 use std::io;
+use std::ops::Range;
+use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -36,6 +38,14 @@ pub struct Space {
 
 /// A file system.
 pub trait Disk: Send + Sync {
+    /// Returns an owned handle to this file system.
+    fn handle(&self) -> Arc<dyn Disk>;
+
+    /// Calls the blocking `operation` for each number below `count`, in parallel on a real disk.
+    fn for_each(&self, count: usize, operation: &(dyn Fn(usize) + Sync)) {
+        (0..count).for_each(operation);
+    }
+
     /// Fails with `NotFound` for a missing file unless `mode` is `Create` or `Direct`.
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>>;
 
@@ -140,4 +150,23 @@ pub trait DiskFile: Send + Sync {
 
     /// Hints that a range will be read soon.
     fn prefetch(&self, _position: u64, _len: u64) {}
+
+    /// Hints that a range need not stay in the page cache.
+    fn evict(&self, _range: Range<u64>) {}
+
+    /// Whether a range can be read without waiting for the disk. May start a new cache epoch.
+    fn is_cached(&self, _range: Range<u64>) -> bool {
+        false
+    }
+
+    /// Changes when cached bytes may differ from those that were written or read before: after a
+    /// read from the disk, a truncation or another writer. Reads by other processes go unnoticed.
+    fn cache_epoch(&self) -> u64 {
+        0
+    }
+
+    /// Returns the descriptor, unless the file is simulated.
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        None
+    }
 }

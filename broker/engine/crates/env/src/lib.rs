@@ -8,6 +8,8 @@ mod closer;
 mod direct;
 mod disk;
 mod network;
+mod page_cache;
+mod parallel;
 mod real;
 pub mod sim;
 mod threads;

@@ -3,15 +3,19 @@
 use std::fmt::Debug;
 use std::future::{poll_fn, Future};
 use std::io;
+use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, ToSocketAddrs};
+use std::ops::Range;
 use std::pin::Pin;
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
 
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+use crate::disk::DiskFile;
 
 const BACKLOG: u32 = 4096;
 
@@ -61,6 +65,19 @@ pub trait Connection: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
 
     /// Makes the connection fail once sent data has remained unacknowledged for `limit`.
     fn limit_retransmission(&self, limit: Duration) -> io::Result<()>;
+
+    /// Sends a prefix of a file range without copying it. Blocks unless the range is cached.
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>>;
+
+    /// While set, only full packets are sent.
+    fn set_corked(&self, _is_corked: bool) -> io::Result<()> {
+        Ok(())
+    }
 }
 
 impl dyn Connection {
@@ -137,10 +154,34 @@ impl Connection for TcpStream {
 
     fn is_idle(&self) -> bool {
         let peeked = SockRef::from(self).peek(&mut [MaybeUninit::uninit()]);
-        peeked.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)
+        peeked.is_err_and(|error| error.kind() == WouldBlock)
     }
 
     fn limit_retransmission(&self, limit: Duration) -> io::Result<()> {
         SockRef::from(self).set_tcp_user_timeout(Some(limit))
+    }
+
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        let (mut position, len) = (range.start, (range.end - range.start) as usize);
+        let Some(file) = file.descriptor() else {
+            return Pin::new(self).poll_write(cx, &file.read_vec_at(len, position)?);
+        };
+        loop {
+            ready!(self.poll_write_ready(cx))?;
+            let send = || Ok(rustix::fs::sendfile(&*self, file, Some(&mut position), len)?);
+            match self.try_io(Interest::WRITABLE, send) {
+                Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
+                sent => return Poll::Ready(sent),
+            }
+        }
+    }
+
+    fn set_corked(&self, is_corked: bool) -> io::Result<()> {
+        SockRef::from(self).set_tcp_cork(is_corked)
     }
 }

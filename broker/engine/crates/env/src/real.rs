@@ -5,7 +5,8 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::mem::{ManuallyDrop, MaybeUninit};
 use std::num::NonZeroU64;
-use std::os::fd::AsRawFd;
+use std::ops::Range;
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -14,8 +15,10 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use rustix::buffer::spare_capacity;
+use rustix::fs::Advice;
 
 use super::direct::DirectFile;
+use crate::page_cache::CacheTracker;
 use crate::{Clock, Disk, DiskFile, FileTimes, OpenMode, Random, Space};
 
 /// Maximum number of buffers per `pwritev` (Linux's `UIO_MAXIOV`).
@@ -71,8 +74,16 @@ impl Random for RealRandom {
 pub struct RealDisk;
 
 impl Disk for RealDisk {
+    fn handle(&self) -> Arc<dyn Disk> {
+        Arc::new(RealDisk)
+    }
+
+    fn for_each(&self, count: usize, operation: &(dyn Fn(usize) + Sync)) {
+        crate::parallel::for_each(count, operation);
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
-        let file = RealFile(ManuallyDrop::new(open(path, mode)?));
+        let file = RealFile::new(open(path, mode)?);
         if mode != OpenMode::Direct {
             return Ok(Arc::new(file));
         }
@@ -86,7 +97,7 @@ impl Disk for RealDisk {
         if status != 0 {
             return Err(io::Error::last_os_error());
         }
-        Ok(Arc::new(RealFile(ManuallyDrop::new(file))))
+        Ok(Arc::new(RealFile::new(file)))
     }
 
     fn create_dir_all(&self, dir: &Path) -> io::Result<()> {
@@ -178,22 +189,38 @@ fn open(path: &Path, mode: OpenMode) -> io::Result<File> {
     options.open(path)
 }
 
-pub(crate) struct RealFile(ManuallyDrop<File>);
+pub(crate) struct RealFile {
+    file: ManuallyDrop<File>,
+    cache: CacheTracker,
+}
+
+impl RealFile {
+    fn new(file: File) -> RealFile {
+        RealFile { file: ManuallyDrop::new(file), cache: CacheTracker::new() }
+    }
+
+    /// Only a hint: the actual read reports any error.
+    fn advise(&self, position: u64, len: u64, advice: Advice) {
+        if let len @ Some(_) = NonZeroU64::new(len) {
+            let _ = rustix::fs::fadvise(&*self.file, position, len, advice);
+        }
+    }
+}
 
 impl Drop for RealFile {
     fn drop(&mut self) {
         // SAFETY: the file is not used again.
-        crate::closer::close(unsafe { ManuallyDrop::take(&mut self.0) });
+        crate::closer::close(unsafe { ManuallyDrop::take(&mut self.file) });
     }
 }
 
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.0.metadata()?.len())
+        Ok(self.file.metadata()?.len())
     }
 
     fn times(&self) -> io::Result<FileTimes> {
-        let metadata = self.0.metadata()?;
+        let metadata = self.file.metadata()?;
         let modified = metadata.modified()?;
         let created = metadata.created().unwrap_or(modified);
         Ok(FileTimes { created_ms: unix_ms(created), modified_ms: unix_ms(modified) })
@@ -201,17 +228,19 @@ impl DiskFile for RealFile {
 
     fn set_modified(&self, time_ms: i64) -> io::Result<()> {
         let since_epoch = Duration::from_millis(u64::try_from(time_ms).unwrap_or(0));
-        self.0.set_modified(UNIX_EPOCH + since_epoch)
+        self.file.set_modified(UNIX_EPOCH + since_epoch)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
+        self.cache.invalidate();
+        self.cache.write(&self.file, || self.file.set_len(len))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
+        self.cache.before_read(&self.file, position, buf.len() as u64);
         let mut filled = 0;
         while filled < buf.len() {
-            match self.0.read_at(&mut buf[filled..], position + filled as u64) {
+            match self.file.read_at(&mut buf[filled..], position + filled as u64) {
                 Ok(0) => break,
                 Ok(n) => filled += n,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -224,10 +253,11 @@ impl DiskFile for RealFile {
     // Avoids zeroing the buffer: the allocator zeroes large blocks by releasing their pages, and
     // each page would then fault again.
     fn read_vec_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
+        self.cache.before_read(&self.file, position, len as u64);
         let mut data = Vec::with_capacity(len);
         while data.len() < len {
             let from = position + data.len() as u64;
-            match rustix::io::pread(&*self.0, spare_capacity(&mut data), from) {
+            match rustix::io::pread(&*self.file, spare_capacity(&mut data), from) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
@@ -239,19 +269,19 @@ impl DiskFile for RealFile {
     }
 
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
-        self.0.write_all_at(data, position)
+        self.cache.write(&self.file, || self.file.write_all_at(data, position))
     }
 
     fn write_vectored_all_at(&self, parts: &[Bytes], position: u64) -> io::Result<()> {
         let mut position = position;
         for parts in parts.chunks(MAX_PARTS) {
-            position = write_parts(&self.0, parts, position)?;
+            position = self.cache.write(&self.file, || write_parts(&self.file, parts, position))?;
         }
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.0.sync_data()
+        self.file.sync_data()
     }
 
     fn start_writeback(&self, position: u64, len: u64) {
@@ -259,14 +289,35 @@ impl DiskFile for RealFile {
         // SAFETY: the descriptor is open and the call accesses no user memory. The result is
         // ignored because the next sync reports any error.
         unsafe {
-            libc::sync_file_range(self.0.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE);
+            libc::sync_file_range(
+                self.file.as_raw_fd(),
+                position,
+                len,
+                libc::SYNC_FILE_RANGE_WRITE,
+            );
         }
     }
 
     fn prefetch(&self, position: u64, len: u64) {
-        let Some(len) = NonZeroU64::new(len) else { return };
-        // Only a hint: the actual read reports any error.
-        let _ = rustix::fs::fadvise(&*self.0, position, Some(len), rustix::fs::Advice::WillNeed);
+        if self.cache.before_read(&self.file, position, len) {
+            self.advise(position, len, Advice::WillNeed);
+        }
+    }
+
+    fn evict(&self, range: Range<u64>) {
+        self.advise(range.start, range.end.saturating_sub(range.start), Advice::DontNeed);
+    }
+
+    fn is_cached(&self, range: Range<u64>) -> bool {
+        self.cache.is_cached(&self.file, range)
+    }
+
+    fn cache_epoch(&self) -> u64 {
+        self.cache.epoch()
+    }
+
+    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+        Some(self.file.as_fd())
     }
 }
 

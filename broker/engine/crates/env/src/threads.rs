@@ -23,6 +23,21 @@ impl Threads {
         matches!(self, Threads::Simulated(_))
     }
 
+    /// Returns the number of cores that this process may use.
+    pub fn cores(&self) -> usize {
+        match self {
+            Threads::Real => std::thread::available_parallelism().map_or(1, usize::from),
+            Threads::Simulated(_) => 1,
+        }
+    }
+
+    /// Blocks a real thread. Simulated blocking work takes no time.
+    pub fn sleep(&self, duration: Duration) {
+        if !self.is_simulated() {
+            std::thread::sleep(duration);
+        }
+    }
+
     /// Runs `work` without blocking the current runtime.
     pub fn spawn_blocking<T: Send + 'static>(
         &self,

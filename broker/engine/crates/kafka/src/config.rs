@@ -57,6 +57,8 @@ pub struct ServerConfig {
     pub socket_stall_timeout_ms: u64,
     /// Maximum record bytes per Fetch response.
     pub fetch_max_bytes: usize,
+    /// A partition's records are sent with `sendfile` from this size. `None` disables it.
+    pub sendfile_min_bytes: Option<usize>,
     /// Kafka's `max.incremental.fetch.session.cache.slots`.
     pub max_fetch_sessions: usize,
     /// How long `shutdown` waits for requests in progress.
@@ -79,6 +81,7 @@ impl Default for ServerConfig {
             connections_max_idle_ms: 600_000,
             socket_stall_timeout_ms: 30_000,
             fetch_max_bytes: 55 << 20,
+            sendfile_min_bytes: Some(64 << 10),
             max_fetch_sessions: 1_000,
             shutdown_grace_ms: 5_000,
         }

@@ -68,7 +68,9 @@ impl KafkaService {
         match reply {
             Reply::Send(chunks, _) | Reply::SendAndClose(chunks, _) => Ok(strip_length(chunks)),
             Reply::Close(reason) => Err(reason),
-            Reply::Nothing => Err("the request produced no response".to_owned()),
+            Reply::Nothing | Reply::SendWithFiles(..) => {
+                Err("the request produced no response".to_owned())
+            }
         }
     }
 
@@ -91,6 +93,7 @@ impl KafkaService {
             closing: self.closing.subscribe(),
             send_window: Arc::default(),
             subject: None,
+            is_plaintext: false,
         }
     }
 

@@ -8,7 +8,7 @@
 //! session and sends full fetches.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockWriteGuard, Weak};
 
 use headrace_cluster::image::Image;
 use headrace_cluster::Offsets;
@@ -228,19 +228,29 @@ impl FetchContext {
     }
 }
 
-/// All sessions of a node.
+type Sessions = HashMap<i32, Arc<Mutex<Session>>>;
+
+fn lock(session: &Mutex<Session>) -> MutexGuard<'_, Session> {
+    session.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// All sessions of a node. Each has its own lock, which is never held while waiting for the map's.
 pub(crate) struct FetchSessions {
     slots: usize,
-    sessions: Mutex<HashMap<i32, Session>>,
+    sessions: RwLock<Sessions>,
 }
 
 impl FetchSessions {
     pub fn new(slots: usize) -> FetchSessions {
-        FetchSessions { slots, sessions: Mutex::default() }
+        FetchSessions { slots, sessions: RwLock::default() }
     }
 
-    fn lock(&self) -> MutexGuard<'_, HashMap<i32, Session>> {
-        self.sessions.lock().unwrap_or_else(PoisonError::into_inner)
+    fn get(&self, id: i32) -> Option<Arc<Mutex<Session>>> {
+        self.sessions.read().unwrap_or_else(PoisonError::into_inner).get(&id).cloned()
+    }
+
+    fn write(&self) -> RwLockWriteGuard<'_, Sessions> {
+        self.sessions.write().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Returns the partitions to fetch, without the idle ones, and the request's session context.
@@ -255,15 +265,17 @@ impl FetchSessions {
         let topics = std::mem::take(&mut request.topics);
         if matches!(request.session_epoch, INITIAL_EPOCH | FINAL_EPOCH) {
             // A full fetch closes the client's previous session.
-            self.lock().remove(&id);
+            if id != 0 {
+                self.write().remove(&id);
+            }
             let context = match request.session_epoch {
                 INITIAL_EPOCH => FetchContext::NewSession { by_id, topics: topics.clone() },
                 _ => FetchContext::Sessionless,
             };
             return Ok((topics, context));
         }
-        let mut sessions = self.lock();
-        let session = sessions.get_mut(&id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let session = self.get(id).ok_or(ErrorCode::FetchSessionIdNotFound)?;
+        let mut session = lock(&session);
         if session.epoch != request.session_epoch {
             return Err(ErrorCode::InvalidFetchSessionEpoch);
         }
@@ -281,11 +293,13 @@ impl FetchSessions {
             }
         }
         if session.partitions.is_empty() {
-            sessions.remove(&id);
+            drop(session);
+            self.write().remove(&id);
             return Ok((Vec::new(), FetchContext::Sessionless));
         }
         if session.partitions.len() > MAX_PARTITIONS {
-            sessions.remove(&id);
+            drop(session);
+            self.write().remove(&id);
             return Err(ErrorCode::FetchSessionIdNotFound);
         }
         session.used_ms = now_ms;
@@ -309,9 +323,9 @@ impl FetchSessions {
             return Vec::new();
         };
         signal.mark_unchanged();
-        let mut sessions = self.lock();
-        let session = sessions.get_mut(id).filter(|session| session.epoch == *next_epoch);
-        let Some(session) = session else { return Vec::new() };
+        let session = self.get(*id);
+        let session = session.as_deref().map(lock).filter(|session| session.epoch == *next_epoch);
+        let Some(mut session) = session else { return Vec::new() };
         let changed = session.activate_changed();
         *skipped = session.idle;
         session.topics(&changed)
@@ -347,10 +361,10 @@ impl FetchSessions {
                 response.session_id = self.insert(session, random, now_ms);
             }
             FetchContext::Incremental { id, next_epoch, .. } => {
-                let mut sessions = self.lock();
-                let session = sessions.get_mut(&id).filter(|s| s.epoch == next_epoch);
-                if let Some(session) = session {
-                    update_session(session, response, true);
+                let session = self.get(id);
+                let session = session.as_deref().map(lock).filter(|s| s.epoch == next_epoch);
+                if let Some(mut session) = session {
+                    update_session(&mut session, response, true);
                     idle.for_each(|partition| session.set_idle(partition));
                 }
                 response.session_id = id;
@@ -363,7 +377,7 @@ impl FetchSessions {
         if session.partitions.is_empty() || session.partitions.len() > MAX_PARTITIONS {
             return 0;
         }
-        let mut sessions = self.lock();
+        let mut sessions = self.write();
         if sessions.len() >= self.slots {
             let Some(id) = evictable(&sessions, session.partitions.len(), now_ms) else { return 0 };
             sessions.remove(&id);
@@ -371,7 +385,7 @@ impl FetchSessions {
         loop {
             let id = (random.next_u64() >> 33) as i32;
             if id > 0 && !sessions.contains_key(&id) {
-                sessions.insert(id, session);
+                sessions.insert(id, Arc::new(Mutex::new(session)));
                 return id;
             }
         }
@@ -391,14 +405,14 @@ fn update_session(session: &mut Session, response: &mut FetchResponse, changes_o
 }
 
 /// Selects the session to evict for a new one with `size` partitions.
-fn evictable(sessions: &HashMap<i32, Session>, size: usize, now_ms: i64) -> Option<i32> {
-    let (&id, oldest) = sessions.iter().min_by_key(|(&id, s)| (s.used_ms, id))?;
-    if now_ms - oldest.used_ms > EVICTION_MS {
+fn evictable(sessions: &Sessions, size: usize, now_ms: i64) -> Option<i32> {
+    let (&id, oldest) = sessions.iter().min_by_key(|(&id, s)| (lock(s).used_ms, id))?;
+    if now_ms - lock(oldest).used_ms > EVICTION_MS {
         return Some(id);
     }
-    let old_enough = sessions.iter().filter(|(_, s)| now_ms - s.created_ms > EVICTION_MS);
-    let (&id, smallest) = old_enough.min_by_key(|(&id, s)| (s.partitions.len(), id))?;
-    (smallest.partitions.len() < size).then_some(id)
+    let old_enough = sessions.iter().filter(|(_, s)| now_ms - lock(s).created_ms > EVICTION_MS);
+    let (&id, smallest) = old_enough.min_by_key(|(&id, s)| (lock(s).partitions.len(), id))?;
+    (lock(smallest).partitions.len() < size).then_some(id)
 }
 
 #[cfg(test)]

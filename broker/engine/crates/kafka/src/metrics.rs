@@ -1,16 +1,17 @@
 //! Prometheus metrics of the Kafka listeners.
 
 use std::sync::atomic::AtomicU64;
-use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use headrace_wire::{ApiKey, ErrorCode};
 use prometheus_client::encoding::text::encode;
-use prometheus_client::encoding::EncodeLabelSet;
+use prometheus_client::encoding::{EncodeLabelSet, EncodeMetric, MetricEncoder, NoLabelSet};
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
-use prometheus_client::metrics::histogram::{exponential_buckets, Histogram};
+use prometheus_client::metrics::{MetricType, TypedMetric};
 use prometheus_client::registry::Registry;
 
 use crate::net::MemoryUsage;
@@ -36,9 +37,42 @@ struct UserName {
     user: String,
 }
 
-/// Buckets double from 0.1 ms to 52 s.
-fn latency() -> Histogram {
-    Histogram::new(exponential_buckets(0.0001, 2.0, 20))
+const FIRST_BUCKET_MICROS: u64 = 100;
+/// Buckets double up to 52 s. One more is unbounded.
+const BUCKETS: usize = 20;
+
+/// A latency histogram without the lock that the library's takes for each value.
+#[derive(Clone, Debug, Default)]
+struct Latency {
+    counts: Arc<[AtomicU64; BUCKETS + 1]>,
+    sum_micros: Counter,
+}
+
+impl Latency {
+    fn observe(&self, elapsed: Duration) {
+        let micros = elapsed.as_micros() as u64;
+        let bucket = micros.div_ceil(FIRST_BUCKET_MICROS).next_power_of_two().ilog2();
+        self.counts[BUCKETS.min(bucket as usize)].fetch_add(1, Relaxed);
+        self.sum_micros.inc_by(micros);
+    }
+}
+
+impl TypedMetric for Latency {
+    const TYPE: MetricType = MetricType::Histogram;
+}
+
+impl EncodeMetric for Latency {
+    fn encode(&self, mut encoder: MetricEncoder) -> std::fmt::Result {
+        let limits = (0..BUCKETS).map(|bucket| (FIRST_BUCKET_MICROS << bucket) as f64 / 1e6);
+        let counts = self.counts.each_ref().map(|count| count.load(Relaxed));
+        let buckets: Vec<_> = limits.chain([f64::MAX]).zip(counts).collect();
+        let sum = self.sum_micros.get() as f64 / 1e6;
+        encoder.encode_histogram::<NoLabelSet>(sum, counts.iter().sum(), &buckets, None)
+    }
+
+    fn metric_type(&self) -> MetricType {
+        Self::TYPE
+    }
 }
 
 /// Metrics across all connections. Clones share the same values.
@@ -50,7 +84,9 @@ struct Inner {
     registry: Registry,
     requests: Family<ApiLabels, Counter>,
     errors: Family<ErrorLabels, Counter>,
-    seconds: Family<ApiLabels, Histogram, fn() -> Histogram>,
+    seconds: Family<ApiLabels, Latency>,
+    /// Each API key's members of `requests` and `seconds`.
+    by_api: Vec<OnceLock<(Counter, Latency)>>,
     connections: Family<ListenerName, Gauge>,
     accepted: Family<ListenerName, Counter>,
     read_bytes: Counter,
@@ -76,7 +112,8 @@ impl Metrics {
         let inner = Inner {
             requests: Family::default(),
             errors: Family::default(),
-            seconds: Family::new_with_constructor(latency),
+            seconds: Family::default(),
+            by_api: vec![OnceLock::new(); 256],
             connections: Family::default(),
             accepted: Family::default(),
             read_bytes: Counter::default(),
@@ -162,8 +199,11 @@ impl Metrics {
 
     pub(crate) fn request_completed(&self, api: ApiKey, elapsed: Duration) {
         let label = ApiLabels { api: api.name() };
-        self.0.requests.get_or_create(&label).inc();
-        self.0.seconds.get_or_create(&label).observe(elapsed.as_secs_f64());
+        let Inner { requests, seconds, by_api, .. } = &*self.0;
+        let create = || (requests.get_or_create_owned(&label), seconds.get_or_create_owned(&label));
+        let (count, latency) = by_api[api as usize].get_or_init(create);
+        count.inc();
+        latency.observe(elapsed);
     }
 
     pub(crate) fn error(&self, api: ApiKey, error: ErrorCode) {

@@ -7,12 +7,14 @@ mod codec;
 mod error;
 mod filler;
 mod frame;
+mod io_budget;
 mod journal;
 mod log;
 mod pack;
 mod reader;
 mod recovery;
 mod segment;
+mod slice;
 mod space;
 mod store;
 mod sync_cost;
@@ -20,9 +22,11 @@ mod types;
 
 pub use error::{ReadError, StoreError};
 pub use filler::Markers;
+pub use io_budget::IoBudget;
 pub use journal::Round;
 pub use log::Log;
 pub use reader::LogReader;
+pub use segment::FileRange;
 pub use space::SpaceBudget;
 pub use store::{
     CheckpointJob, CleanJob, FileJob, Gap, InspectJob, RepairJob, RepairStatus, Resumable, Store,

@@ -1,14 +1,16 @@
 //! Thread-safe log reads, served from the tail cache or from segments.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::scan::{RecordHead, Scan};
 
-use crate::segment::{LenientReader, Next, Segment, TermStart, Walker};
+use crate::segment::{FileRange, LenientReader, Segment, TermStart, Walker};
+use crate::slice::{SliceBuilder, SKIPPED_BYTES_MAX};
 use crate::types::{LogEnd, LogSlice, LogStart, TimestampedOffset};
 use crate::{LogEntry, LogId, ReadError, StoreError};
 
@@ -39,9 +41,8 @@ pub(crate) struct LogState {
     pub(crate) compacted_offset: i64,
     /// The newest batches, without gaps up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
-    /// Index and header of the batches that left the tail last, in order. Control batches are
-    /// complete.
-    pub(crate) evicted: VecDeque<(u64, Bytes)>,
+    /// The batches that left the tail last, in order. Only control batches keep their records.
+    pub(crate) evicted: VecDeque<TailBatch>,
 }
 
 impl LogState {
@@ -66,23 +67,32 @@ impl LogState {
     }
 
     fn evicted_at(&self, index: u64) -> Option<(BatchHeader, &Bytes)> {
-        let position = self.evicted.binary_search_by_key(&index, |(evicted, _)| *evicted).ok()?;
-        let batch = &self.evicted[position].1;
-        Some((BatchHeader::parse(batch).ok()?, batch))
+        let position = self.evicted.binary_search_by_key(&index, |evicted| evicted.index).ok()?;
+        Some((self.evicted[position].header, &self.evicted[position].batch))
     }
 
     /// The segments that may hold entries at or after an index.
-    fn segments_from_index(&self, index: u64) -> Vec<Arc<Segment>> {
+    fn segments_from_index(&self, index: u64) -> &[Arc<Segment>] {
         let position = self.segments.partition_point(|s| s.header.base_index <= index);
-        self.segments[position.saturating_sub(1)..].to_vec()
+        &self.segments[position.saturating_sub(1)..]
     }
 
-    fn segments_from_offset(&self, offset: i64) -> Vec<Arc<Segment>> {
+    /// The segments from the one that holds `offset`.
+    fn segments_from_offset(&self, offset: i64) -> &[Arc<Segment>] {
         // Segments with only Raft-only batches share their base offset with the next segment.
-        let position = self.segments.partition_point(|s| s.header.base_offset < offset);
-        let exact = self.segments.get(position).is_some_and(|s| s.header.base_offset == offset);
-        self.segments[if exact { position } else { position.saturating_sub(1) }..].to_vec()
+        let position = self.segments.partition_point(|s| s.header.base_offset <= offset);
+        &self.segments[position.saturating_sub(1)..]
     }
+}
+
+/// Returns the segments that a read of `bytes` can reach from anywhere in the first one.
+fn within_reach(segments: &[Arc<Segment>], bytes: usize) -> Vec<Arc<Segment>> {
+    let mut left = bytes.saturating_add(SKIPPED_BYTES_MAX) as u64;
+    let passed = segments.iter().skip(1).take_while(|segment| {
+        left = left.saturating_sub(segment.len());
+        left > 0
+    });
+    segments[..segments.len().min(passed.count() + 2)].to_vec()
 }
 
 /// Reads a log. Cheap to clone; stays valid until the log is removed, also across
@@ -203,7 +213,7 @@ impl LogReader {
             let first = cached
                 .is_none()
                 .then(|| s.segments_from_index(index))
-                .and_then(|segments| segments.into_iter().next());
+                .and_then(|segments| segments.first().cloned());
             (cached, first)
         });
         let Some(segment) = segment else { return cached };
@@ -280,7 +290,8 @@ impl LogReader {
                 index += 1;
             }
             let cold = !tail && low <= s.last_index;
-            (tail, if cold { s.segments_from_index(low) } else { Vec::new() })
+            let segments = if cold { s.segments_from_index(low) } else { &[] };
+            (tail, within_reach(segments, max_bytes as usize))
         });
         if tail {
             return Ok(out);
@@ -316,6 +327,47 @@ impl LogReader {
         Ok(segments.is_empty().then(|| slice.finish()))
     }
 
+    /// Locates the batches that [`LogReader::read`] would begin with, if at least `min_bytes` of
+    /// them are verified and in the page cache. Never waits for the disk.
+    pub fn file_range(
+        &self,
+        offsets: Range<i64>,
+        min_bytes: usize,
+        max_bytes: usize,
+    ) -> Option<FileRange> {
+        let segment = self.with(|s| {
+            let is_stored = (s.start.offset..s.end_offset).contains(&offsets.start);
+            // Copying small batches from the tail cache costs less than finding them in the file.
+            let first = s.tail.partition_point(|t| t.header.next_offset() <= offsets.start);
+            let is_cheap =
+                |t: &TailBatch| t.header.base_offset <= offsets.start && t.batch.len() < min_bytes;
+            if s.tail.get(first).is_some_and(is_cheap) {
+                return None;
+            }
+            s.segments_from_offset(offsets.start).first().filter(|_| is_stored).cloned()
+        })?;
+        segment.verified_range(offsets, min_bytes as u64, max_bytes as u64)
+    }
+
+    /// Returns the size of the batches that end within `offsets`, if they are recent enough for
+    /// their headers to be in memory.
+    pub fn recent_bytes(&self, offsets: Range<i64>) -> Option<usize> {
+        self.with(|s| {
+            let (mut next, mut bytes) = (offsets.start, 0);
+            for batches in [&s.evicted, &s.tail] {
+                let first = batches.partition_point(|batch| batch.header.next_offset() <= next);
+                for TailBatch { header, .. } in batches.range(first..) {
+                    if next >= offsets.end || header.base_offset > next {
+                        break;
+                    }
+                    next = header.next_offset();
+                    bytes += if header.is_raft_only() { 0 } else { header.size_bytes };
+                }
+            }
+            (next >= offsets.end).then_some(bytes)
+        })
+    }
+
     /// Fills `slice` from the tail cache. On a miss, returns the segments to read instead.
     fn take_cached(
         &self,
@@ -329,14 +381,14 @@ impl LogReader {
             let hot = s.tail.front().is_some_and(|t| t.header.base_offset <= offset);
             if !hot {
                 return Ok(if offset < s.end_offset {
-                    s.segments_from_offset(offset)
+                    within_reach(s.segments_from_offset(offset), slice.max_bytes)
                 } else {
                     Vec::new()
                 });
             }
             let position = s.tail.partition_point(|t| t.header.next_offset() <= offset);
             for entry in s.tail.range(position..) {
-                if !slice.take(&entry.header, &entry.batch, None) {
+                if !slice.take(&entry.header, &entry.batch) {
                     break;
                 }
             }
@@ -369,23 +421,10 @@ impl LogReader {
         let chunk = max_bytes.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
         for segment in segments {
             let (_, mut walker) = segment.walk(|mark| mark.offset <= offset, chunk);
-            loop {
-                let taken = match self
-                    .flag_on_error(&segment, walker.next_within(slice.remaining_bytes()))?
-                {
-                    Next::End => break,
-                    Next::TooLarge => false,
-                    Next::Batch(entry) if entry.header.next_offset() <= offset => true,
-                    Next::Batch(entry) => {
-                        slice.take(&entry.header, &entry.batch, Some(entry.position))
-                    }
-                };
-                if !taken {
-                    walker.read_ahead();
-                    return Ok(slice.finish());
-                }
+            if !self.flag_on_error(&segment, slice.take_from(&segment, &mut walker))? {
+                walker.read_ahead();
+                break;
             }
-            slice.end_run();
         }
         Ok(slice.finish())
     }
@@ -524,7 +563,7 @@ fn max_timestamp_in(
     start: i64,
     upto: i64,
 ) -> Result<Option<TimestampedOffset>, StoreError> {
-    let (marks, mut end) = segment.with(|body| (body.marks.clone(), body.len));
+    let (marks, mut end) = segment.with_index(|body| (body.marks.clone(), body.len))?;
     let mut best: Option<TimestampedOffset> = None;
     for mark in marks.iter().rev() {
         let (path, file) = (&segment.path, segment.file.clone());
@@ -561,105 +600,4 @@ fn first_record(
     let RecordHead { offset, timestamp_ms, .. } =
         Scan::new(*header, batch).ok()?.flatten().find(predicate)?;
     Some(TimestampedOffset { offset, timestamp_ms, epoch: header.leader_epoch })
-}
-
-/// Gathers batches into runs that share memory.
-struct SliceBuilder {
-    out: LogSlice,
-    max_bytes: usize,
-    upto_offset: i64,
-    min_one: bool,
-    /// Adjacent batches, and the file position at which they end.
-    run: Option<(Vec<Bytes>, u64)>,
-    /// The last batch, if compaction emptied it. Only a trailing empty batch is returned.
-    emptied: Option<Bytes>,
-    /// Bytes of empty batches skipped so far.
-    skipped_bytes: usize,
-}
-
-/// Maximum bytes of empty batches that one read skips.
-const SKIPPED_BYTES_MAX: usize = 4 << 20;
-
-impl SliceBuilder {
-    fn new(offset: i64, max_bytes: usize, upto_offset: i64, min_one: bool) -> SliceBuilder {
-        let out = LogSlice { next_offset: offset, ..LogSlice::default() };
-        let (run, emptied, skipped_bytes) = (None, None, 0);
-        SliceBuilder { out, max_bytes, upto_offset, min_one, run, emptied, skipped_bytes }
-    }
-
-    /// Returns the remaining byte budget, which is unlimited for the first batch.
-    fn remaining_bytes(&self) -> usize {
-        match self.out.size_bytes {
-            0 => usize::MAX,
-            taken => self.max_bytes.saturating_sub(taken),
-        }
-    }
-
-    /// Adds a batch. Returns false once the size or offset limit is reached.
-    fn take(&mut self, header: &BatchHeader, batch: &Bytes, position: Option<u64>) -> bool {
-        if header.is_raft_only() {
-            self.end_run();
-            return true;
-        }
-        if header.is_emptied() {
-            if header.next_offset() > self.upto_offset || self.skipped_bytes >= SKIPPED_BYTES_MAX {
-                return false;
-            }
-            self.end_run();
-            self.skipped_bytes += batch.len();
-            self.out.next_offset = header.next_offset();
-            self.emptied = Some(batch.clone());
-            return true;
-        }
-        let first = self.out.size_bytes == 0 && self.min_one;
-        let fits = self.out.size_bytes + batch.len() <= self.max_bytes;
-        if header.next_offset() > self.upto_offset || !(fits || first) {
-            return false;
-        }
-        self.emptied = None;
-        self.out.size_bytes += batch.len();
-        self.out.next_offset = header.next_offset();
-        match (position, &mut self.run) {
-            (Some(start), Some((run, end))) if *end == start => {
-                run.push(batch.clone());
-                *end += batch.len() as u64;
-            }
-            (Some(start), _) => {
-                self.end_run();
-                self.run = Some((vec![batch.clone()], start + batch.len() as u64));
-            }
-            (None, _) => self.out.batches.push(batch.clone()),
-        }
-        true
-    }
-
-    /// Coalesces adjacent small batches, because one copy is cheaper than many writes.
-    fn end_run(&mut self) {
-        const JOIN_BELOW_BYTES: usize = 4096;
-        let Some((run, _)) = self.run.take() else { return };
-        let mut small = BytesMut::new();
-        for batch in run {
-            if batch.len() < JOIN_BELOW_BYTES {
-                small.extend_from_slice(&batch);
-                continue;
-            }
-            if !small.is_empty() {
-                self.out.batches.push(small.split().freeze());
-            }
-            self.out.batches.push(batch);
-        }
-        if !small.is_empty() {
-            self.out.batches.push(small.freeze());
-        }
-    }
-
-    fn finish(mut self) -> LogSlice {
-        self.end_run();
-        if let Some(batch) = self.emptied {
-            // The empty batch lets the consumer advance past its offsets.
-            self.out.size_bytes += batch.len();
-            self.out.batches.push(batch);
-        }
-        self.out
-    }
 }

@@ -7,14 +7,12 @@ use serde::{Deserialize, Serialize};
 use crate::errors::{Code, Failure};
 use crate::logging::LogConfig;
 
-/// More threads do not help, because the shards process the records.
-const DEFAULT_IO_THREADS_MAX: usize = 4;
 const IO_THREADS_MAX: usize = 256;
 
 #[derive(Clone, Debug, Deserialize, Serialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct ProcessConfig {
-    /// Network threads; 0 means one per core, up to four.
+    /// Network threads; 0 means one per core.
     pub io_threads: usize,
     /// The time limit for a graceful shutdown.
     pub stop_timeout_ms: u64,
@@ -63,7 +61,6 @@ impl EngineConfig {
         if self.process.io_threads > 0 {
             return self.process.io_threads;
         }
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        cores.min(DEFAULT_IO_THREADS_MAX)
+        headrace_env::Threads::Real.cores()
     }
 }

@@ -16,8 +16,8 @@ use crate::errors::{Code, Failure};
 use crate::ops;
 use crate::queue::{Completion, Queue};
 
-/// The server's limit on concurrent disk reads, plus headroom.
-const BLOCKING_THREADS_MAX: usize = 16;
+/// With one more per core, this exceeds the server's limit on concurrent disk reads.
+const BLOCKING_THREADS: usize = 16;
 /// How long to wait for the runtime's threads after all tasks have stopped.
 const RUNTIME_SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -114,7 +114,7 @@ impl Engine {
         crate::logging::start(&self.config.log);
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(self.config.io_threads())
-            .max_blocking_threads(BLOCKING_THREADS_MAX)
+            .max_blocking_threads(BLOCKING_THREADS + headrace_env::Threads::Real.cores())
             .thread_name("headrace-io")
             .enable_all()
             .build()

@@ -15,7 +15,9 @@ use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, State
 
 use crate::cached::{Ballots, CachedIndexes, Doubt};
 use crate::entry::{Membership, Payload};
+use crate::lost::{LogRecovery, LostLog};
 use crate::message::{Body, RaftMessage};
+use crate::replicate::Pipeline;
 use crate::source::{Adapter, ConfState, EntrySource, SourceError};
 use crate::{logger, timeout, PeerId};
 
@@ -39,20 +41,11 @@ pub struct GroupConfig {
     pub max_inflight_messages: usize,
     /// Size limit of [`GroupReady::committed`]. At least one entry is always returned.
     pub max_committed_bytes: u64,
-    /// Send a new commit index immediately instead of with the next append or heartbeat.
-    pub broadcast_commit: bool,
     /// Set if the log is damaged. The peer does not campaign until it has caught up.
     pub lost_log: Option<LostLog>,
     /// Set to a unique incarnation number if a power loss may have discarded acknowledged entries.
     /// The peer flags its votes until it has caught up.
     pub doubt: Option<u64>,
-}
-
-/// A log that lost acknowledged entries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LostLog {
-    /// The previous last term and index, used for voting. If unknown, the peer does not vote.
-    pub end: Option<(u64, u64)>,
 }
 
 /// The persisted state from which a group is opened.
@@ -163,17 +156,6 @@ pub enum ProposeError {
     Busy,
 }
 
-/// Recovery progress of a damaged log. The leader must discard the peer's old acknowledgments
-/// before the peer can become a full member again.
-#[derive(Clone, Copy, Debug, Default)]
-struct LogRecovery {
-    log: LostLog,
-    /// The term in which the leader reset this peer's match index.
-    reset_term: u64,
-    /// The leader's commit index at that time, which may rely on the lost entries.
-    upto: Option<u64>,
-}
-
 /// One peer of one group.
 pub struct RaftGroup {
     pub(crate) raw: RawNode<Adapter>,
@@ -183,11 +165,12 @@ pub struct RaftGroup {
     /// See [`RaftGroup::set_members_index`].
     members_index: u64,
     /// Set while recovering from a damaged log.
-    lost: Option<LogRecovery>,
+    pub(crate) lost: Option<LogRecovery>,
     pub(crate) cached: CachedIndexes,
     pub(crate) doubt: Option<Doubt>,
     pub(crate) ballots: Ballots,
     pub(crate) extension_messages: Vec<(PeerId, RaftMessage)>,
+    pub(crate) pipelines: BTreeMap<PeerId, Pipeline>,
     /// Ticks since a snapshot was sent, by peer.
     snapshot_ticks: BTreeMap<PeerId, usize>,
     /// Set when committed entries are unreadable. Applying is retried on the next tick.
@@ -227,7 +210,7 @@ impl RaftGroup {
             check_quorum: true,
             pre_vote: true,
             read_only_option: ReadOnlyOption::LeaseBased,
-            skip_bcast_commit: !config.broadcast_commit,
+            skip_bcast_commit: true,
             // raft-rs would batch entries into an empty message without checking its index.
             batch_append: false,
             max_committed_size_per_ready: config.max_committed_bytes,
@@ -235,7 +218,7 @@ impl RaftGroup {
         };
         let adapter = Adapter::new(source, hard_state, durable.members);
         let raw = RawNode::new(&raft_config, adapter, &logger::logger(config.name.clone()))?;
-        let lost = config.lost_log.map(|log| LogRecovery { log, ..LogRecovery::default() });
+        let lost = config.lost_log.map(LogRecovery::new);
         let doubt = config.doubt.map(|incarnation| Doubt { incarnation, upto: None });
         Ok(RaftGroup {
             raw,
@@ -248,6 +231,7 @@ impl RaftGroup {
             doubt,
             ballots: Ballots::default(),
             extension_messages: Vec::new(),
+            pipelines: BTreeMap::new(),
             snapshot_ticks: BTreeMap::new(),
             paused: false,
         })
@@ -471,6 +455,9 @@ impl RaftGroup {
                     self.step_raft(from, vote);
                 }
             }
+            Body::AppendResponse { .. } | Body::HeartbeatResponse { .. } => {
+                self.step_response(from, message)
+            }
             _ => self.step_raft(from, message),
         }
     }
@@ -483,7 +470,7 @@ impl RaftGroup {
         result
     }
 
-    fn step_raft(&mut self, from: PeerId, message: RaftMessage) {
+    pub(crate) fn step_raft(&mut self, from: PeerId, message: RaftMessage) {
         if let Some(m) = message.into_raft(from, self.config.peer) {
             if let Err(error) = self.stepping(|raw| raw.step(m)) {
                 tracing::debug!(partition = %self.config.name, %error, "Raft message dropped");
@@ -491,96 +478,10 @@ impl RaftGroup {
         }
     }
 
-    /// Whether a message is safe to process while the log is damaged.
-    fn admit_while_lost(&mut self, lost: LogRecovery, from: PeerId, message: &RaftMessage) -> bool {
-        let term = message.term;
-        let was_reset = lost.reset_term == term;
-        match message.body {
-            // Compare against the previous log end, so the winner has every acknowledged entry.
-            Body::Vote { index, log_term, .. } => {
-                lost.log.end.is_some_and(|end| (log_term, index) >= end)
-            }
-            Body::TimeoutNow => false,
-            // Raft's reply makes the leader of an earlier term step down.
-            Body::Heartbeat { .. } if term < self.raw.raft.term => true,
-            // A heartbeat's commit is capped at this peer's match index, so 0 confirms the reset.
-            Body::Heartbeat { commit: 0 } | Body::Quiesce { commit: 0 }
-                if !was_reset && term >= self.raw.raft.term =>
-            {
-                self.lost = Some(LogRecovery { reset_term: term, upto: None, ..lost });
-                true
-            }
-            // After a snapshot that reaches the log end, an idle leader sends no append, and so no
-            // commit index. Another reset makes it probe.
-            Body::Heartbeat { commit } | Body::Quiesce { commit }
-                if !was_reset || (commit > 0 && lost.upto.is_none()) =>
-            {
-                let last_index = self.raw.raft.raft_log.last_index();
-                let reply = RaftMessage { term, body: Body::LostLog { last_index } };
-                self.extension_messages.push((from, reply));
-                false
-            }
-            // Drop delayed heartbeats from before the reset.
-            Body::Heartbeat { commit } | Body::Quiesce { commit } => {
-                commit <= self.raw.raft.raft_log.last_index()
-            }
-            Body::Append { commit, .. } if was_reset => {
-                self.lost = Some(LogRecovery { upto: lost.upto.or(Some(commit)), ..lost });
-                true
-            }
-            Body::Append { .. } | Body::Snapshot { .. } => was_reset,
-            _ => true,
-        }
-    }
-
-    /// Whether a damaged log has recovered every committed entry. It must durably hold a committed
-    /// entry from the leader's term, which covers earlier terms, and the commit index as of the
-    /// reset.
-    fn is_recovered(&self, lost: LogRecovery) -> bool {
-        let raft = &self.raw.raft;
-        let log = &raft.raft_log;
-        lost.reset_term == raft.term
-            && lost.upto.is_some_and(|upto| log.persisted >= upto)
-            && log.persisted >= log.committed
-            && raft.commit_to_current_term()
-    }
-
-    /// Resets the match index of a follower that lost entries, and probes from its log end.
-    fn reset_progress(&mut self, peer: PeerId, term: u64, last_index: u64) {
-        let raft = &mut self.raw.raft;
-        if raft.state != StateRole::Leader || raft.term != term {
-            return;
-        }
-        let end = raft.raft_log.last_index();
-        if let Some(progress) = raft.mut_prs().get_mut(peer) {
-            let name = &self.config.name;
-            tracing::warn!(partition = %name, peer, last_index, "follower lost entries");
-            progress.matched = 0;
-            progress.become_probe();
-            // Do not resend the entries that it still has.
-            progress.next_idx = last_index.min(end) + 1;
-            progress.recent_active = true;
-        }
-    }
-
     /// Stops pipelining appends to `peer` after its connection fails.
     pub fn report_unreachable(&mut self, peer: PeerId) {
         if self.raw.raft.state == StateRole::Leader {
             self.raw.report_unreachable(peer);
-        }
-    }
-
-    /// Limits the append messages in flight to a follower; 0 pauses replication.
-    pub fn set_window(&mut self, peer: PeerId, messages: usize) {
-        let limit = self.config.max_inflight_messages;
-        let raft = &mut self.raw.raft;
-        let was_paused = raft.prs().get(peer).is_some_and(raft::Progress::is_paused);
-        raft.adjust_max_inflight_msgs(peer, messages.min(limit));
-        let last_index = raft.raft_log.last_index();
-        let is_behind = |p: &raft::Progress| !p.is_paused() && p.next_idx <= last_index;
-        let is_leader = raft.state == StateRole::Leader;
-        if was_paused && is_leader && raft.prs().get(peer).is_some_and(is_behind) {
-            raft.send_append(peer);
         }
     }
 
@@ -774,8 +675,9 @@ impl RaftGroup {
             .filter(|d| !is_leader && d.upto.is_none_or(|(_, upto)| durable_commit < upto));
     }
 
-    fn outgoing(&self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {
+    fn outgoing(&mut self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {
         let mut out: Vec<_> = messages.into_iter().filter_map(RaftMessage::from_raft).collect();
+        self.shorten_probes(&mut out);
         for (_, message) in &mut out {
             if let Body::VoteResponse { doubtful, .. } = &mut message.body {
                 *doubtful = self.in_doubt();

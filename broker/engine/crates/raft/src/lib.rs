@@ -4,26 +4,28 @@
 //! and delivers its messages, following the contract in README.md.
 
 mod cached;
-mod catch_up;
 mod codec;
 mod conflict;
 mod entry;
 mod group;
 mod logger;
+mod lost;
 mod message;
+mod replicate;
 mod source;
 #[cfg(test)]
 mod tests;
 mod timeout;
 
-pub use catch_up::ReadRequest;
 pub use codec::{decode_message, encode_message, DecodeError, FrameDecoder, FrameWriter};
 pub use entry::{Membership, Payload};
 pub use group::{
-    Committed, GroupConfig, GroupReady, InstallSnapshot, LostLog, PeerStatus, PersistedState,
-    ProposeError, RaftError, RaftGroup, Role, Status, Token,
+    Committed, GroupConfig, GroupReady, InstallSnapshot, PeerStatus, PersistedState, ProposeError,
+    RaftError, RaftGroup, Role, Status, Token,
 };
+pub use lost::LostLog;
 pub use message::{Body, RaftEntry, RaftMessage};
+pub use replicate::{AppendSink, ReadRequest, Traffic};
 pub use source::{ConfState, EntrySource, Snapshot, SourceError};
 pub use timeout::election_timeout_ticks;
 

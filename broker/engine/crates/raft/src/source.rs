@@ -1,7 +1,6 @@
 //! [`EntrySource`], the read interface to a group's log, and its raft-rs adapter.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
+use std::cell::Cell;
 
 use bytes::Bytes;
 use headrace_log::{HardState, LogEntry};
@@ -98,7 +97,7 @@ pub trait EntrySource {
     }
 
     /// Whether reading from `index` is fast. Otherwise, replication requests the entries through
-    /// [`crate::RaftGroup::take_read_request`].
+    /// [`crate::AppendSink::read`].
     fn is_cached(&self, _index: u64) -> bool {
         true
     }
@@ -123,10 +122,6 @@ pub(crate) struct Adapter {
     /// Set while raft-rs may search the unapplied entries for a membership change, as it does
     /// before a campaign. It panics if that read fails.
     pub(crate) stepping: Cell<bool>,
-    /// Uncached indexes at which followers wait, oldest first.
-    pub(crate) requested: RefCell<VecDeque<u64>>,
-    /// The result of a requested read, while it is being sent.
-    pub(crate) fetched: Vec<LogEntry>,
 }
 
 impl Adapter {
@@ -135,28 +130,8 @@ impl Adapter {
         initial: HardState,
         members: ConfState,
     ) -> Adapter {
-        let (applying, stepping, unreadable, requested, fetched) = Default::default();
-        Adapter { source, initial, members, applying, stepping, unreadable, requested, fetched }
-    }
-
-    /// Returns entries for a follower, or `None` after requesting that they be read.
-    fn entries_to_send(
-        &self,
-        low: u64,
-        high: u64,
-        max_bytes: u64,
-    ) -> Option<Result<Vec<LogEntry>, SourceError>> {
-        if self.fetched.first().is_some_and(|first| first.index == low) {
-            return Some(Ok(self.fetched.iter().take_while(|e| e.index < high).cloned().collect()));
-        }
-        if low < self.source.first_index() || self.source.is_cached(low) {
-            return Some(self.source.entries(low, high, max_bytes));
-        }
-        let mut requested = self.requested.borrow_mut();
-        if !requested.contains(&low) {
-            requested.push_back(low);
-        }
-        None
+        let (applying, stepping, unreadable) = Default::default();
+        Adapter { source, initial, members, applying, stepping, unreadable }
     }
 }
 
@@ -186,13 +161,11 @@ impl Storage for Adapter {
         context: GetEntriesContext,
     ) -> raft::Result<Vec<Entry>> {
         let max_bytes = max_size.into().unwrap_or(u64::MAX);
-        let read = if context.can_async() {
-            // Pause replication until the entries are read or repaired. raft-rs handles no other
-            // error here.
-            let read = self.entries_to_send(low, high, max_bytes);
-            read.filter(|read| matches!(read, Ok(_) | Err(SourceError::Compacted)))
-                .ok_or(raft::Error::Store(StorageError::LogTemporarilyUnavailable))?
-        } else if self.applying.get() {
+        if context.can_async() {
+            // raft-rs is building a probe, which needs no entries.
+            return Ok(Vec::new());
+        }
+        let read = if self.applying.get() {
             self.source.entries_to_apply(low, high, max_bytes)
         } else {
             self.source.entries(low, high, max_bytes)
@@ -202,7 +175,7 @@ impl Storage for Adapter {
             self.unreadable.set(true);
             return Ok(Vec::new());
         }
-        if read.is_err() && self.stepping.get() && !context.can_async() {
+        if read.is_err() && self.stepping.get() {
             // It may be a membership change, which postpones the campaign until it is applied.
             let entry_type = eraftpb::EntryType::EntryConfChange;
             return Ok(vec![Entry { entry_type, index: low, ..Entry::default() }]);

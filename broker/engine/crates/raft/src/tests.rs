@@ -63,7 +63,6 @@ fn open(
         max_message_bytes: 1 << 20,
         max_inflight_messages: 8,
         max_committed_bytes: 1 << 20,
-        broadcast_commit: false,
         lost_log,
         doubt: None,
     };
@@ -128,4 +127,25 @@ fn a_damaged_peer_reports_its_higher_term_to_the_leader() {
     let ready = group.ready().expect("consistent").expect("a reply");
     let replies = ready.messages_now.iter().chain(&ready.messages_after_persist);
     assert_eq!(replies.map(|(to, reply)| (*to, reply.term)).collect::<Vec<_>>(), [(2, 9)]);
+}
+
+#[test]
+fn an_append_that_the_reset_has_overtaken_does_not_end_recovery() {
+    let (log, hard_state) = (MemoryLog::default(), HardState { term: 1, vote: 0, commit: 0 });
+    let mut group = open(&log, hard_state, vec![1, 2, 3], Some(LostLog::default()));
+    let append = |index: u64| {
+        let entries = vec![RaftEntry { term: 1, payload: Payload::Empty }];
+        let body = Body::Append { index, log_term: index.min(1), commit: index + 1, entries };
+        RaftMessage { term: 1, body }
+    };
+    let is_lost_after_sync = |group: &mut RaftGroup| {
+        let token = stage(group, &log).expect("an entry");
+        group.persisted(token);
+        group.lost_log()
+    };
+    group.step(2, RaftMessage { term: 1, body: Body::Heartbeat { commit: 0 } });
+    group.step_unordered(2, append(0));
+    assert!(is_lost_after_sync(&mut group));
+    group.step(2, append(1));
+    assert!(!is_lost_after_sync(&mut group));
 }

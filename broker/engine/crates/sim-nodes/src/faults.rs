@@ -66,6 +66,8 @@ faults! {
     DamageFilesElsewhere,
     /// Damages different segments on several nodes, and kills some of those nodes.
     DamageEverywhere,
+    /// Limits the bandwidth between a node and all others.
+    SlowLinks,
 }
 
 impl Fault {
@@ -78,6 +80,7 @@ impl Fault {
 /// Ends a fault.
 enum Repair {
     Route(Host, Host),
+    Bandwidth((Host, Host)),
     Clock { node: usize, by_ms: i64 },
     DiskSpace(usize),
     DiskSpeed(usize),
@@ -159,6 +162,7 @@ impl Faults {
             }
             match *repair {
                 Repair::Route(from, to) => network.restore((from, to)),
+                Repair::Bandwidth(route) => network.set_bandwidth(route, None),
                 Repair::Clock { node, by_ms } => shift_clock(&machines[node], by_ms),
                 Repair::DiskSpace(node) => machines[node].sim.disk.set_capacity_bytes(None),
                 Repair::DiskSpeed(node) => {
@@ -210,6 +214,12 @@ impl Faults {
                 let (one_in, until_ms) = (pick(&[8, 25]), now_ms() + 30_000);
                 self.last_end_ms = self.last_end_ms.max(until_ms);
                 network.stall_requests(RequestStalls { hosts, one_in, until_ms });
+            }
+            Fault::SlowLinks => {
+                for route in self.routes_to_cut(Fault::Isolate, &hosts) {
+                    network.set_bandwidth(route, Some(pick(&[30_000, 100_000, 1_000_000])));
+                    self.repairs.push((end_ms, Repair::Bandwidth(route)));
+                }
             }
             Fault::PowerLossEverywhere => {
                 machines.iter_mut().for_each(|machine| machine.stop(Stop::PowerLoss))

@@ -112,6 +112,9 @@ impl Machine {
             journal_bytes: 1 << 20,
             write_once_bytes: pick(&[1, 200, u64::MAX]),
             tail_cache_bytes: pick(&[4 << 10, 1 << 20]),
+            rpc_data_connections: pick(&[1, 4]),
+            replication_buffer_bytes: pick(&[32 << 10, 128 << 20]),
+            background_min_bytes_per_second: pick(&[256 << 10, 32 << 20]),
             disk_reserve_bytes: Some(DISK_RESERVE_BYTES),
             states_interval_ms: pick(&[1_000, 1_000, 10_000]),
             ..NodeConfig::default()
@@ -288,7 +291,8 @@ impl Machine {
         let node = Node::start(self.config.clone(), env.clone()).map_err(|e| e.to_string())?;
         let listeners =
             vec![ListenerConfig::plaintext("kafka", ip(self.host).to_string(), KAFKA_PORT)];
-        let config = ServerConfig { listeners, ..ServerConfig::default() };
+        let sendfile_min_bytes = pick(&[None, Some(1)]);
+        let config = ServerConfig { listeners, sendfile_min_bytes, ..ServerConfig::default() };
         let server = Server::start(config, node.clone(), env, handle.clone())
             .expect("a valid configuration");
         let terminate = Arc::new(Notify::new());

@@ -8,12 +8,13 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::future::poll_fn;
 use std::io::{self, ErrorKind, IoSlice};
 use std::net::{Ipv4Addr, SocketAddr};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{ready, Context, Poll, Waker};
 
 use bytes::{Buf, BytesMut};
-use headrace_env::{Connecting, Connection, Listener, Network, OnClose, Socket};
+use headrace_env::{Connecting, Connection, DiskFile, Listener, Network, OnClose, Socket};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use crate::system::{between, now_ms, one_in};
@@ -61,6 +62,8 @@ struct End {
     sent_last: bool,
     backoff_ms: u64,
     retransmission_limit_ms: Option<u64>,
+    /// It belongs to a link between nodes, whose answers are only credits.
+    is_stream: bool,
     received: BytesMut,
     is_established: bool,
     is_finished: bool,
@@ -68,6 +71,14 @@ struct End {
     is_closed: bool,
     reader: Option<Waker>,
     writer: Option<Waker>,
+}
+
+impl End {
+    fn due_bytes(&self) -> usize {
+        let is_due = |due_ms: u64| now_ms() >= self.stalled_until_ms.max(due_ms);
+        let due = self.outgoing.iter().take_while(|(due_ms, _)| is_due(*due_ms));
+        due.map(|(_, segment)| if let Segment::Data(data) = segment { data.len() } else { 0 }).sum()
+    }
 }
 
 #[derive(Default)]
@@ -87,8 +98,15 @@ struct State {
     cut_routes: Vec<(Host, Host)>,
     powered_off: BTreeSet<Host>,
     request_stalls: RequestStalls,
+    bottlenecks: BTreeMap<(Host, Host), Bottleneck>,
     /// The data that each end has received, and its host.
     captured: Option<BTreeMap<u64, (Host, Vec<u8>)>>,
+}
+
+/// A route's bandwidth, which its connections share equally.
+struct Bottleneck {
+    bytes_per_second: u64,
+    last_step_ms: u64,
 }
 
 /// Makes some connections stall at their next request. One-way streams, such as Raft's, keep
@@ -128,6 +146,7 @@ impl State {
             id.is_multiple_of(2) && !self.ends[&id].sent_last && self.ends[&id].answers > 1;
         let stalls = now_ms() < stalls.until_ms
             && is_request
+            && !self.ends[&id].is_stream
             && route.iter().all(|host| stalls.hosts.contains(host))
             && one_in(stalls.one_in);
         let end = self.end(id);
@@ -154,9 +173,31 @@ impl State {
         self.send(id, if is_graceful { Segment::Finish } else { Segment::Reset });
     }
 
-    /// Delivers the due segments of one end.
-    fn transmit(&mut self, id: u64) {
-        let route = (self.end(id).host, self.end(id ^ 1).host);
+    fn route(&self, id: u64) -> (Host, Host) {
+        (self.ends[&id].host, self.ends[&(id ^ 1)].host)
+    }
+
+    /// Returns how many bytes each end on a limited route may deliver in this step.
+    fn allowances(&mut self) -> BTreeMap<u64, usize> {
+        let mut allowances = BTreeMap::new();
+        for (&route, Bottleneck { bytes_per_second, last_step_ms }) in &self.bottlenecks {
+            let mut left = ((now_ms() - last_step_ms) * bytes_per_second).div_ceil(1_000) as usize;
+            let ids = self.sending.iter().filter(|&&id| self.route(id) == route);
+            let mut demands: Vec<_> = ids.map(|id| (self.ends[id].due_bytes(), *id)).collect();
+            demands.sort_unstable();
+            for (served, &(demand, id)) in demands.iter().enumerate() {
+                let share = demand.min(left / (demands.len() - served));
+                allowances.insert(id, share);
+                left -= share;
+            }
+        }
+        self.bottlenecks.values_mut().for_each(|bottleneck| bottleneck.last_step_ms = now_ms());
+        allowances
+    }
+
+    /// Delivers the due segments of one end, with at most `allowance` bytes of data.
+    fn transmit(&mut self, id: u64, mut allowance: usize) {
+        let route = self.route(id);
         let is_cut = self.cut_routes.contains(&route) || self.powered_off.contains(&route.1);
         if self.powered_off.contains(&route.0) {
             self.end(id).outgoing.clear();
@@ -180,7 +221,14 @@ impl State {
                 }
                 Some(_) => {
                     end.backoff_ms = 0;
-                    let (_, segment) = end.outgoing.pop_front().expect("not empty");
+                    let (_, mut segment) = end.outgoing.pop_front().expect("not empty");
+                    if let Segment::Data(data) = &mut segment {
+                        if data.len() > allowance {
+                            let rest = Segment::Data(data.split_off(allowance));
+                            end.outgoing.push_front((now_ms() + 1, rest));
+                        }
+                        allowance -= data.len();
+                    }
                     self.receive(id ^ 1, segment);
                 }
             }
@@ -238,9 +286,21 @@ impl SimNetwork {
     /// Delivers the segments that are due.
     pub fn step(&self) {
         let mut state = self.state();
+        let allowances = state.allowances();
         for id in Vec::from_iter(state.sending.iter().copied()) {
-            state.transmit(id);
+            state.transmit(id, allowances.get(&id).copied().unwrap_or(usize::MAX));
         }
+    }
+
+    /// Limits the bandwidth from the first host of the route to the second, or removes the limit.
+    pub fn set_bandwidth(&self, route: (Host, Host), bytes_per_second: Option<u64>) {
+        let (bottlenecks, last_step_ms) = (&mut self.state().bottlenecks, now_ms());
+        match bytes_per_second {
+            Some(bytes_per_second) => {
+                bottlenecks.insert(route, Bottleneck { bytes_per_second, last_step_ms })
+            }
+            None => bottlenecks.remove(&route),
+        };
     }
 
     /// Drops all packets from the first host of the route to the second.
@@ -396,6 +456,16 @@ impl Connection for SimSocket {
         Poll::Ready(Ok(len))
     }
 
+    fn poll_send_file(
+        &mut self,
+        cx: &mut Context<'_>,
+        file: &dyn DiskFile,
+        range: Range<u64>,
+    ) -> Poll<io::Result<usize>> {
+        let len = WINDOW_BYTES.min((range.end - range.start) as usize);
+        Pin::new(self).poll_write(cx, &file.read_vec_at(len, range.start)?)
+    }
+
     fn is_idle(&self) -> bool {
         let mut state = self.network.state();
         let end = state.end(self.id);
@@ -403,6 +473,7 @@ impl Connection for SimSocket {
     }
 
     fn limit_retransmission(&self, limit: std::time::Duration) -> io::Result<()> {
+        self.network.state().end(self.id).is_stream = self.on_close == OnClose::Deliver;
         self.network.state().end(self.id).retransmission_limit_ms = Some(limit.as_millis() as u64);
         Ok(())
     }

@@ -83,10 +83,10 @@ impl Replicas {
             for (from, (_, shard)) in (0..NODES).zip(&mut self.nodes) {
                 let output = shard.run_iteration();
                 idle &= !output.has_more_work;
-                frames.extend(output.frames.into_iter().map(|(to, parts)| (from, to, parts)));
+                frames.extend(output.frames.into_iter().map(|frame| (from, frame.to, frame.parts)));
                 if let Some(mut job) = output.checkpoint {
                     job.run();
-                    shard.handle(Input::CheckpointDone(job), moment(self.now_ms));
+                    shard.handle(Input::CheckpointDone(Box::new(job)), moment(self.now_ms));
                 }
                 if let Some(mut job) = output.files {
                     idle = false;
@@ -121,7 +121,7 @@ impl Replicas {
             messages.push(decode_message(&mut input).unwrap());
         }
         let shard = &mut self.nodes[usize::try_from(to).unwrap()].1;
-        shard.handle(Input::Peer { from, messages, bytes }, moment(self.now_ms));
+        shard.handle(Input::Peer { from, messages, bytes, credit: None }, moment(self.now_ms));
     }
 
     fn append(&mut self, batch: Bytes) -> oneshot::Receiver<Result<Appended, PartitionError>> {
@@ -168,6 +168,8 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         max_quiescence_ms: 300_000,
         states_interval_ms: i64::MAX,
         space: Default::default(),
+        io: Default::default(),
+        windows: Default::default(),
         throttle: Arc::default(),
     };
     let store =
@@ -189,11 +191,11 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
                 producer_expiration_ms: i64::MAX,
                 write_caching: false,
                 internal: false,
+                follower_reads: false,
             },
             goal: None,
         }),
         machine: None,
-        broadcast_commit: false,
         campaign: id == 0,
         joining: false,
         sole_member: true,

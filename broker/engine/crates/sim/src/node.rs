@@ -206,6 +206,8 @@ impl SimNode {
             max_quiescence_ms: 5_000,
             states_interval_ms: 700,
             space: Default::default(),
+            io: Default::default(),
+            windows: Default::default(),
             throttle: self.throttle.clone(),
         };
         let store = StoreConfig {
@@ -313,6 +315,7 @@ impl SimNode {
                 producer_expiration_ms: i64::MAX,
                 write_caching: self.write_caching && !machine,
                 internal: false,
+                follower_reads: self.seed.is_multiple_of(4),
             },
             goal: partition.map(Partition::goal),
         };
@@ -324,7 +327,6 @@ impl SimNode {
             members: partition.map_or(self.members.clone(), |p| peers(p.initial_voters())),
             settings: Arc::new(settings),
             machine: machine.then(|| Box::new(HashMachine::new(self.chain.clone())) as _),
-            broadcast_commit: machine,
             campaign: preferred == self.id,
             joining: partition.is_some_and(|p| p.adding.contains(&self.id)),
             sole_member: false,
@@ -510,7 +512,7 @@ impl SimNode {
         while input.remaining() > 0 {
             messages.push(decode_message(&mut input).map_err(|e| format!("invalid frame: {e}"))?);
         }
-        self.handle(Input::Peer { from, messages, bytes });
+        self.handle(Input::Peer { from, messages, bytes, credit: None });
         Ok(())
     }
 
@@ -534,7 +536,7 @@ impl SimNode {
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         if let Some(mut job) = checkpoint {
             job.run();
-            without_sync(&self.env, || shard.handle(Input::CheckpointDone(job), now));
+            without_sync(&self.env, || shard.handle(Input::CheckpointDone(Box::new(job)), now));
         }
         if let Some(mut job) = catch_up {
             job.run();
@@ -562,7 +564,7 @@ impl SimNode {
         {
             return Err(format!("node {}, group {group} was fenced: {reason}", self.id));
         }
-        let frames = frames.into_iter().map(|(to, parts)| (to, Bytes::from(parts.concat())));
+        let frames = frames.into_iter().map(|frame| (frame.to, Bytes::from(frame.parts.concat())));
         // An empty frame represents a shard heartbeat.
         Ok(frames.chain(heartbeats.into_iter().map(|to| (to, Bytes::new()))).collect())
     }

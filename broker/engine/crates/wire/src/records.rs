@@ -21,6 +21,7 @@ pub struct Records(Chunks);
 enum Chunks {
     One([Bytes; 1]),
     Many(Vec<Bytes>),
+    External(usize),
 }
 
 impl Default for Chunks {
@@ -35,13 +36,27 @@ impl Records {
         Self::default()
     }
 
+    /// Stands for `len` bytes that the caller sends itself. [`Writer::into_frame`] returns an empty
+    /// chunk in their place.
+    pub fn external(len: usize) -> Self {
+        Records(Chunks::External(len))
+    }
+
+    pub(crate) fn external_len(&self) -> usize {
+        if let Chunks::External(len) = self.0 {
+            len
+        } else {
+            0
+        }
+    }
+
     /// Returns the total size in bytes.
     pub fn len(&self) -> usize {
-        self.chunks().iter().map(Bytes::len).sum()
+        self.external_len() + self.chunks().iter().map(Bytes::len).sum::<usize>()
     }
 
     pub fn is_empty(&self) -> bool {
-        self.chunks().iter().all(Bytes::is_empty)
+        self.external_len() == 0 && self.chunks().iter().all(Bytes::is_empty)
     }
 
     /// Returns the chunks in order. A batch must not span chunks.
@@ -49,6 +64,7 @@ impl Records {
         match &self.0 {
             Chunks::One(chunk) => chunk,
             Chunks::Many(chunks) => chunks,
+            Chunks::External(_) => &[],
         }
     }
 
@@ -58,6 +74,7 @@ impl Records {
         match self.0 {
             Chunks::One([chunk]) => chunk,
             Chunks::Many(chunks) => join(chunks),
+            Chunks::External(_) => Bytes::new(),
         }
     }
 }

@@ -238,6 +238,11 @@ impl Writer {
 
     pub fn nullable_records(&mut self, value: Option<&Records>, flexible: bool) -> Result<()> {
         self.bytes_len(value.map(Records::len), flexible)?;
+        if let Some(len @ 1..) = value.map(Records::external_len) {
+            self.finish_chunk();
+            self.rest.push(Bytes::new());
+            self.len += len;
+        }
         for chunk in value.map_or(&[][..], Records::chunks) {
             self.put_shared(chunk);
         }

@@ -12,6 +12,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_rpc::hello::{Hello, Purpose};
+
 use super::inner::Inner;
 use super::{controller, shard_threads};
 use crate::controller::command::NodeRegistration;
@@ -19,7 +21,6 @@ use crate::controller::{ControllerCommand, ControllerReply, FEATURE_LEVEL_MAX};
 use crate::error::{ControllerError, StartError};
 use crate::identity::{Identity, IdentityError, InitialMember};
 use crate::image::{HostPort, NodeId};
-use crate::rpc::hello::{Hello, Purpose};
 use crate::rpc::messages::{DiscoveryInfo, Joined, Request, Response};
 
 const RETRY_INTERVAL: Duration = Duration::from_millis(200);

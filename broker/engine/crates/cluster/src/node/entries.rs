@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_log::LogEntry;
+use headrace_rpc::hello::Purpose;
 
 use super::inner::Inner;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
-use crate::rpc::hello::Purpose;
 use crate::rpc::messages::Request;
 
 /// Maximum size of the entries in one response.

@@ -8,7 +8,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_env::{Env, Listener, Moment};
-use headrace_log::SpaceBudget;
+use headrace_log::{IoBudget, SpaceBudget};
+use headrace_rpc::hello::{Hello, Purpose};
+use headrace_rpc::link::Links;
+use headrace_rpc::transport::Transport;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -31,10 +34,7 @@ use crate::image::{HostPort, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::metrics::Metrics;
 use crate::partition::in_sync::node_of;
 use crate::rpc::client::{Client, RequestError};
-use crate::rpc::hello::{Hello, Purpose};
-use crate::rpc::link::Links;
 use crate::rpc::messages::{Request, Response};
-use crate::rpc::transport::Transport;
 use crate::shard::{Input, Throttle};
 
 /// Handles requests forwarded by the server layer of a peer.
@@ -70,6 +70,7 @@ pub(crate) struct Inner {
     pub verifications: Verifications,
     pub throttle: Arc<Throttle>,
     pub space: Arc<SpaceBudget>,
+    pub io: Arc<IoBudget>,
     pub addresses: Addresses,
     pub liveness: Liveness,
     clocks: Mutex<Clocks>,
@@ -100,7 +101,7 @@ impl Inner {
         let inner = Arc::new(Inner {
             view: Arc::new(ControllerView::new()),
             leaders: Leaders::new(),
-            links: Links::new(transport.clone(), metrics.clone()),
+            links: Links::new(transport.clone(), config.rpc_data_connections, metrics.rpc.clone()),
             client: Client::new(transport.clone()),
             transport,
             started_at_ms: env.clock.now_ms(),
@@ -118,6 +119,10 @@ impl Inner {
             verifications: Verifications::default(),
             throttle: Arc::default(),
             space: Arc::default(),
+            io: Arc::new(IoBudget::new(
+                config.background_min_bytes_per_second,
+                config.scrub_bytes_per_second,
+            )),
             liveness: Liveness::new(env.clock.moment().monotonic_ms, timeout_ms),
             addresses: Addresses::default(),
             config,
@@ -163,6 +168,7 @@ impl Inner {
             cluster_uuid: identity.cluster_uuid,
             rpc: self.config.rpc_advertised.clone(),
             deadlines: true,
+            credits: true,
         }
     }
 

@@ -14,7 +14,7 @@ use crate::image::NodeId;
 /// process has exited. It still spans several gossip intervals.
 const REFUSED_TIMEOUT_MS: i64 = 1_000;
 
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 struct LastContact {
     at_ms: i64,
     refused: bool,
@@ -42,7 +42,10 @@ impl Liveness {
 
     pub fn record_contact(&self, node: NodeId, now_ms: i64) {
         let last = LastContact { at_ms: now_ms, refused: false };
-        self.last.write().unwrap_or_else(|e| e.into_inner()).insert(node, last);
+        // This runs for every frame, so most calls must not exclude each other.
+        if self.last.read().unwrap_or_else(|e| e.into_inner()).get(&node) != Some(&last) {
+            self.last.write().unwrap_or_else(|e| e.into_inner()).insert(node, last);
+        }
     }
 
     /// Records a refused connection to `node`.

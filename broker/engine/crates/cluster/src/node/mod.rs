@@ -106,7 +106,7 @@ impl Node {
     /// [`StartError`].
     pub fn start(config: NodeConfig, env: Env) -> Result<Node, StartError> {
         config.check()?;
-        let runtime = RpcRuntime::start(&env.threads)?;
+        let runtime = RpcRuntime::start(&env.threads, config.rpc_threads)?;
         let handle = runtime.handle();
         let _context = handle.enter();
         let (inner, listener) = Inner::open(config, env, handle.clone())?;
@@ -284,7 +284,7 @@ impl Node {
     ) -> Result<bytes::Bytes, ForwardError> {
         let address = self.inner.node_address(node);
         let address = address.ok_or(ForwardError::NotSent("unknown node address".into()))?;
-        let hello = self.inner.hello(crate::rpc::hello::Purpose::Requests);
+        let hello = self.inner.hello(headrace_rpc::hello::Purpose::Requests);
         let response = self.inner.client.forward(&address, &hello, body, timeout).await;
         response.map_err(|error| match error {
             RequestError::NotSent(error) => ForwardError::NotSent(error.to_string()),

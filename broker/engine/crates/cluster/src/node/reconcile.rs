@@ -76,6 +76,7 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
             producer_expiration_ms: image.local_config().producer_id_expiration_ms,
             write_caching: config.write_caching && !topic.internal,
             internal: topic.internal,
+            follower_reads: image.local_config().rack_aware_reads,
         },
         goal: Some(partition.goal()),
     }
@@ -145,6 +146,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
             producer_expiration_ms: i64::MAX,
             write_caching: false,
             internal: true,
+            follower_reads: false,
         },
         goal: None,
     };
@@ -157,7 +159,6 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         members: initial_conf_state(&members),
         settings: Arc::new(settings),
         machine: Some(Box::new(ControllerMachine::new(local_id, inner.view.clone()))),
-        broadcast_commit: true,
         campaign: members.first().is_some_and(|f| f.node_id == local_id),
         joining: false,
         // With more seeds, a lost log entry may have made another node a voter.
@@ -292,7 +293,6 @@ fn prepare(local_id: NodeId, group: ReplicaGroupId, desired: &DesiredReplica) ->
         members: voters(desired.initial_members.iter().copied()),
         settings: desired.settings.clone(),
         machine: None,
-        broadcast_commit: false,
         campaign: desired.settings.preferred == Some(local_id),
         joining: desired.joining,
         sole_member: desired.sole_member,

@@ -3,6 +3,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
+use arc_swap::ArcSwap;
+
 use crate::image::ReplicaGroupId;
 use crate::shard::{PartitionHandle, ReplicaSettings};
 
@@ -16,6 +18,8 @@ pub(crate) struct HostedReplica {
 #[derive(Default)]
 pub(crate) struct Replicas {
     hosted: RwLock<HashMap<ReplicaGroupId, HostedReplica>>,
+    /// The same handles for requests, which take no lock. A change copies only one of the maps.
+    handles: [ArcSwap<HashMap<ReplicaGroupId, PartitionHandle>>; 32],
     stored: Mutex<BTreeSet<ReplicaGroupId>>,
 }
 
@@ -30,7 +34,22 @@ impl Replicas {
     }
 
     pub fn get(&self, group: ReplicaGroupId) -> Option<PartitionHandle> {
-        self.hosted().get(&group).map(|replica| replica.handle.clone())
+        self.handles[group as usize % self.handles.len()].load().get(&group).cloned()
+    }
+
+    /// Inserts or removes a replica, and returns the previous one.
+    fn replace(&self, group: ReplicaGroupId, new: Option<HostedReplica>) -> Option<HostedReplica> {
+        self.stored().remove(&group);
+        let mut hosted = self.hosted.write().unwrap_or_else(|e| e.into_inner());
+        let stripe = &self.handles[group as usize % self.handles.len()];
+        let (previous, mut handles) = (hosted.remove(&group), HashMap::clone(&stripe.load()));
+        handles.remove(&group);
+        if let Some(replica) = new {
+            handles.insert(group, replica.handle.clone());
+            hosted.insert(group, replica);
+        }
+        stripe.store(Arc::new(handles));
+        previous
     }
 
     /// Returns the open replicas, sorted by group.
@@ -41,9 +60,7 @@ impl Replicas {
     }
 
     pub fn insert(&self, replica: HostedReplica) {
-        let group = replica.handle.group();
-        self.stored().remove(&group);
-        self.hosted.write().unwrap_or_else(|e| e.into_inner()).insert(group, replica);
+        self.replace(replica.handle.group(), Some(replica));
     }
 
     pub fn set_settings(&self, group: ReplicaGroupId, settings: Arc<ReplicaSettings>) {
@@ -56,7 +73,6 @@ impl Replicas {
 
     /// Forgets a replica and returns its handle, if it was open.
     pub fn remove(&self, group: ReplicaGroupId) -> Option<PartitionHandle> {
-        self.stored().remove(&group);
-        Some(self.hosted.write().unwrap_or_else(|e| e.into_inner()).remove(&group)?.handle)
+        Some(self.replace(group, None)?.handle)
     }
 }

@@ -3,27 +3,25 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_log::LostEntries;
-use headrace_raft::RaftMessage;
+use headrace_raft::{decode_message, DecodeError, FrameDecoder};
+use headrace_rpc::credits::Credit;
+use headrace_rpc::frame::kind;
+use headrace_rpc::hello::{Hello, Purpose};
+use headrace_rpc::link::LinkHost;
+use headrace_rpc::server::ServerHost;
 use uuid::Uuid;
 
 use super::inner::Inner;
 use super::{balance, bootstrap, controller, entries, recovery, repair, rescue, verify_replica};
 use crate::error::PartitionError;
-use crate::image::{HostPort, NodeId, ReplicaGroupId};
+use crate::image::{HostPort, NodeId};
 use crate::rpc::gossip::Gossip;
-use crate::rpc::hello::{Hello, Purpose};
-use crate::rpc::link::LinkHost;
+use crate::rpc::heartbeat;
 use crate::rpc::messages::{DiscoveryInfo, Request, Response};
-use crate::rpc::server::ServerHost;
 use crate::shard::Input;
-
-/// Backoff when a shard's queue is full.
-const SHARD_RETRY_INTERVAL: Duration = Duration::from_millis(1);
-const SHARD_RETRIES: usize = 5_000;
 
 impl LinkHost for Inner {
     fn hello(&self) -> Hello {
@@ -57,7 +55,7 @@ impl ServerHost for Inner {
                 )));
             }
         }
-        if let (Purpose::Link, Some(id)) = (caller.purpose, caller.node_id) {
+        if let Some(id) = caller.node_id.filter(|_| caller.purpose != Purpose::Requests) {
             self.admit_link(caller, id)?;
             self.addresses.record(id, caller.rpc.clone());
             self.record_contact(id);
@@ -82,6 +80,63 @@ impl ServerHost for Inner {
         self.view.image().is_decommissioned(caller.node_uuid)
     }
 
+    fn frame(
+        &self,
+        caller: &Hello,
+        from: NodeId,
+        (kind, body): (u8, Bytes),
+        credit: Option<Credit>,
+    ) -> Result<(), String> {
+        // A peer whose control connection is down cannot act as a member.
+        if credit.is_none() {
+            self.record_contact(from);
+        }
+        let handled = match kind {
+            kind::RAFT => {
+                self.raft(from, if caller.credits { 0 } else { body.len() }, body, credit)
+            }
+            kind::SHARD_HEARTBEAT => heartbeat::decode(body).map(|(shard, shards)| {
+                // A shard whose queue is full gets the next heartbeat instead.
+                self.shards.broadcast(|| Input::ShardHeartbeat { from, shard, shards });
+            }),
+            kind::GOSSIP => Gossip::decode(body, from).map(|gossip| self.gossip(from, gossip)),
+            other => return Err(format!("unexpected frame kind {other} on a link")),
+        };
+        handled.map_err(|error| error.to_string())
+    }
+
+    async fn request(self: Arc<Self>, caller: &Hello, body: Bytes) -> io::Result<(u8, Bytes)> {
+        let response = match serde_json::from_slice(&body) {
+            // Retriable: a node that has just joined is not known everywhere yet.
+            Ok(request) if !self.authorize(caller, &request) => {
+                Response::NotLeader { leader: None }
+            }
+            Ok(request @ (Request::Entries { .. } | Request::Rescue { .. })) => {
+                match self.entries(request).await {
+                    Ok(entries) => return Ok((kind::ENTRIES, entries)),
+                    Err(reason) => Response::Failed { reason },
+                }
+            }
+            Ok(request) => self.respond(caller.clone(), request).await,
+            Err(error) => Response::Failed { reason: format!("invalid request: {error}") },
+        };
+        Ok((kind::RESPONSE, serde_json::to_vec(&response)?.into()))
+    }
+
+    async fn forwarded(self: Arc<Self>, caller: &Hello, body: Bytes) -> Result<Bytes, String> {
+        let local = self.data_dir.identity().cluster_uuid;
+        if local.is_none() || caller.cluster_uuid != local || !self.is_member(caller) {
+            return Err("only cluster members can forward requests".to_string());
+        }
+        match self.forward_handler.get() {
+            Some(handler) => handler(body).await,
+            None => Err("this node is not ready for forwarded requests".to_string()),
+        }
+    }
+}
+
+impl Inner {
+    /// Checked for each request, since connections outlive membership.
     fn authorize(&self, caller: &Hello, request: &Request) -> bool {
         match request {
             // This is also how a removed node learns that it was removed.
@@ -91,40 +146,29 @@ impl ServerHost for Inner {
         }
     }
 
-    async fn raft(&self, from: NodeId, messages: Vec<(ReplicaGroupId, RaftMessage)>, bytes: usize) {
-        self.record_contact(from);
-        let shards = self.shards.all();
-        if shards.is_empty() {
-            return;
-        }
-        let mut parts: Vec<Vec<(ReplicaGroupId, RaftMessage)>> = vec![Vec::new(); shards.len()];
-        for (group, message) in messages {
+    /// Passes a frame's messages to their shards, whose queues count it as `bytes`.
+    fn raft(
+        &self,
+        from: NodeId,
+        bytes: usize,
+        body: Bytes,
+        credit: Option<Credit>,
+    ) -> Result<(), DecodeError> {
+        let (shards, mut input) = (self.shards.all(), FrameDecoder::new(body));
+        let mut parts = vec![Vec::new(); shards.len()];
+        while input.remaining() > 0 && !shards.is_empty() {
+            let (group, message) = decode_message(&mut input)?;
             parts[(group % shards.len() as u64) as usize].push((group, message));
         }
-        for (shard, messages) in shards.iter().zip(parts) {
-            if messages.is_empty() {
-                continue;
-            }
-            let mut input = Box::new(Input::Peer { from, messages, bytes });
-            for _ in 0..SHARD_RETRIES {
-                match shard.offer(*input) {
-                    // Backpressure: the link is not read while the queue is full.
-                    Err((PartitionError::Overloaded, returned)) => input = returned,
-                    Ok(()) | Err(_) => break,
-                }
-                tokio::time::sleep(SHARD_RETRY_INTERVAL).await;
-            }
+        let credit = credit.map(Arc::new);
+        for (shard, messages) in shards.iter().zip(parts).filter(|(_, part)| !part.is_empty()) {
+            // Waiting for one shard would delay all others. Raft retransmits.
+            let _ = shard.try_send(Input::Peer { from, messages, bytes, credit: credit.clone() });
         }
-    }
-
-    fn shard_heartbeat(&self, from: NodeId, shard: u64, shards: u64) {
-        self.record_contact(from);
-        // A shard whose queue is full gets the next heartbeat instead.
-        self.shards.broadcast(|| Input::ShardHeartbeat { from, shard, shards });
+        Ok(())
     }
 
     fn gossip(&self, from: NodeId, gossip: Gossip) {
-        self.record_contact(from);
         self.record_peer_time(from, gossip.now_ms);
         if self.draining.set_peer(from, gossip.draining) {
             self.broadcast_draining();
@@ -151,7 +195,7 @@ impl ServerHost for Inner {
         }))
     }
 
-    async fn request(self: Arc<Self>, caller: Hello, request: Request) -> Response {
+    async fn respond(self: Arc<Self>, caller: Hello, request: Request) -> Response {
         match request {
             // Handled separately, because the response has its own frame kind.
             Request::Entries { .. } | Request::Rescue { .. } => {
@@ -208,21 +252,6 @@ impl ServerHost for Inner {
                 target.map_or_else(partition_error, |to| Response::Transferring { to })
             }
         }
-    }
-
-    async fn forwarded(self: Arc<Self>, caller: &Hello, body: Bytes) -> Result<Bytes, String> {
-        let local = self.data_dir.identity().cluster_uuid;
-        if local.is_none() || caller.cluster_uuid != local || !self.is_member(caller) {
-            return Err("only cluster members can forward requests".to_string());
-        }
-        match self.forward_handler.get() {
-            Some(handler) => handler(body).await,
-            None => Err("this node is not ready for forwarded requests".to_string()),
-        }
-    }
-
-    fn record_received(&self, bytes: usize) {
-        self.metrics.rpc_received_bytes.inc_by(bytes as u64);
     }
 }
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bytes::Bytes;
 use headrace_log::StoreConfig;
+use headrace_rpc::frame::kind;
 
 use super::inner::Inner;
 use super::repair;
@@ -12,10 +12,9 @@ use crate::clocks::ClusterTime;
 use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::image::NodeId;
-use crate::rpc::frame::kind;
 use crate::rpc::heartbeat;
 use crate::runtime::{start_shard, ShardOutput};
-use crate::shard::{ShardConfig, ShardEvent};
+use crate::shard::{Frame, ShardConfig, ShardEvent};
 
 /// More ticks per heartbeat make timeouts more precise.
 const TICKS_PER_HEARTBEAT: u64 = 3;
@@ -32,12 +31,17 @@ pub(super) fn start(inner: &Arc<Inner>) -> Result<(), StartError> {
     let Some(node) = inner.node_id() else { return Ok(()) };
     let NodeConfig { shards, journal_bytes, tail_cache_bytes, write_once_bytes, .. } = inner.config;
     let count = inner.data_dir.shard_count(shards)?;
+    let mut opening = Vec::new();
     for index in 0..count {
         let config = shard_config(inner, node, inner.data_dir.create_shard_dir(index)?);
         let store = StoreConfig { journal_bytes, tail_cache_bytes, write_once_bytes };
         let (metrics, output) = (inner.metrics.clone(), Arc::new(Output(Arc::downgrade(inner))));
-        let (thread, report, groups) =
-            start_shard(&inner.env, index, config, store, metrics, output)?;
+        opening.push(start_shard(&inner.env, index, config, store, metrics, output)?);
+    }
+    // The shards recover in parallel. All must have finished before a failure is reported.
+    let opened: Vec<_> = opening.into_iter().map(|wait| wait()).collect();
+    for (index, shard) in opened.into_iter().enumerate() {
+        let (thread, report, groups) = shard?;
         tracing::info!(shard = index, groups = groups.len(), ?report, "shard opened");
         inner.replicas.stored().extend(groups);
         inner.shards.add(thread, count);
@@ -67,6 +71,8 @@ fn shard_config(inner: &Inner, node: NodeId, dir: PathBuf) -> ShardConfig {
         states_interval_ms: config.states_interval_ms,
         throttle: inner.throttle.clone(),
         space: inner.space.clone(),
+        io: inner.io.clone(),
+        windows: inner.links.windows.clone(),
     }
 }
 
@@ -74,9 +80,9 @@ fn shard_config(inner: &Inner, node: NodeId, dir: PathBuf) -> ShardConfig {
 struct Output(std::sync::Weak<Inner>);
 
 impl ShardOutput for Output {
-    fn frame(&self, to: NodeId, parts: Vec<Bytes>) {
+    fn frame(&self, shard: usize, Frame { to, channel, parts, charge }: Frame) {
         if let Some(inner) = self.0.upgrade() {
-            inner.links.send(to, kind::RAFT, parts);
+            inner.links.send_raft(to, channel, shard, parts, charge);
         }
     }
 

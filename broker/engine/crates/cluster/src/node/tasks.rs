@@ -1,10 +1,14 @@
 //! A node's background tasks: the RPC listener, gossip and controller maintenance.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_env::Listener;
+use headrace_rpc::frame::kind;
+use headrace_rpc::link::LinkHost;
+use headrace_rpc::server::serve;
 use tokio::time::Instant;
 
 use super::inner::Inner;
@@ -17,10 +21,7 @@ use crate::error::{ControllerError, StartError};
 use crate::identity::random_uuid;
 use crate::image::{Image, NodeId, CONTROLLER_GROUP};
 use crate::partition::LeaderInfo;
-use crate::rpc::frame::kind;
 use crate::rpc::gossip::Gossip;
-use crate::rpc::link::LinkHost;
-use crate::rpc::server::serve;
 
 /// Maximum time between gossip messages, which also serve as heartbeats.
 const GOSSIP_INTERVAL: Duration = Duration::from_millis(300);
@@ -47,8 +48,10 @@ pub(crate) fn start(inner: &Arc<Inner>, listener: Box<dyn Listener>) {
 
 async fn listen(inner: Arc<Inner>, listener: Box<dyn Listener>) {
     let transport = inner.transport.clone();
+    let (buffer_bytes, counters) =
+        (inner.config.replication_buffer_bytes, inner.metrics.rpc.clone());
     tokio::select! {
-        () = serve(listener, transport.clone(), inner) => {}
+        () = serve(listener, transport.clone(), inner, buffer_bytes, counters) => {}
         () = transport.watch_certificates() => {}
     }
 }
@@ -170,6 +173,7 @@ pub(super) fn update_gauges(inner: &Inner) {
         hosted.len() - usize::from(hosted.contains_key(&CONTROLLER_GROUP))
     };
     inner.metrics.replicas.set(i64::try_from(hosted).unwrap_or(i64::MAX));
+    inner.metrics.background_io_bytes.inner().store(inner.io.total_bytes(), Ordering::Relaxed);
     let mut served = inner.leaders.served();
     served.retain(|(group, _)| *group != CONTROLLER_GROUP);
     inner.metrics.leaders.set(i64::try_from(served.len()).unwrap_or(i64::MAX));

@@ -536,6 +536,7 @@ mod tests {
         producer_expiration_ms: 1_000,
         write_caching: false,
         internal: false,
+        follower_reads: false,
     };
 
     fn status() -> LeaderStatus {

@@ -135,6 +135,8 @@ pub struct PartitionConfig {
     pub write_caching: bool,
     /// Internal topics may use the disk reserve.
     pub internal: bool,
+    /// Consumers may read from followers, which therefore learn of each commit at once.
+    pub follower_reads: bool,
 }
 
 /// The last known leadership of a group.

@@ -6,9 +6,9 @@ use std::future::Future;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicI64, Ordering};
 use std::sync::Arc;
+use std::task::Waker;
 use std::time::{Duration, Instant};
 
-use bytes::Bytes;
 use headrace_env::{Env, Moment, Threads};
 use headrace_log::{
     CheckpointJob, CleanJob, FileJob, RecoveryReport, RepairJob, Round, StoreConfig,
@@ -21,8 +21,8 @@ use crate::image::NodeId;
 use crate::metrics::Metrics;
 use crate::queue::{queue, Sender};
 use crate::shard::{
-    shard_queue, CatchUpJob, Input, Shard, ShardConfig, ShardEvent, ShardReceiver, ShardSender,
-    StatesFile,
+    shard_queue, CatchUpJob, Frame, Input, Shard, ShardConfig, ShardEvent, ShardReceiver,
+    ShardSender, StatesFile,
 };
 
 pub(crate) use rpc::RpcRuntime;
@@ -37,7 +37,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Receives a shard's output.
 pub(crate) trait ShardOutput: Send + Sync + 'static {
-    fn frame(&self, to: NodeId, parts: Vec<Bytes>);
+    fn frame(&self, shard: usize, frame: Frame);
     fn shard_heartbeat(&self, to: NodeId, shard: usize);
     fn event(&self, event: ShardEvent);
     /// Returns whether a majority of nodes agree with this time.
@@ -77,7 +77,10 @@ struct Helpers {
     cleaner: Sender<Job>,
 }
 
-/// Starts a shard's threads and waits until its store is open.
+/// A running shard, what its recovery found, and its stored groups.
+type Opened = Result<(ShardThread, RecoveryReport, Vec<u64>), StartError>;
+
+/// Starts a shard's threads. Returns a function that waits until its store is open.
 pub(crate) fn start_shard(
     env: &Env,
     index: usize,
@@ -85,8 +88,9 @@ pub(crate) fn start_shard(
     store: StoreConfig,
     metrics: Arc<Metrics>,
     output: Arc<dyn ShardOutput>,
-) -> Result<(ShardThread, RecoveryReport, Vec<u64>), StartError> {
+) -> Result<impl FnOnce() -> Opened, StartError> {
     let (sender, receiver) = shard_queue();
+    let waker = Waker::from(Arc::new(sender.clone()));
     let (dir, tick) = (config.dir.clone(), Duration::from_millis(config.tick_ms));
     let helper = Helper {
         env: env.clone(),
@@ -123,6 +127,7 @@ pub(crate) fn start_shard(
                 env,
                 metrics,
                 receiver,
+                waker,
                 helpers,
                 output,
                 tick,
@@ -132,10 +137,13 @@ pub(crate) fn start_shard(
             .await;
         }
     })?;
-    let opened =
-        opened_rx.recv().unwrap_or_else(|_| Err("internal error: recovery panicked".into()));
-    let (report, groups) = opened.map_err(|reason| StartError::Storage { path: dir, reason })?;
-    Ok((ShardThread { sender, last_iteration_ms }, report, groups))
+    Ok(move || {
+        let opened =
+            opened_rx.recv().unwrap_or_else(|_| Err("internal error: recovery panicked".into()));
+        let (report, groups) =
+            opened.map_err(|reason| StartError::Storage { path: dir, reason })?;
+        Ok((ShardThread { sender, last_iteration_ms }, report, groups))
+    })
 }
 
 fn spawn<F: Future<Output = ()> + 'static>(
@@ -184,7 +192,7 @@ impl Helper {
             }
             Job::Checkpoint(mut job) => {
                 job.run();
-                Input::CheckpointDone(*job)
+                Input::CheckpointDone(job)
             }
             Job::States(states) => match states.write(self.env.disk.as_ref(), &self.dir) {
                 Ok(()) => Input::StatesSaved(states.indices),
@@ -247,6 +255,8 @@ struct Driver {
     env: Env,
     metrics: Arc<Metrics>,
     receiver: ShardReceiver,
+    /// Queues [`Input::WindowOpened`].
+    waker: Waker,
     helpers: Helpers,
     output: Arc<dyn ShardOutput>,
     tick: Duration,
@@ -347,8 +357,11 @@ impl Driver {
         if let Some(job) = output.repair {
             let _ = self.helpers.cleaner.send(Job::Repair(Box::new(job)));
         }
-        for (to, parts) in output.frames {
-            self.output.frame(to, parts);
+        for frame in output.frames {
+            self.output.frame(self.index, frame);
+        }
+        for window in output.awaited_windows {
+            window.wake_when_open(&self.waker);
         }
         for to in output.heartbeats {
             self.output.shard_heartbeat(to, self.index);

@@ -8,8 +8,6 @@ use tokio::runtime::{Builder, Handle, Runtime};
 
 use crate::error::StartError;
 
-/// More threads would not help, because the shards do the actual work.
-const MAX_THREADS: usize = 4;
 /// Blocking work is rare: bootstrap, disk space checks and log repair.
 const MAX_BLOCKING_THREADS: usize = 4;
 
@@ -18,13 +16,14 @@ const MAX_BLOCKING_THREADS: usize = 4;
 pub(crate) struct RpcRuntime(Option<Runtime>);
 
 impl RpcRuntime {
-    pub fn start(threads: &Threads) -> Result<RpcRuntime, StartError> {
+    /// By default, a larger host uses half of its cores.
+    pub fn start(threads: &Threads, count: Option<usize>) -> Result<RpcRuntime, StartError> {
         if threads.is_simulated() {
             return Ok(RpcRuntime(None));
         }
-        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let cores = threads.cores();
         let runtime = Builder::new_multi_thread()
-            .worker_threads(cores.min(MAX_THREADS))
+            .worker_threads(count.unwrap_or(cores.min(4).max(cores / 2)))
             .max_blocking_threads(MAX_BLOCKING_THREADS)
             .thread_name("headrace-node")
             .enable_all()

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headrace_log::{LogEntry, LogSlice, ReadError, TimestampedOffset};
+use headrace_log::{FileRange, LogEntry, LogSlice, ReadError, TimestampedOffset};
 use headrace_raft::ConfState;
 use headrace_wire::batch::BatchHeader;
 use tokio::sync::{oneshot, watch};
@@ -184,6 +184,30 @@ impl PartitionHandle {
         let reader = &self.shared.reader;
         let read = |upto| reader.read_cached(offset, max_bytes, upto, true);
         self.read_with(offset, isolation, read)
+    }
+
+    /// Like [`Self::read_cached`], but returns the location of at least `min_bytes` of verified
+    /// batches in the page cache instead of the batches themselves.
+    pub fn file_range(
+        &self,
+        offset: i64,
+        min_bytes: usize,
+        max_bytes: usize,
+        isolation: Isolation,
+    ) -> Option<(ReadResult, FileRange)> {
+        let mut range = None;
+        let read = self.read_with(offset, isolation, |upto| {
+            range = self.shared.reader.file_range(offset..upto, min_bytes, max_bytes);
+            Ok(range
+                .as_ref()
+                .map(|r| LogSlice { next_offset: r.next_offset, ..LogSlice::default() }))
+        });
+        read.ok()?.zip(range)
+    }
+
+    /// Returns the size of the batches in a range, unless that needs a disk read.
+    pub fn recent_bytes(&self, offsets: Range<i64>) -> Option<usize> {
+        self.shared.reader.recent_bytes(offsets)
     }
 
     /// Calls `read` with the end of the readable range.

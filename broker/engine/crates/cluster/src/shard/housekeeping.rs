@@ -10,7 +10,7 @@ use super::replica::Replica;
 use super::state::StatesFile;
 use super::Shard;
 use crate::image::{ClusterConfig, NodeId, ReplicaGroupId};
-use crate::partition::in_sync::node_of;
+use crate::partition::in_sync::{node_of, peer_of};
 
 /// Interval between leader balancing checks.
 const BALANCE_INTERVAL_MS: i64 = 500;
@@ -291,8 +291,7 @@ fn tick(replica: &mut Replica, now_ms: i64) -> bool {
             changed = in_sync.update(replica.raft.peers(), status.last_index, now_ms);
         }
     }
-    replica.apply_throttle(now_ms);
-    changed || replica.raft.has_ready()
+    changed || replica.throttle_state.is_active() || replica.raft.has_ready()
 }
 
 /// Returns the node that should take over leadership, if any.
@@ -310,7 +309,8 @@ fn successor(
         return None;
     }
     let in_sync = replica.in_sync.as_ref()?;
-    let is_stable = in_sync.in_sync_for_ms(preferred, now_ms)? >= MIN_IN_SYNC_MS;
+    let is_stable = in_sync.in_sync_for_ms(preferred, now_ms)? >= MIN_IN_SYNC_MS
+        && !replica.raft.is_catching_up(peer_of(preferred));
     (is_stable && in_sync.may_take_over(preferred, now_ms)).then_some(preferred)
 }
 
@@ -325,7 +325,9 @@ pub(super) fn best_successor(
     let is_eligible = |node: NodeId| {
         node != local_id && !draining.contains(&node) && in_sync.may_take_over(node, now_ms)
     };
-    if let Some(preferred) = replica.settings.preferred.filter(|&node| is_eligible(node)) {
+    let is_ready =
+        |&node: &NodeId| is_eligible(node) && !replica.raft.is_catching_up(peer_of(node));
+    if let Some(preferred) = replica.settings.preferred.filter(is_ready) {
         return Some(preferred);
     }
     replica

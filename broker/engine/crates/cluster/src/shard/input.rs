@@ -10,10 +10,11 @@ use bytes::Bytes;
 use headrace_env::Threads;
 use headrace_log::{CheckpointJob, CleanJob, FileJob, InspectJob, LogEntry, RepairJob};
 use headrace_raft::{ConfState, Membership, RaftMessage};
+use headrace_rpc::credits::Credit;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::catch_up::CatchUpJob;
+use super::flow::CatchUpJob;
 use super::machine::StateMachine;
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
@@ -64,8 +65,6 @@ pub struct NewReplica {
     pub settings: Arc<ReplicaSettings>,
     /// `None` for an ordinary partition.
     pub machine: Option<Box<dyn StateMachine>>,
-    /// Notifies followers of commits immediately. Used by the controller group.
-    pub broadcast_commit: bool,
     /// Starts an election immediately if the group is new.
     pub campaign: bool,
     /// The replica is joining an existing group. It neither votes nor campaigns until it has caught
@@ -88,9 +87,13 @@ pub enum Input {
     Peer {
         from: NodeId,
         messages: Vec<(ReplicaGroupId, RaftMessage)>,
-        /// The size of the frame that they came in.
+        /// The size of their frame, if it is from a release without flow control.
         bytes: usize,
+        /// Set if they came on a data connection.
+        credit: Option<Arc<Credit>>,
     },
+    /// One of [`super::IterationOutput::awaited_windows`] has opened.
+    WindowOpened,
     /// A heartbeat from a peer's shard, on behalf of its quiescent groups.
     ShardHeartbeat {
         from: NodeId,
@@ -170,7 +173,7 @@ pub enum Input {
     /// A journal round's write and fsync finished.
     RoundDone { seq: u64, result: Result<(), String> },
     /// A checkpoint finished.
-    CheckpointDone(CheckpointJob),
+    CheckpointDone(Box<CheckpointJob>),
     /// Files were truncated or removed.
     FilesDone(FileJob),
     /// Entries for lagging followers were read.
@@ -290,7 +293,9 @@ impl ShardSender {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
             return Err((PartitionError::Overloaded, Box::new(input)));
         }
-        self.queue.try_send(input).map_err(|error| {
+        // Clients that fill the queue must not keep out the acknowledgments that they wait for.
+        let is_from_peer = matches!(input, Input::Peer { .. } | Input::ShardHeartbeat { .. });
+        self.queue.try_send(input, if is_from_peer { MAX_QUEUED } else { 0 }).map_err(|error| {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);
             match error {
                 TrySendError::Full(input) => (PartitionError::Overloaded, Box::new(input)),
@@ -311,6 +316,12 @@ impl ShardSender {
     /// Queues a job's result ahead of all requests. Never blocks.
     pub(crate) fn send_result(&self, input: Input) -> Result<(), PartitionError> {
         self.queue.send_urgent(input).map_err(|_| PartitionError::ShuttingDown)
+    }
+}
+
+impl std::task::Wake for ShardSender {
+    fn wake(self: Arc<Self>) {
+        let _ = self.send_result(Input::WindowOpened);
     }
 }
 

@@ -25,8 +25,6 @@ struct Processed {
     staged: bool,
     /// Raft has another ready.
     has_more_work: bool,
-    /// A follower waits for entries that are only on disk.
-    needs_read: bool,
     /// Corruption prevents a truncation, and no write is in progress.
     needs_refetch: bool,
     event: Option<ShardEvent>,
@@ -39,10 +37,12 @@ impl Shard {
         for group in std::mem::take(&mut self.dirty) {
             self.process_group(group);
         }
+        self.serve_waiting_groups();
         self.changes.report(&self.metrics);
         // Taken first, because a round that finds the journal full would otherwise run it inline.
         let checkpoint = self.store.borrow_mut().take_checkpoint();
         let round = self.take_round();
+        self.return_credits();
         if self.poisoned.is_some() {
             self.retry_deferred();
             return IterationOutput {
@@ -55,6 +55,7 @@ impl Shard {
         IterationOutput {
             catch_up,
             frames: self.outbox.take(),
+            awaited_windows: self.outbox.awaited_windows(),
             heartbeats: std::mem::take(&mut self.heartbeats),
             round,
             checkpoint,
@@ -83,9 +84,6 @@ impl Shard {
         }
         if done.has_more_work {
             self.dirty.insert(group);
-        }
-        if done.needs_read {
-            self.catch_up.waiting.insert(group);
         }
         self.quiesce_follower(group);
         if let Some((change, partition)) = done.change {
@@ -120,6 +118,7 @@ impl Shard {
             }
         }
         self.in_flight = Some(groups);
+        self.account_round_start();
         self.update_backlog_gauge();
         Some(round)
     }
@@ -139,6 +138,7 @@ impl Shard {
         let Some(groups) = groups else { return };
         self.store.borrow_mut().round_done(seq);
         self.metrics.rounds.inc();
+        self.account_round_end();
         self.update_backlog_gauge();
         for group in groups {
             self.guarded(group, |replica, outbox| {
@@ -173,6 +173,7 @@ fn process(
     let waits = |replica: &Replica| is_blocked || replica.waits_for_files;
     if !is_blocked {
         replica.prepare_log(&mut store.borrow_mut())?;
+        replica.replicate(outbox, time.now.monotonic_ms);
     }
     let mut staged = false;
     let mut readies = 0;
@@ -189,7 +190,6 @@ fn process(
     // Publish before acknowledging, so that a producer can immediately read its own record.
     let event = replica.publish(&status, node);
     replica.acknowledge(&status);
-    replica.apply_throttle(time.now.monotonic_ms);
     if !is_blocked {
         replica.finish_recovery(&mut store.borrow_mut())?;
     }
@@ -199,7 +199,6 @@ fn process(
     Ok(Processed {
         staged,
         has_more_work: !waits(replica) && replica.raft.has_ready(),
-        needs_read: replica.raft.has_read_requests(),
         needs_refetch: is_blocked
             && replica.unsynced.is_empty()
             && !store.borrow().has_file_tasks(replica.group),
@@ -248,7 +247,6 @@ fn handle_ready(
     time: &Timing,
 ) -> Result<bool, String> {
     let group = replica.group;
-    replica.throttle_state.charge(group, &ready.messages_now);
     outbox.send(group, std::mem::take(&mut ready.messages_now));
     if ready.must_sync || !ready.committed.is_empty() {
         replica.active_ms = time.now.monotonic_ms;

@@ -6,11 +6,11 @@
 
 mod backfill;
 mod boot;
-mod catch_up;
 mod compaction;
 mod deletion;
 mod election;
 mod files;
+mod flow;
 mod handle;
 mod housekeeping;
 mod input;
@@ -19,6 +19,7 @@ mod leadership;
 mod machine;
 mod members;
 mod open;
+mod outbox;
 mod positions;
 mod quiescence;
 mod recovery;
@@ -42,16 +43,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::{Disk, Moment};
-use headrace_log::{CheckpointJob, CleanJob, FileJob, RepairJob, Round, SpaceBudget, Store};
-use headrace_raft::{encode_message, Body, FrameWriter, PeerId, RaftMessage, Role};
+use headrace_log::{
+    CheckpointJob, CleanJob, FileJob, IoBudget, RepairJob, Round, SpaceBudget, Store,
+};
+use headrace_raft::{Body, RaftMessage, Role};
+use headrace_rpc::credits::Credit;
+use headrace_rpc::window::{Window, Windows};
 use headrace_wire::batch::BatchHeader;
 
-pub use catch_up::CatchUpJob;
+pub use flow::CatchUpJob;
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{
     shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender,
 };
 pub use machine::StateMachine;
+pub use outbox::Frame;
 pub(crate) use state::GroupState;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};
@@ -63,16 +69,10 @@ use crate::partition::in_sync::{node_of, peer_of};
 use crate::partition::leader::InflightLimits;
 use crate::partition::shared::PartitionShared;
 use crate::partition::LeaderInfo;
-use crate::rpc::frame::MAX_FRAME_BYTES;
-use crate::MAX_REPLICATED_BATCH_BYTES;
+use outbox::Outbox;
 use quiescence::Quiescence;
 use replica::Replica;
 use state::read_states;
-
-/// An outgoing frame is closed once it reaches this size.
-const FRAME_BYTES: usize = 8 << 20;
-// The largest batch must fit in a frame that is already nearly full.
-const _: () = assert!(MAX_REPLICATED_BATCH_BYTES + 2 * FRAME_BYTES <= MAX_FRAME_BYTES);
 
 #[derive(Clone, Debug)]
 pub struct ShardConfig {
@@ -107,6 +107,10 @@ pub struct ShardConfig {
     pub throttle: Arc<Throttle>,
     /// The disk space for compaction and repair, shared by all shards of a node.
     pub space: Arc<SpaceBudget>,
+    /// The disk bandwidth for background work, shared likewise.
+    pub io: Arc<IoBudget>,
+    /// The credit that peers have granted to this node.
+    pub windows: Arc<Windows>,
 }
 
 impl ShardConfig {
@@ -168,7 +172,9 @@ pub enum ShardEvent {
 #[derive(Debug, Default)]
 pub struct IterationOutput {
     /// Frames for other nodes, in order.
-    pub frames: Vec<(NodeId, Vec<Bytes>)>,
+    pub frames: Vec<Frame>,
+    /// The shard has more to send once one of these opens.
+    pub awaited_windows: Vec<Arc<Window>>,
     /// Peers that are due a shard heartbeat ([`Input::ShardHeartbeat`]).
     pub heartbeats: BTreeSet<NodeId>,
     /// To be written and synced; [`Input::RoundDone`] must follow.
@@ -186,36 +192,6 @@ pub struct IterationOutput {
     pub events: Vec<ShardEvent>,
     /// Whether to run another iteration without waiting for input.
     pub has_more_work: bool,
-}
-
-/// Frames that are being filled.
-#[derive(Default)]
-pub(crate) struct Outbox {
-    open: BTreeMap<NodeId, FrameWriter>,
-    full: Vec<(NodeId, Vec<Bytes>)>,
-}
-
-impl Outbox {
-    pub fn send(&mut self, group: ReplicaGroupId, messages: Vec<(PeerId, RaftMessage)>) {
-        for (peer, message) in messages {
-            let node = node_of(peer);
-            let frame = self.open.entry(node).or_default();
-            encode_message(group, &message, frame);
-            if frame.len() >= FRAME_BYTES {
-                self.full.push((node, std::mem::take(frame).into_chunks()));
-            }
-        }
-    }
-
-    fn take(&mut self) -> Vec<(NodeId, Vec<Bytes>)> {
-        let mut frames = std::mem::take(&mut self.full);
-        for (node, frame) in std::mem::take(&mut self.open) {
-            if !frame.is_empty() {
-                frames.push((node, frame.into_chunks()));
-            }
-        }
-        frames
-    }
 }
 
 /// The exclusive owner of a set of replicas and their store.
@@ -255,7 +231,7 @@ pub struct Shard {
     time_is_confirmed: bool,
     next_states_ms: i64,
     saving_states: bool,
-    catch_up: catch_up::CatchUp,
+    flow: flow::Flow,
     /// Inputs that wait for their group's file tasks.
     deferred: Vec<Input>,
     /// A compaction job waiting to be dispatched.
@@ -285,7 +261,8 @@ impl Shard {
             Input::Append { group, batch, options, reply } => {
                 self.append(group, batch, options, reply);
             }
-            Input::Peer { from, messages, .. } => self.handle_peer_messages(from, messages),
+            Input::Peer { from, messages, credit, .. } => self.receive(from, messages, credit),
+            Input::WindowOpened => {}
             Input::ShardHeartbeat { from, shard, shards } => {
                 self.shard_heartbeat(from, shard, shards)
             }
@@ -312,7 +289,7 @@ impl Shard {
                 self.delete_records(group, before_offset, reply);
             }
             Input::RoundDone { seq, result } => self.round_done(seq, result),
-            Input::CheckpointDone(job) => self.checkpoint_done(job),
+            Input::CheckpointDone(job) => self.checkpoint_done(*job),
             Input::FilesDone(job) => self.files_done(job),
             Input::CatchUpDone(job) => self.catch_up_done(job),
             Input::CleanDone(job) => self.clean_done(*job),
@@ -414,6 +391,7 @@ impl Shard {
             Ok(())
         });
         if appended > 0 {
+            self.flow.staged.produced_bytes += bytes;
             self.metrics.appended_batches.inc();
             self.metrics.appended_bytes.inc_by(bytes);
         }
@@ -428,7 +406,12 @@ impl Shard {
         }
     }
 
-    fn handle_peer_messages(&mut self, from: NodeId, messages: Vec<(ReplicaGroupId, RaftMessage)>) {
+    fn receive(
+        &mut self,
+        from: NodeId,
+        messages: Vec<(ReplicaGroupId, RaftMessage)>,
+        credit: Option<Arc<Credit>>,
+    ) {
         if from < 0 || from == self.config.node {
             return;
         }
@@ -452,11 +435,15 @@ impl Shard {
                 if let Some(in_sync) = &mut replica.in_sync {
                     in_sync.record_contact(peer, now_ms);
                 }
-                replica.raft.step(peer, message);
+                match credit {
+                    Some(_) => replica.raft.step_unordered(peer, message),
+                    None => replica.raft.step(peer, message),
+                }
                 Ok(())
             });
             self.dirty.insert(group);
         }
+        self.flow.staged.credits.extend(credit);
     }
 
     fn unreachable(&mut self, node: NodeId) {

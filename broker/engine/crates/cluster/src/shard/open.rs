@@ -56,6 +56,7 @@ impl Shard {
         let data_dir = config.dir.parent().unwrap_or(Path::new(""));
         let (mut store, report) = Store::open(env, data_dir, shard, store)?;
         store.set_space_budget(config.space.clone());
+        store.set_io_budget(config.io.clone());
         let boot = BootMarker::open(env.disk.as_ref(), &config.dir)?;
         if boot.cache_lost {
             tracing::info!(dir = %config.dir.display(), "detected an unclean host shutdown");
@@ -69,7 +70,7 @@ impl Shard {
             saved,
             boot,
             dirty: BTreeSet::new(),
-            outbox: Outbox::default(),
+            outbox: Outbox::new(config.windows.clone(), shard),
             quiescence: Quiescence::default(),
             heartbeats: BTreeSet::new(),
             events: Vec::new(),
@@ -88,7 +89,7 @@ impl Shard {
             time_is_confirmed: true,
             next_states_ms: 0,
             saving_states: false,
-            catch_up: Default::default(),
+            flow: Default::default(),
             deferred: Vec::new(),
             clean: None,
             repair: None,
@@ -168,10 +169,7 @@ impl Shard {
         let hard = self.store.borrow().hard_state(group);
         let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let source = LogSource { log: log.clone(), app: app.clone() };
-        let config = GroupConfig {
-            broadcast_commit: new.broadcast_commit,
-            ..self.raft_config(group, &new.name, &new.settings, lost_log)
-        };
+        let config = self.raft_config(group, &new.name, &new.settings, lost_log);
         let mut raft = self.open_raft(config, source, state.members.clone(), applied)?;
         if state.members.voters == [peer_of(self.config.node)] {
             // The only voter need not wait for an election timeout.
@@ -231,7 +229,6 @@ impl Shard {
             max_message_bytes: MAX_MESSAGE_BYTES,
             max_inflight_messages: MAX_INFLIGHT_MESSAGES,
             max_committed_bytes: MAX_COMMITTED_BYTES,
-            broadcast_commit: false,
             lost_log,
             // Numbers in Raft messages have fewer than 64 bits.
             doubt: in_doubt.then(|| self.random.next_u64() >> 16),
@@ -262,10 +259,7 @@ impl Shard {
         lost_log: Option<LostLog>,
     ) -> Result<(), String> {
         let replica = &self.replicas[&group];
-        let config = GroupConfig {
-            broadcast_commit: replica.machine.is_some(),
-            ..self.raft_config(group, &replica.name, &replica.settings, lost_log)
-        };
+        let config = self.raft_config(group, &replica.name, &replica.settings, lost_log);
         let source = LogSource { log: replica.log.clone(), app: replica.app.clone() };
         let applied = replica.positions.applied.min(replica.log.last_index());
         let raft = self.open_raft(config, source, replica.raft.members().clone(), applied)?;

@@ -227,12 +227,6 @@ impl Replica {
             && nodes.iter().all(|&node| members.voters.contains(&peer_of(node)))
     }
 
-    /// Opens or closes the send window of each throttled follower.
-    pub fn apply_throttle(&mut self, now_ms: i64) {
-        let in_sync = self.in_sync.as_ref().map_or(&[][..], IsrTracker::nodes);
-        self.throttle_state.apply(self.group, &mut self.raft, in_sync, now_ms);
-    }
-
     /// Replaces the state with a snapshot, for which the log has already been reset.
     ///
     /// # Errors

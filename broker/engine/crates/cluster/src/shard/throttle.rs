@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex};
 
-use headrace_raft::{Body, Payload, PeerId, RaftGroup, RaftMessage, Role};
+use headrace_raft::{Body, ConfState, Payload, PeerId, RaftGroup, RaftMessage};
 
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::node_of;
@@ -141,8 +141,11 @@ impl Throttle {
 
     fn spend(&self, group: ReplicaGroupId, follower: NodeId, is_learner: bool, bytes: u64) {
         let mut budgets = self.budgets.lock().unwrap_or_else(|e| e.into_inner());
-        budgets.applicable(group, follower, is_learner).for_each(|budget| budget.spend(bytes));
-        self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        let mut applicable = budgets.applicable(group, follower, is_learner).peekable();
+        if applicable.peek().is_some() {
+            self.sent_bytes.fetch_add(bytes, Ordering::Relaxed);
+        }
+        applicable.for_each(|budget| budget.spend(bytes));
     }
 }
 
@@ -159,55 +162,37 @@ impl ReplicaThrottle {
         ReplicaThrottle { throttle, throttled_peers: BTreeMap::new() }
     }
 
-    /// Charges outgoing messages to the throttle.
-    pub fn charge(&self, group: ReplicaGroupId, messages: &[(PeerId, RaftMessage)]) {
-        for (peer, message) in messages {
-            let Some(&is_learner) = self.throttled_peers.get(peer) else { continue };
-            let Body::Append { entries, .. } = &message.body else { continue };
-            let bytes = entries.iter().map(|entry| match &entry.payload {
-                Payload::Batch(batch) => batch.len() as u64,
-                _ => 0,
-            });
-            self.throttle.spend(group, node_of(*peer), is_learner, bytes.sum());
-        }
+    /// Whether a follower may be waiting for the throttle.
+    pub fn is_active(&self) -> bool {
+        !self.throttled_peers.is_empty()
     }
 
-    /// Opens or closes the send window of each throttled follower.
-    pub fn apply(
-        &mut self,
-        group: ReplicaGroupId,
-        raft: &mut RaftGroup,
-        in_sync: &[NodeId],
-        now_ms: i64,
-    ) {
-        let (throttle, learners) = (&self.throttle, &raft.members().learners);
+    pub fn allows(&self, group: ReplicaGroupId, peer: PeerId, now_ms: i64) -> bool {
+        let allows = |&is_learner| self.throttle.allows(group, node_of(peer), is_learner, now_ms);
+        self.throttled_peers.get(&peer).and_then(allows).unwrap_or(true)
+    }
+
+    /// Charges an outgoing message to the throttle.
+    pub fn charge(&self, group: ReplicaGroupId, peer: PeerId, message: &RaftMessage) {
+        let Some(&is_learner) = self.throttled_peers.get(&peer) else { return };
+        let Body::Append { entries, .. } = &message.body else { return };
+        let bytes = entries.iter().map(|entry| match &entry.payload {
+            Payload::Batch(batch) => batch.len() as u64,
+            _ => 0,
+        });
+        self.throttle.spend(group, node_of(peer), is_learner, bytes.sum());
+    }
+
+    /// Determines the followers to which the throttle applies.
+    pub fn update(&mut self, raft: &RaftGroup, in_sync: &[NodeId]) {
+        self.throttled_peers.clear();
+        let (throttle, ConfState { voters, learners }) = (&self.throttle, raft.members());
         let is_on = throttle.is_on.load(Ordering::Relaxed)
             || (!learners.is_empty() && throttle.limits_reassignments.load(Ordering::Relaxed));
-        if !is_on && self.throttled_peers.is_empty() {
-            return;
-        }
-        let (status, learners) = (raft.status(), learners.clone());
-        let majority = raft.members().voters.len() / 2 + 1;
-        let can_throttle = status.role == Role::Leader && in_sync.len() >= majority;
-        let lags = |peer: &PeerId| can_throttle && !in_sync.contains(&node_of(*peer));
-        let peers: Vec<PeerId> = raft.peers().map(|p| p.peer).collect();
-        let allowed = peers.into_iter().map(|peer| {
-            let (follower, is_learner) = (node_of(peer), learners.contains(&peer));
-            let allowed = || throttle.allows(group, follower, is_learner, now_ms);
-            (peer, lags(&peer).then(allowed).flatten())
-        });
-        for (peer, allowed) in allowed.collect::<Vec<_>>() {
-            match allowed {
-                // Allow one in-flight message, so that each is charged before the next is sent.
-                Some(more) => {
-                    raft.set_window(peer, usize::from(more));
-                    self.throttled_peers.insert(peer, learners.contains(&peer));
-                }
-                None if self.throttled_peers.remove(&peer).is_some() => {
-                    raft.set_window(peer, usize::MAX);
-                }
-                None => {}
-            }
+        // Only a leader has an ISR.
+        if is_on && in_sync.len() > voters.len() / 2 {
+            let lagging = raft.peers().filter(|p| !in_sync.contains(&node_of(p.peer)));
+            self.throttled_peers.extend(lagging.map(|p| (p.peer, learners.contains(&p.peer))));
         }
     }
 }

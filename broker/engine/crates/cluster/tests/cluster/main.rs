@@ -1,6 +1,7 @@
 //! Integration tests of nodes and shards. All but those in `real` run on simulated time.
 
 mod damage;
+mod flow;
 mod harness;
 mod membership;
 mod network_partitions;

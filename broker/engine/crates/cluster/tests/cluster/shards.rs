@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_cluster::image::ReplicaGoal;
-use headrace_cluster::shard::{Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
+use headrace_cluster::shard::{Frame, Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
 use headrace_cluster::{
     Acks, AppendOptions, Appended, NodeId, Offsets, PartitionConfig, PartitionError, ReplicaGroupId,
 };
@@ -53,6 +53,8 @@ fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
         max_quiescence_ms: 300_000,
         states_interval_ms: 10_000,
         space: Default::default(),
+        io: Default::default(),
+        windows: Default::default(),
         throttle: Arc::default(),
     };
     let store =
@@ -69,6 +71,7 @@ fn replica(node: usize) -> NewReplica {
         producer_expiration_ms: i64::MAX,
         write_caching: true,
         internal: false,
+        follower_reads: false,
     };
     let settings =
         ReplicaSettings { preferred: None, log: LogConfig::default(), config, goal: None };
@@ -80,7 +83,6 @@ fn replica(node: usize) -> NewReplica {
         members: ConfState { voters: vec![1, 2, 3], learners: Vec::new() },
         settings: Arc::new(settings),
         machine: None,
-        broadcast_commit: false,
         campaign: node == 0,
         joining: false,
         sole_member: false,
@@ -141,7 +143,7 @@ impl Shards {
 
     fn deliver(&mut self, from: usize, to: usize, message: RaftMessage) {
         let messages = vec![(GROUP, message)];
-        self.handle(to, Input::Peer { from: from as NodeId, messages, bytes: 0 });
+        self.handle(to, Input::Peer { from: from as NodeId, messages, bytes: 0, credit: None });
     }
 
     fn append(&mut self, node: usize, batch: Bytes) -> Response {
@@ -203,7 +205,7 @@ impl Shards {
         }
         if let Some(mut job) = output.checkpoint {
             job.run();
-            self.handle(node, Input::CheckpointDone(job));
+            self.handle(node, Input::CheckpointDone(Box::new(job)));
         }
         for to in output.heartbeats {
             let from = node as NodeId;
@@ -213,8 +215,8 @@ impl Shards {
         busy
     }
 
-    fn send(&mut self, node: usize, frames: impl IntoIterator<Item = (NodeId, Vec<Bytes>)>) {
-        for (to, parts) in frames {
+    fn send(&mut self, node: usize, frames: Vec<Frame>) {
+        for Frame { to, parts, .. } in frames {
             let mut frame = FrameDecoder::new(parts.concat().into());
             while frame.remaining() > 0 {
                 let (_, message) = decode_message(&mut frame).expect("valid");
@@ -580,11 +582,8 @@ impl headrace_cluster::shard::StateMachine for Stateless {
 
 #[test]
 fn unreadable_unapplied_entry_is_replaced_by_the_leaders_snapshot() {
-    let mut shards = Shards::with(|node| NewReplica {
-        machine: Some(Box::new(Stateless)),
-        broadcast_commit: true,
-        ..replica(node)
-    });
+    let mut shards =
+        Shards::with(|node| NewReplica { machine: Some(Box::new(Stateless)), ..replica(node) });
     // Node 2 stores an entry, which is corrupted before it learns of the commit.
     shards.append(0, batch("x"));
     shards.iterate(0);

@@ -234,7 +234,9 @@ impl State {
 
     /// Returns the entries at or below `path`.
     fn below<'a>(&'a self, path: &'a Path) -> impl Iterator<Item = (&'a PathBuf, &'a Node)> {
-        self.names.range(path.to_path_buf()..).take_while(move |(name, _)| name.starts_with(path))
+        // Sorts directly after everything below `path`.
+        let end = path.join(char::MAX.to_string());
+        self.names.range(path.to_path_buf()..end)
     }
 
     fn used_bytes(&self) -> u64 {
@@ -337,6 +339,10 @@ fn not_found(path: &Path) -> io::Error {
 }
 
 impl Disk for SimDisk {
+    fn handle(&self) -> Arc<dyn Disk> {
+        Arc::new(self.clone())
+    }
+
     fn open(&self, path: &Path, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
         let mut state = self.state();
         let id = match state.names.get(path) {
@@ -575,6 +581,15 @@ impl DiskFile for SimFile {
     }
 
     fn start_writeback(&self, _at: u64, _len: u64) {}
+
+    fn is_cached(&self, _range: std::ops::Range<u64>) -> bool {
+        let hangs = *self.disk.hang.0.lock().unwrap_or_else(PoisonError::into_inner);
+        !hangs && self.disk.state().unreadable.is_none()
+    }
+
+    fn cache_epoch(&self) -> u64 {
+        self.disk.state().files.get(&self.id).map_or(u64::MAX, |file| file.cache_epoch)
+    }
 }
 
 impl Drop for SimFile {

@@ -21,6 +21,7 @@ pub(super) struct FileData {
     unsynced: Vec<Unsynced>,
     pub(super) created_ms: i64,
     pub(super) modified_ms: i64,
+    pub(super) cache_epoch: u64,
 }
 
 impl FileData {
@@ -46,12 +47,15 @@ impl FileData {
 
     pub(super) fn set_len(&mut self, len: u64) -> io::Result<()> {
         let size = usize::try_from(len).map_err(|_| io::ErrorKind::InvalidInput)?;
+        self.cache_epoch += 1;
         self.current.resize(size, 0);
         self.unsynced.push(Unsynced::SetLen(len));
         Ok(())
     }
 
     pub(super) fn tamper(&mut self, change: impl Fn(&mut Vec<u8>)) {
+        // Damage on the disk becomes visible when its pages are read again.
+        self.cache_epoch += 1;
         change(&mut self.current);
         change(&mut self.durable);
     }

@@ -3,8 +3,9 @@
 //! Fetch sessions (KIP-227) expand the request beforehand and trim the response afterward, and
 //! leave out idle partitions until they change.
 //!
-//! A waiting fetch holds no response memory. Once data is available it takes a lease, which bounds
-//! the read and is released when the response has been written.
+//! A waiting fetch holds no response memory, and adds up the sizes of new batches without reading
+//! them. Once there are enough it takes a lease, which bounds the read and is released when the
+//! response has been written.
 
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
@@ -12,7 +13,9 @@ use std::task::Poll;
 
 use headrace_access::{Operation, QuotaType, Resource};
 use headrace_cluster::image::Image;
-use headrace_cluster::{AbortedTxn, Isolation, NodeId, Offsets, PartitionHandle, ReplicaGroupId};
+use headrace_cluster::{
+    AbortedTxn, FileRange, Isolation, NodeId, Offsets, PartitionHandle, ReadResult, ReplicaGroupId,
+};
 use headrace_wire::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchTopic, FetchableTopicResponse,
     LeaderIdAndEpoch, NodeEndpoint, PartitionData,
@@ -27,7 +30,7 @@ use super::lookup;
 use crate::context::RequestContext;
 use crate::error::partition_error;
 use crate::fetch_sessions::IdlePartition;
-use crate::net::{MemoryLease, Reply};
+use crate::net::{FileChunk, MemoryLease, Reply};
 
 /// The first version that identifies topics by ID.
 const TOPIC_IDS_SINCE: i16 = 13;
@@ -48,9 +51,39 @@ struct ResolvedPartition {
     allow_follower: bool,
     /// The partition is a mirror, whose source may have offsets that it lacks.
     is_mirror: bool,
+    /// An offset, and the bytes from the fetch offset to it. Set by a read.
+    counted: Option<(i64, usize)>,
 }
 
 impl ResolvedPartition {
+    fn max_bytes(&self) -> usize {
+        self.group.map_or(0, |_| bytes(self.params.partition_max_bytes))
+    }
+
+    /// Returns the bytes that a response could hold, or `None` if only a read can tell or there is
+    /// something else to report.
+    fn available_bytes(&mut self, isolation: Isolation) -> Option<usize> {
+        let handle = match &self.state {
+            Ok(handle) => handle,
+            Err(error) => return lookup::is_unfetchable(error.code()).then_some(0),
+        };
+        let offsets = handle.offsets();
+        self.check_position(&offsets).ok().filter(|()| self.preferred_replica.is_none())?;
+        let (end, max_bytes) = (readable_end(&offsets, isolation), self.max_bytes());
+        if self.params.fetch_offset >= end {
+            return Some(0);
+        }
+        let (offset, size) = self.counted.as_mut()?;
+        // A response can begin with a batch that exceeds the partition's limit.
+        if *size == 0 {
+            handle.recent_bytes(*offset..*offset + 1).filter(|&first| first <= max_bytes)?;
+        }
+        if *size < max_bytes {
+            (*offset, *size) = (end, max_bytes.min(*size + handle.recent_bytes(*offset..end)?));
+        }
+        Some(*size)
+    }
+
     /// A follower serves fetches only while it knows its leader.
     fn follower_can_serve(&self) -> bool {
         self.allow_follower && self.state.as_ref().is_ok_and(|replica| replica.leader().is_some())
@@ -71,12 +104,14 @@ struct ResolvedTopic {
     partitions: Vec<ResolvedPartition>,
 }
 
-/// Limits for one pass over the partitions.
-struct ReadLimits {
+/// The state of one pass over the partitions.
+struct ReadPass {
     bytes_left: usize,
     isolation: Isolation,
     /// Nothing was read yet, so the next batch is returned whatever its size (KIP-74).
     first: bool,
+    /// The external records of the response so far.
+    files: Vec<FileChunk>,
 }
 
 /// Progress of a response toward `min_bytes`.
@@ -88,13 +123,6 @@ struct ResponseSize {
     credited: usize,
     /// The sum of the per-partition limits.
     max: usize,
-}
-
-impl ResponseSize {
-    /// Returns whether the response has `min_bytes`, or as much as its limits allow.
-    fn is_enough(&self, min_bytes: usize, limit: usize) -> bool {
-        self.credited >= min_bytes.min(self.max.min(limit).max(1))
-    }
 }
 
 pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Reply {
@@ -122,6 +150,7 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
     }
     // Created lazily, since most fetches of a busy consumer never wait.
     let mut watches: Option<Watches> = None;
+    let mut enough_bytes = 1;
     loop {
         let closing = *cx.session.peer.closing.borrow();
         let timed_out = (topics.is_empty() && !has_idle) || closing || Instant::now() >= deadline;
@@ -129,22 +158,21 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
         watches.iter_mut().flatten().for_each(|watch| {
             watch.borrow_and_update();
         });
-        if timed_out || min_bytes == 0 || is_ready(&topics, isolation) {
+        if timed_out || min_bytes == 0 || is_ready(&mut topics, isolation, enough_bytes) {
             let mut lease = cx.reserve_response_memory(limit).await;
             let capacity = lease.bytes();
-            let limits = ReadLimits { bytes_left: capacity, isolation, first: true };
-            let (mut response, mut total) = read_all(&cx, &image, &topics, limits).await;
-            total.max = total.max.saturating_add(session_context.skipped().max_bytes);
-            if timed_out
-                || total.is_enough(min_bytes, capacity)
-                || needs_immediate_response(&response)
-            {
+            let mut pass =
+                ReadPass { bytes_left: capacity, isolation, first: true, files: Vec::new() };
+            let (mut response, total) = read_all(&cx, &image, &mut topics, &mut pass).await;
+            let max = total.max.saturating_add(session_context.skipped().max_bytes);
+            enough_bytes = min_bytes.min(max.min(capacity).max(1));
+            if timed_out || total.credited >= enough_bytes || needs_immediate_response(&response) {
                 lease.resize(total.read);
                 response.throttle_time_ms = cx.record_usage(QuotaType::Fetch, total.read as f64);
                 let env = &cx.broker.env;
                 let (random, now_ms) = (env.random.as_ref(), env.clock.now_ms());
                 sessions.end(session_context, &mut response, idle(&topics), random, now_ms);
-                return cx.reply(&response, lease);
+                return cx.reply(&response, lease).with_files(pass.files);
             }
         }
         let Some(watches) = &mut watches else {
@@ -217,6 +245,7 @@ fn resolve(
             state,
             preferred_replica,
             allow_follower,
+            counted: None,
             is_mirror: topic.is_ok_and(|topic| topic.active_mirror().is_some()),
         }
     });
@@ -280,18 +309,11 @@ async fn changed(
     .await;
 }
 
-/// Returns whether any partition has records or an error to report.
-fn is_ready(topics: &[ResolvedTopic], isolation: Isolation) -> bool {
-    topics.iter().flat_map(|topic| &topic.partitions).any(|partition| {
-        let handle = match &partition.state {
-            Ok(handle) => handle,
-            Err(error) => return !lookup::is_unfetchable(error.code()),
-        };
-        let offsets = handle.offsets();
-        partition.preferred_replica.is_some()
-            || partition.check_position(&offsets).is_err()
-            || partition.params.fetch_offset < readable_end(&offsets, isolation)
-    })
+/// Returns whether the partitions may have `enough_bytes`, or an error to report.
+fn is_ready(topics: &mut [ResolvedTopic], isolation: Isolation, enough_bytes: usize) -> bool {
+    let partitions = topics.iter_mut().flat_map(|topic| &mut topic.partitions);
+    let available: Option<usize> = partitions.map(|p| p.available_bytes(isolation)).sum();
+    available.is_none_or(|available| available >= enough_bytes)
 }
 
 fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
@@ -323,28 +345,28 @@ fn check_position(
 async fn read_all(
     cx: &RequestContext,
     image: &Image,
-    topics: &[ResolvedTopic],
-    mut limits: ReadLimits,
+    topics: &mut [ResolvedTopic],
+    pass: &mut ReadPass,
 ) -> (FetchResponse, ResponseSize) {
     let mut total = ResponseSize::default();
     let mut hints = lookup::LeaderHints::default();
     let mut responses = Vec::with_capacity(topics.len());
     for topic in topics {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
-        for partition in &topic.partitions {
-            let max = partition.group.map_or(0, |_| bytes(partition.params.partition_max_bytes));
-            let capacity = max.min(limits.bytes_left);
+        for partition in &mut topic.partitions {
+            let max = partition.max_bytes();
+            let capacity = max.min(pass.bytes_left);
             let (data, is_full) =
-                read_partition(cx, partition, capacity, &mut limits).await.unwrap_or_else(
-                    |error| (partition_failure(cx, image, partition, error, &mut hints), false),
-                );
+                read_partition(cx, partition, capacity, pass).await.unwrap_or_else(|error| {
+                    (partition_failure(cx, image, partition, error, &mut hints), false)
+                });
             let size = data.records.as_ref().map_or(0, Records::len);
             total.read += size;
             total.credited += if is_full { size.max(capacity) } else { size };
             total.max = total.max.saturating_add(max);
             // Once a batch does not fit in the response, reading other partitions would be wasted.
-            let exhausted = is_full && capacity == limits.bytes_left && !limits.first;
-            limits.bytes_left = if exhausted { 0 } else { limits.bytes_left.saturating_sub(size) };
+            let exhausted = is_full && capacity == pass.bytes_left && !pass.first;
+            pass.bytes_left = if exhausted { 0 } else { pass.bytes_left.saturating_sub(size) };
             partitions.push(data);
         }
         responses.push(FetchableTopicResponse {
@@ -363,9 +385,9 @@ async fn read_all(
 /// Reads one partition. Also returns whether more data is available than fits in `capacity`.
 async fn read_partition(
     cx: &RequestContext,
-    partition: &ResolvedPartition,
+    partition: &mut ResolvedPartition,
     capacity: usize,
-    limits: &mut ReadLimits,
+    pass: &mut ReadPass,
 ) -> Result<(PartitionData, bool), ErrorCode> {
     let handle = partition.state.as_ref().map_err(|&error| error)?;
     let (params, offsets) = (&partition.params, handle.offsets());
@@ -375,7 +397,7 @@ async fn read_partition(
         high_watermark: offsets.high_watermark,
         last_stable_offset: offsets.last_stable,
         log_start_offset: offsets.log_start,
-        aborted_transactions: match limits.isolation {
+        aborted_transactions: match pass.isolation {
             Isolation::ReadCommitted => Some(Vec::new()),
             Isolation::ReadUncommitted => None,
         },
@@ -390,29 +412,57 @@ async fn read_partition(
         data.preferred_read_replica = preferred_replica;
         return Ok((data, false));
     }
-    let end = readable_end(&offsets, limits.isolation);
+    let end = readable_end(&offsets, pass.isolation);
+    partition.counted = Some((params.fetch_offset, 0));
     let at_end = params.fetch_offset >= end;
-    if at_end || (capacity == 0 && !limits.first) {
+    if at_end || (capacity == 0 && !pass.first) {
         return Ok((data, !at_end));
     }
-    let read = cx.read(handle, params.fetch_offset, capacity, limits.isolation).await;
-    let read = read.map_err(|error| partition_error(error).code)?;
+    let (read, records) =
+        match file_range(cx, handle, params.fetch_offset, capacity, pass.isolation) {
+            Some((read, range)) => {
+                let records = Records::external(range.size_bytes());
+                pass.files.push(FileChunk::new(range, cx.broker.env.threads.clone()));
+                (read, records)
+            }
+            None => {
+                let read = cx.read(handle, params.fetch_offset, capacity, pass.isolation).await;
+                let mut read = read.map_err(|error| partition_error(error).code)?;
+                let records = Records::from(std::mem::take(&mut read.batches));
+                (read, records)
+            }
+        };
     let mut is_full = read.next_offset < end;
-    let records = Records::from(read.batches);
+    partition.counted =
+        Some((read.next_offset, records.len().max(if is_full { capacity } else { 0 })));
     // A read returns at least one batch. An oversized one is kept only if the response is empty.
-    if !records.is_empty() && (limits.first || records.len() <= capacity) {
-        limits.first = false;
+    if !records.is_empty() && (pass.first || records.len() <= capacity) {
+        pass.first = false;
         data.records = Some(records);
     } else {
         is_full |= !records.is_empty();
     }
-    if limits.isolation == Isolation::ReadCommitted {
+    if pass.isolation == Isolation::ReadCommitted {
         data.aborted_transactions = Some(read.aborted.iter().map(aborted).collect());
     }
     data.high_watermark = read.high_watermark;
     data.last_stable_offset = read.last_stable_offset;
     data.log_start_offset = read.log_start_offset;
     Ok((data, is_full))
+}
+
+/// Locates records that can be sent without a copy, unless a read would return many more.
+fn file_range(
+    cx: &RequestContext,
+    handle: &PartitionHandle,
+    offset: i64,
+    capacity: usize,
+    isolation: Isolation,
+) -> Option<(ReadResult, FileRange)> {
+    let min_bytes = cx.broker.config.sendfile_min_bytes.filter(|_| cx.session.peer.is_plaintext)?;
+    let end = readable_end(&handle.offsets(), isolation);
+    let (read, range) = handle.file_range(offset, min_bytes, capacity, isolation)?;
+    (read.next_offset >= end || range.size_bytes() >= capacity / 2).then_some((read, range))
 }
 
 fn aborted(txn: &AbortedTxn) -> AbortedTransaction {

@@ -6,37 +6,58 @@
 //! Partially read requests could exhaust the budget and deadlock, so one request at a time may
 //! overdraw it. Memory use is therefore bounded by the capacity plus one request.
 
+use std::sync::atomic::Ordering::SeqCst;
+use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::sync::Arc;
 
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Mutex, Notify, OwnedSemaphorePermit, Semaphore};
 
-/// A shared byte budget. Cheap to clone.
+/// A shared byte budget. Cheap to clone. Takes no lock unless it is exhausted.
 #[derive(Clone, Debug)]
-pub struct Budget {
-    bytes: Arc<Semaphore>,
+pub struct Budget(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    capacity: usize,
+    free: AtomicUsize,
+    /// Waiters hold this in arrival order.
+    turn: Mutex<()>,
+    /// The holder of `turn` waits for `released`, or was canceled while it did.
+    is_exhausted: AtomicBool,
+    released: Notify,
     /// Held by the one charge that may exceed the capacity.
     overdraft: Arc<Semaphore>,
-    capacity: usize,
 }
 
 /// A part of a [`Budget`], released on drop.
 #[derive(Debug, Default)]
 pub struct Charge {
-    permit: Option<OwnedSemaphorePermit>,
+    budget: Option<Budget>,
+    bytes: usize,
     overdraft: Option<OwnedSemaphorePermit>,
 }
 
 impl Budget {
-    /// Returns a budget of `capacity` bytes (at most `u32::MAX`, as `ServerConfig::validate`
-    /// checks).
     pub fn new(capacity: usize) -> Self {
-        let overdraft = Arc::new(Semaphore::new(1));
-        Budget { bytes: Arc::new(Semaphore::new(capacity)), overdraft, capacity }
+        let (free, overdraft) = (capacity.into(), Arc::new(Semaphore::new(1)));
+        let (turn, is_exhausted, released) = Default::default();
+        Budget(Arc::new(Inner { capacity, free, turn, is_exhausted, released, overdraft }))
     }
 
-    /// Waits for `bytes`, capped to the whole budget. First come, first served.
+    /// Waits for `bytes`, capped to the whole budget.
     pub async fn take(&self, bytes: usize) -> Charge {
-        self.permits(bytes.min(self.capacity)).await
+        let Inner { capacity, free, turn, is_exhausted, released, .. } = &*self.0;
+        let bytes = bytes.min(*capacity);
+        let take = || free.fetch_update(SeqCst, SeqCst, |free| free.checked_sub(bytes)).is_ok();
+        if is_exhausted.load(SeqCst) || !take() {
+            let _turn = turn.lock().await;
+            is_exhausted.store(true, SeqCst);
+            while !take() {
+                released.notified().await;
+            }
+            is_exhausted.store(false, SeqCst);
+        }
+        Charge { budget: Some(self.clone()), bytes, overdraft: None }
     }
 
     /// Adds `bytes` to `charge`, waiting until they are free or the overdraft is. Cancel-safe.
@@ -44,38 +65,39 @@ impl Budget {
         if charge.overdraft.is_some() {
             return;
         }
+        let overdraft = Arc::clone(&self.0.overdraft);
         tokio::select! {
             biased;
             extra = self.take(bytes) => charge.merge(extra),
             // The semaphore is never closed, so this cannot fail.
-            permit = Arc::clone(&self.overdraft).acquire_owned() => charge.overdraft = permit.ok(),
+            permit = overdraft.acquire_owned() => charge.overdraft = permit.ok(),
         }
     }
 
     #[cfg(test)]
     pub fn used(&self) -> usize {
-        self.capacity.saturating_sub(self.bytes.available_permits())
-    }
-
-    async fn permits(&self, bytes: usize) -> Charge {
-        let count = u32::try_from(bytes).unwrap_or(u32::MAX);
-        // The semaphore is never closed, so this cannot fail.
-        let permit = Arc::clone(&self.bytes).acquire_many_owned(count).await.ok();
-        Charge { permit, overdraft: None }
+        self.0.capacity - self.0.free.load(SeqCst)
     }
 }
 
 impl Charge {
     pub fn bytes(&self) -> usize {
-        self.permit.as_ref().map_or(0, OwnedSemaphorePermit::num_permits)
+        self.bytes
     }
 
     /// Adds another charge of the same budget to this one.
-    pub fn merge(&mut self, other: Charge) {
-        match (&mut self.permit, other.permit) {
-            (Some(held), Some(extra)) => held.merge(extra),
-            (held @ None, extra) => *held = extra,
-            (Some(_), None) => {}
+    pub fn merge(&mut self, mut other: Charge) {
+        self.bytes += other.bytes;
+        self.budget = other.budget.take().or(self.budget.take());
+    }
+}
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        let Some(Budget(budget)) = &self.budget else { return };
+        budget.free.fetch_add(self.bytes, SeqCst);
+        if budget.is_exhausted.load(SeqCst) {
+            budget.released.notify_one();
         }
     }
 }

@@ -10,7 +10,8 @@ use std::sync::Arc;
 use std::task::Poll;
 use std::time::Duration;
 
-use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt};
+use headrace_tls::Stream;
+use tokio::io::AsyncWriteExt;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
@@ -124,33 +125,15 @@ impl<S: Service> Connection<S> {
     }
 
     /// Serves until the peer disconnects, violates the protocol, or `stop` becomes true.
-    pub async fn serve<R, W>(
-        mut self,
-        mut reader: R,
-        mut writer: W,
-        stop: watch::Receiver<bool>,
-    ) -> CloseReason
-    where
-        R: AsyncRead + Unpin,
-        W: AsyncWrite + Unpin,
-    {
-        let end = self.run(&mut reader, &mut writer, stop).await;
+    pub async fn serve(mut self, mut stream: Stream, stop: watch::Receiver<bool>) -> CloseReason {
+        let end = self.run(&mut stream, stop).await;
         self.closing.send_replace(true);
         // Nothing more can be done if the shutdown fails.
-        let _ = tokio::time::timeout(Duration::from_secs(1), writer.shutdown()).await;
+        let _ = tokio::time::timeout(Duration::from_secs(1), stream.shutdown()).await;
         end
     }
 
-    async fn run<R, W>(
-        &mut self,
-        reader: &mut R,
-        writer: &mut W,
-        mut stop: watch::Receiver<bool>,
-    ) -> CloseReason
-    where
-        R: AsyncRead + Unpin,
-        W: AsyncWrite + Unpin,
-    {
+    async fn run(&mut self, stream: &mut Stream, mut stop: watch::Receiver<bool>) -> CloseReason {
         let interval = WATCHDOG_INTERVAL.min(self.limits.stall / 2).max(Duration::from_millis(1));
         let watchdog = tokio::time::sleep(interval);
         tokio::pin!(watchdog);
@@ -176,13 +159,13 @@ impl<S: Service> Connection<S> {
             let event = tokio::select! {
                 biased;
                 reply = self.in_flight.next(), if !self.in_flight.is_empty() => Event::Reply(reply),
-                frame = self.frames.next(reader), if can_read => Event::Frame(frame),
+                frame = self.frames.next(stream), if can_read => Event::Frame(frame),
                 _ = stop.wait_for(|&stop| stop), if !draining => Event::Stop,
                 () = sleep_until(paused), if paused.is_some() => continue,
                 () = &mut watchdog => Event::Watchdog,
             };
             let ended = match event {
-                Event::Reply(reply) => self.send(reply, writer).await,
+                Event::Reply(reply) => self.send(reply, stream).await,
                 Event::Frame(Ok(Some(frame))) => self.accept(frame),
                 Event::Frame(Ok(None)) | Event::Stop => {
                     watchdog.as_mut().reset(self.drain());
@@ -256,15 +239,15 @@ impl<S: Service> Connection<S> {
     }
 
     /// Writes a reply together with any others that are ready.
-    async fn send<W>(&mut self, reply: Reply, writer: &mut W) -> Option<CloseReason>
-    where
-        W: AsyncWrite + Unpin,
-    {
+    async fn send(&mut self, reply: Reply, stream: &mut Stream) -> Option<CloseReason> {
         let mut next = Some(reply);
         let mut end = None;
         while let Some(reply) = next.take() {
             match reply {
                 Reply::Send(chunks, lease) => self.outbox.push(chunks, lease),
+                Reply::SendWithFiles(chunks, files, lease) => {
+                    self.outbox.push_with_files(chunks, files, lease)
+                }
                 Reply::SendAndClose(chunks, lease) => {
                     self.outbox.push(chunks, lease);
                     end = Some(CloseReason::Clean);
@@ -282,7 +265,7 @@ impl<S: Service> Connection<S> {
             }
         }
         let started = Instant::now();
-        let written = self.outbox.write_to(writer, self.limits.stall).await;
+        let written = self.outbox.send(stream, self.limits.stall).await;
         let elapsed = started.elapsed();
         self.outbox
             .take_leases()

@@ -1,8 +1,8 @@
 //! Reads Kafka frames (a 4-byte big-endian length, then the body) from an untrusted peer.
 //!
 //! Allocation follows the bytes received, never the claimed length. A frame starts with
-//! `FIRST_CHUNK_BYTES`, and its buffer grows at most fourfold each time it fills. The shared budget
-//! is charged accordingly.
+//! `FIRST_CHUNK_BYTES` or twice the previous frame's size, and its buffer grows at most fourfold
+//! each time it fills. The shared budget is charged accordingly.
 //!
 //! `FrameReader::next` is cancel-safe, because all state lives in the reader.
 
@@ -17,6 +17,7 @@ use super::budget::{Budget, Charge};
 
 /// The initial allocation for a frame.
 const FIRST_CHUNK_BYTES: usize = 16 << 10;
+const FIRST_CHUNK_MAX_BYTES: usize = 2 << 20;
 /// Size of the read buffer between frames.
 const INBOX_BYTES: usize = 4 << 10;
 /// A large growth factor keeps copying low.
@@ -79,6 +80,7 @@ pub struct FrameReader {
     limit: usize,
     inbox: BytesMut,
     partial: Option<Partial>,
+    first_chunk_bytes: usize,
     progress: Instant,
     /// The reader is waiting for memory rather than for the peer.
     starved: bool,
@@ -96,6 +98,7 @@ impl FrameReader {
             limit,
             inbox: BytesMut::new(),
             partial: None,
+            first_chunk_bytes: FIRST_CHUNK_BYTES,
             progress,
             starved: false,
         }
@@ -115,9 +118,8 @@ impl FrameReader {
     {
         loop {
             if self.partial.is_none() && !self.start_frame()? {
-                if self.inbox.capacity() == self.inbox.len() {
-                    self.inbox.reserve(INBOX_BYTES);
-                }
+                // With less room, a small request would take two reads.
+                self.inbox.reserve(INBOX_BYTES);
                 if source.read_buf(&mut self.inbox).await? == 0 {
                     return if self.inbox.is_empty() {
                         Ok(None)
@@ -130,6 +132,9 @@ impl FrameReader {
             }
             if self.fill(source).await? {
                 let complete = self.partial.take();
+                let length = complete.as_ref().map_or(0, |frame| frame.length);
+                self.first_chunk_bytes =
+                    (2 * length).clamp(FIRST_CHUNK_BYTES, FIRST_CHUNK_MAX_BYTES);
                 return Ok(complete.map(|p| Frame { body: p.body.freeze(), charge: p.charge }));
             }
         }
@@ -186,7 +191,7 @@ impl FrameReader {
         R: AsyncRead + Unpin,
     {
         let Some(partial) = &mut self.partial else { return Ok(false) };
-        let first = partial.length.min(FIRST_CHUNK_BYTES);
+        let first = partial.length.min(self.first_chunk_bytes);
         if partial.charge.bytes() == 0 {
             self.starved = true;
             partial.charge = self.budget.take(first).await;
@@ -194,7 +199,9 @@ impl FrameReader {
             self.progress = Instant::now();
         }
         if partial.body.is_empty() && self.inbox.len() >= partial.length {
-            partial.body = self.inbox.split_to(partial.length);
+            // A copy leaves the inbox reusable, and lets a batch be stamped in place.
+            partial.body = BytesMut::from(&self.inbox[..partial.length]);
+            self.inbox.advance(partial.length);
             return Ok(true);
         }
         if partial.body.is_empty() {

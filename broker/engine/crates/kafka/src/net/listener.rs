@@ -330,11 +330,11 @@ async fn serve<S: Service>(
         closing,
         send_window,
         subject: stream.peer_certificate().and_then(subject),
+        is_plaintext: matches!(stream, Stream::Plain(_)),
     };
     let connection =
         Connection::new(Arc::clone(&shared.service), peer, auth_slot, shared.limits.clone());
-    let (reader, writer) = tokio::io::split(stream);
-    match connection.serve(reader, writer, stop).await {
+    match connection.serve(stream, stop).await {
         CloseReason::Clean => {}
         CloseReason::Idle => tracing::debug!(peer = %address, "idle connection closed"),
         CloseReason::Broken(error) => tracing::debug!(peer = %address, %error, "connection broken"),

@@ -2,6 +2,7 @@
 
 mod budget;
 mod connection;
+mod file_chunk;
 mod frame;
 mod in_flight;
 mod listener;
@@ -13,6 +14,7 @@ mod service;
 #[cfg(test)]
 mod tests;
 
+pub use file_chunk::FileChunk;
 pub use listener::{BindError, Listeners};
 pub use response_memory::{MemoryLease, MemoryUsage, ResponseMemory};
 pub use service::{Call, Peer, Reply, ReplyFuture, Service};

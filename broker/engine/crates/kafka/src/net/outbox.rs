@@ -5,26 +5,42 @@ use std::io::{self, IoSlice};
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
+use headrace_tls::Stream;
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
+use super::file_chunk::FileChunk;
 use super::response_memory::MemoryLease;
 
 /// Slices per write. Linux allows 1,024, but 64 already amortize the system call.
 const SLICES: usize = 64;
 
 /// Chunks waiting to be written, with their memory leases.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct Outbox {
+    /// An empty chunk stands for the next file.
     chunks: VecDeque<Bytes>,
+    files: VecDeque<FileChunk>,
     leases: Vec<MemoryLease>,
     bytes: usize,
 }
 
 impl Outbox {
     /// Queues one response.
-    pub fn push(&mut self, chunks: Vec<Bytes>, lease: MemoryLease) {
-        self.bytes += chunks.iter().map(Bytes::len).sum::<usize>();
-        self.chunks.extend(chunks.into_iter().filter(|chunk| !chunk.is_empty()));
+    pub fn push(&mut self, mut chunks: Vec<Bytes>, lease: MemoryLease) {
+        chunks.retain(|chunk| !chunk.is_empty());
+        self.push_with_files(chunks, Vec::new(), lease);
+    }
+
+    pub fn push_with_files(
+        &mut self,
+        chunks: Vec<Bytes>,
+        files: Vec<FileChunk>,
+        lease: MemoryLease,
+    ) {
+        self.bytes +=
+            chunks.iter().map(Bytes::len).chain(files.iter().map(FileChunk::len)).sum::<usize>();
+        self.chunks.extend(chunks);
+        self.files.extend(files);
         if lease.bytes() > 0 {
             self.leases.push(lease);
         }
@@ -44,16 +60,40 @@ impl Outbox {
     ///
     /// # Errors
     /// The socket's error, or `TimedOut` if the peer reads nothing for `stall`.
-    pub async fn write_to<W>(&mut self, writer: &mut W, stall: Duration) -> io::Result<usize>
+    pub async fn send(&mut self, stream: &mut Stream, stall: Duration) -> io::Result<usize> {
+        let socket = match stream {
+            Stream::Plain(socket) if !self.files.is_empty() => socket,
+            _ => return self.write_to(stream, stall).await,
+        };
+        let total = self.bytes;
+        // The few bytes between two files must not become packets of their own.
+        socket.set_corked(true)?;
+        while let Some(file) = self.files.pop_front() {
+            self.write_to(socket, stall).await?;
+            self.chunks.pop_front();
+            self.bytes -= file.len();
+            let rest = file.send(socket, stall).await?;
+            if !rest.is_empty() {
+                self.bytes += rest.len();
+                self.chunks.push_front(rest);
+            }
+        }
+        self.write_to(socket, stall).await?;
+        socket.set_corked(false)?;
+        Ok(total)
+    }
+
+    /// Writes the chunks before the next file.
+    async fn write_to<W>(&mut self, writer: &mut W, stall: Duration) -> io::Result<usize>
     where
         W: AsyncWrite + Unpin,
     {
         let total = self.bytes;
         let stalled = |_| io::Error::new(io::ErrorKind::TimedOut, "the peer stopped reading");
-        while !self.chunks.is_empty() {
+        while self.chunks.front().is_some_and(|chunk| !chunk.is_empty()) {
             let written = {
                 let mut slices = [IoSlice::new(&[]); SLICES];
-                let count = self.chunks.len().min(SLICES);
+                let count = self.chunks.iter().take(SLICES).take_while(|c| !c.is_empty()).count();
                 for (slice, chunk) in slices.iter_mut().zip(&self.chunks) {
                     *slice = IoSlice::new(chunk);
                 }
@@ -67,12 +107,12 @@ impl Outbox {
         }
         // TLS buffers data that a full socket did not accept.
         tokio::time::timeout(stall, writer.flush()).await.map_err(stalled)??;
-        Ok(total)
+        Ok(total - self.bytes)
     }
 
     fn consume(&mut self, mut count: usize) {
         self.bytes -= count;
-        while let Some(front) = self.chunks.front_mut() {
+        while let Some(front) = self.chunks.front_mut().filter(|_| count > 0) {
             if count < front.len() {
                 front.advance(count);
                 return;

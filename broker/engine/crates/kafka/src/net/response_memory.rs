@@ -6,11 +6,14 @@
 //! 2. No user holds more than remains free. While any fetch waits, all leases have the minimum
 //!    size.
 //! 3. Among waiters, the user that holds the least is served first.
+//!
+//! Requests exclude each other only while some fetch waits.
 
 use std::collections::{HashMap, VecDeque};
 use std::net::SocketAddr;
+use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
 use std::time::Duration;
 
 use headrace_access::LogLimiter;
@@ -18,6 +21,8 @@ use tokio::sync::oneshot;
 
 /// The minimum lease size, unless less is requested.
 const MIN_LEASE_BYTES: usize = 1 << 20;
+/// Beyond this many, unused accounts are dropped.
+const KEPT_ACCOUNTS: usize = 4096;
 /// A slower write is logged if other fetches are waiting.
 const SLOW_WRITE: Duration = Duration::from_secs(1);
 /// Minimum interval between slow reader warnings.
@@ -30,24 +35,18 @@ pub struct ResponseMemory(Arc<Inner>);
 #[derive(Debug)]
 struct Inner {
     capacity: usize,
-    state: Mutex<State>,
+    used: AtomicUsize,
+    accounts: RwLock<HashMap<Arc<str>, Arc<Account>>>,
+    /// Waiting fetches across all users. Changed only with `queues` locked.
+    waiting: AtomicUsize,
+    queues: Mutex<Queues>,
     slow: LogLimiter,
 }
 
-#[derive(Debug, Default)]
-struct State {
-    used: usize,
-    /// Waiting fetches across all users.
-    waiting: usize,
-    /// Users that hold memory or are waiting for it.
-    users: HashMap<Arc<str>, Account>,
-}
-
-#[derive(Debug, Default)]
-struct Account {
-    held: usize,
-    waiting: VecDeque<Waiter>,
-}
+/// The bytes that a user holds.
+type Account = AtomicUsize;
+/// The users that wait, each with at least one fetch.
+type Queues = HashMap<Arc<str>, (Arc<Account>, VecDeque<Waiter>)>;
 
 #[derive(Debug)]
 struct Waiter {
@@ -69,98 +68,107 @@ pub struct MemoryUsage {
 #[derive(Debug, Default)]
 pub struct MemoryLease {
     bytes: usize,
-    owner: Option<(ResponseMemory, Arc<str>)>,
+    owner: Option<(ResponseMemory, Arc<Account>)>,
 }
 
 impl ResponseMemory {
     /// Creates a pool of `capacity` bytes.
     pub fn new(capacity: usize) -> Self {
-        let (state, slow) = (Mutex::default(), LogLimiter::every(LOG_INTERVAL));
-        ResponseMemory(Arc::new(Inner { capacity, state, slow }))
+        let (used, accounts, waiting, queues) = Default::default();
+        let slow = LogLimiter::every(LOG_INTERVAL);
+        ResponseMemory(Arc::new(Inner { capacity, used, accounts, waiting, queues, slow }))
     }
 
     /// Waits for a lease of up to `max_bytes` for `user`.
     pub async fn acquire(&self, user: &Arc<str>, max_bytes: usize) -> MemoryLease {
-        let granted = {
-            let mut state = self.lock();
-            if state.waiting == 0 {
-                if let Some(bytes) = state.fair_share(self.0.capacity, user, max_bytes) {
-                    return self.lease(&mut state, user, bytes);
-                }
+        let account = self.account(user);
+        if self.0.waiting.load(SeqCst) == 0 {
+            if let Some(lease) = self.try_lease(&account, max_bytes) {
+                return lease;
             }
-            let (grant, granted) = oneshot::channel();
-            let account = state.users.entry(Arc::clone(user)).or_default();
-            account.waiting.push_back(Waiter { max_bytes, grant });
-            state.waiting += 1;
-            self.grant_waiters(&mut state);
-            granted
-        };
+        }
+        let (grant, granted) = oneshot::channel();
+        {
+            let mut queues = self.queues();
+            let (_, queue) = queues.entry(Arc::clone(user)).or_insert((account, VecDeque::new()));
+            queue.push_back(Waiter { max_bytes, grant });
+            self.0.waiting.fetch_add(1, SeqCst);
+            self.grant_waiters(&mut queues);
+        }
         // The sender is dropped without a grant only when the pool itself is dropped.
         granted.await.unwrap_or_default()
     }
 
+    /// Returns the users that hold memory or wait for it.
     pub fn usage(&self) -> Vec<MemoryUsage> {
-        let state = self.lock();
-        let usage = state.users.iter().map(|(user, account)| MemoryUsage {
+        let queues = self.queues();
+        let accounts = self.0.accounts.read().unwrap_or_else(PoisonError::into_inner);
+        let usage = accounts.iter().map(|(user, account)| MemoryUsage {
             user: Arc::clone(user),
-            bytes: account.held,
-            waiting: account.waiting.len(),
+            bytes: account.load(SeqCst),
+            waiting: queues.get(user).map_or(0, |(_, queue)| queue.len()),
         });
-        usage.collect()
+        usage.filter(|usage| usage.bytes + usage.waiting > 0).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, State> {
-        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    fn queues(&self) -> MutexGuard<'_, Queues> {
+        self.0.queues.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn lease(&self, state: &mut State, user: &Arc<str>, bytes: usize) -> MemoryLease {
-        state.hold(user, 0, bytes);
-        MemoryLease { bytes, owner: Some((self.clone(), Arc::clone(user))) }
-    }
-
-    /// Grants free memory to waiters.
-    fn grant_waiters(&self, state: &mut State) {
-        while state.waiting > 0 {
-            let waiting = state.users.iter().filter(|(_, account)| !account.waiting.is_empty());
-            let Some((user, account)) = waiting.min_by_key(|(_, account)| account.held) else {
-                return;
-            };
-            let (user, max_bytes) = (Arc::clone(user), account.waiting[0].max_bytes);
-            // The user holding the least is entitled to the most, so no other waiter can succeed
-            // either.
-            let Some(bytes) = state.fair_share(self.0.capacity, &user, max_bytes) else { return };
-            let next = state.users.get_mut(&user).and_then(|account| account.waiting.pop_front());
-            let Some(next) = next else { return };
-            state.waiting -= 1;
-            let lease = self.lease(state, &user, bytes);
-            if let Err(mut unwanted) = next.grant.send(lease) {
-                // The waiter's connection has closed.
-                state.hold(&user, unwanted.bytes, 0);
-                unwanted.owner = None;
-            }
+    fn account(&self, user: &Arc<str>) -> Arc<Account> {
+        let accounts = &self.0.accounts;
+        if let Some(account) = accounts.read().unwrap_or_else(PoisonError::into_inner).get(user) {
+            return Arc::clone(account);
         }
+        let mut accounts = accounts.write().unwrap_or_else(PoisonError::into_inner);
+        if accounts.len() >= KEPT_ACCOUNTS.max(accounts.capacity()) {
+            accounts.retain(|_, account| Arc::strong_count(account) > 1);
+        }
+        Arc::clone(accounts.entry(Arc::clone(user)).or_default())
     }
-}
 
-impl State {
-    /// Returns the lease size available to `user`, or `None` if it must wait.
-    fn fair_share(&self, capacity: usize, user: &Arc<str>, max_bytes: usize) -> Option<usize> {
-        let held = self.users.get(user).map_or(0, |account| account.held);
-        let free = capacity.saturating_sub(self.used);
-        // With this much more, the user would hold as much as remains free.
-        let fair_share = free.saturating_sub(held) / 2;
-        let min_bytes = MIN_LEASE_BYTES.min(max_bytes).min(capacity / 2);
-        let target = if self.waiting > 0 { min_bytes } else { max_bytes };
-        (fair_share >= min_bytes).then_some(fair_share.min(target))
+    fn min_lease_bytes(&self, max_bytes: usize) -> usize {
+        MIN_LEASE_BYTES.min(max_bytes).min(self.0.capacity / 2)
+    }
+
+    /// Leases the user's fair share, or returns `None` if the user must wait.
+    fn try_lease(&self, account: &Arc<Account>, max_bytes: usize) -> Option<MemoryLease> {
+        let mut bytes = 0;
+        let add_share = |used| {
+            // With this much more, the user would hold as much as remains free.
+            let share = self.0.capacity.saturating_sub(used + account.load(SeqCst)) / 2;
+            bytes = share.min(max_bytes);
+            (share >= self.min_lease_bytes(max_bytes)).then_some(used + bytes)
+        };
+        self.0.used.fetch_update(SeqCst, SeqCst, add_share).ok()?;
+        account.fetch_add(bytes, SeqCst);
+        Some(MemoryLease { bytes, owner: Some((self.clone(), Arc::clone(account))) })
     }
 
     /// Changes one of a user's leases from `before` to `after` bytes.
-    fn hold(&mut self, user: &Arc<str>, before: usize, after: usize) {
-        self.used = (self.used + after).saturating_sub(before);
-        let account = self.users.entry(Arc::clone(user)).or_default();
-        account.held = (account.held + after).saturating_sub(before);
-        if account.held == 0 && account.waiting.is_empty() {
-            self.users.remove(user);
+    fn hold(&self, account: &Account, before: usize, after: usize) {
+        for total in [&self.0.used, account] {
+            total.fetch_add(after.wrapping_sub(before), SeqCst);
+        }
+    }
+
+    /// Grants free memory to waiters, until none is left or one cannot be served.
+    fn grant_waiters(&self, queues: &mut Queues) -> Option<()> {
+        loop {
+            // The user holding the least is entitled to the most.
+            let (user, (account, queue)) =
+                queues.iter_mut().min_by_key(|(_, (account, _))| account.load(SeqCst))?;
+            let lease = self.try_lease(account, self.min_lease_bytes(queue.front()?.max_bytes))?;
+            self.0.waiting.fetch_sub(1, SeqCst);
+            if let Err(mut unwanted) = queue.pop_front()?.grant.send(lease) {
+                // The waiter's connection has closed.
+                self.hold(account, unwanted.bytes, 0);
+                unwanted.owner = None;
+            }
+            if queue.is_empty() {
+                let user = Arc::clone(user);
+                queues.remove(&user);
+            }
         }
     }
 }
@@ -173,10 +181,11 @@ impl MemoryLease {
     /// Resizes the lease to the actual response size, which one oversized batch can make larger.
     pub fn resize(&mut self, bytes: usize) {
         let before = std::mem::replace(&mut self.bytes, bytes);
-        if let Some((pool, user)) = &self.owner {
-            let mut state = pool.lock();
-            state.hold(user, before, bytes);
-            pool.grant_waiters(&mut state);
+        if let Some((pool, account)) = &self.owner {
+            pool.hold(account, before, bytes);
+            if pool.0.waiting.load(SeqCst) > 0 {
+                pool.grant_waiters(&mut pool.queues());
+            }
         }
     }
 
@@ -195,7 +204,7 @@ impl MemoryLease {
     /// Returns the number of waiters if the write was slow and there are any.
     fn blocked_waiters(&self, elapsed: Duration) -> Option<(&ResponseMemory, usize)> {
         let (pool, _) = self.owner.as_ref().filter(|_| elapsed >= SLOW_WRITE)?;
-        let waiting = pool.lock().waiting;
+        let waiting = pool.0.waiting.load(SeqCst);
         (waiting > 0).then_some((pool, waiting))
     }
 }

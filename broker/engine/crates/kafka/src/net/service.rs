@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use tokio::sync::watch;
 
+use super::file_chunk::FileChunk;
 use super::response_memory::{MemoryLease, SendWindow};
 
 /// The other end of a connection, as the service sees it.
@@ -25,6 +26,8 @@ pub struct Peer {
     pub send_window: Arc<SendWindow>,
     /// The client certificate's subject, for example `CN=ann,O=Acme`.
     pub subject: Option<String>,
+    /// Responses go to a socket unchanged.
+    pub is_plaintext: bool,
 }
 
 pub type ReplyFuture = Pin<Box<dyn Future<Output = Reply> + Send>>;
@@ -47,6 +50,8 @@ pub enum Call {
 pub enum Reply {
     /// The response chunks, starting with the length prefix, and their memory lease.
     Send(Vec<Bytes>, MemoryLease),
+    /// Like `Send`, with a file in place of each empty chunk. Requires [`Peer::is_plaintext`].
+    SendWithFiles(Vec<Bytes>, Vec<FileChunk>, MemoryLease),
     /// Like `Send`, but closes the connection afterward.
     SendAndClose(Vec<Bytes>, MemoryLease),
     /// No response is expected (acks=0).
@@ -56,6 +61,16 @@ pub enum Reply {
 }
 
 impl Reply {
+    /// Attaches the files that the response's external records stand for.
+    pub fn with_files(self, files: Vec<FileChunk>) -> Reply {
+        match self {
+            Reply::Send(chunks, lease) if !files.is_empty() => {
+                Reply::SendWithFiles(chunks, files, lease)
+            }
+            other => other,
+        }
+    }
+
     /// Makes the connection close after this reply.
     pub fn then_close(self) -> Reply {
         match self {

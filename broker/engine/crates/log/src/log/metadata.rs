@@ -60,7 +60,7 @@ impl MetadataFile {
         MetadataFile { dir: dir.to_path_buf(), name, content }
     }
 
-    pub(super) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Bytes>, StoreError> {
+    pub(crate) fn read(disk: &dyn Disk, path: &Path) -> Result<Option<Bytes>, StoreError> {
         Ok(read_file(disk, path)?.and_then(|data| codec::verify_checksum(data).ok()))
     }
 

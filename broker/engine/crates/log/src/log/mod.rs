@@ -33,7 +33,7 @@ pub struct Log {
     pub(crate) meta: LogMeta,
     pub(crate) config: LogConfig,
     pub(crate) hard: HardState,
-    /// Whether a segment or the directory has unsynced changes.
+    /// Whether the directory may have unsynced changes.
     pub(crate) dirty: bool,
     /// The start changed since it was last written to its file.
     pub(crate) start_dirty: bool,
@@ -171,12 +171,13 @@ impl Log {
             }
             let interval = log.config.index_interval_bytes;
             let next = names.get(position + 1).map(|name| log.dir.join(name));
+            let is_closed = next.is_some();
             let min_term = log.with(|state| state.terms.last().map_or(0, |mark| mark.term));
             let terms = || {
                 min_term
                     ..=next.and_then(|next| Segment::first_term(disk, &next)).unwrap_or(u64::MAX)
             };
-            let loaded = match Segment::open(disk, &path, meta, interval, terms) {
+            let loaded = match Segment::open(disk, &path, meta, interval, is_closed, terms) {
                 Ok(loaded) => loaded,
                 Err(error @ StoreError::Io { .. }) => return Err(error),
                 Err(error) => {
@@ -367,7 +368,6 @@ impl Log {
             segment.append(&parts, &headers[from..to])?;
             from = to;
         }
-        self.dirty = true;
         let mut state = self.write();
         for (entry, header) in entries.iter().zip(headers) {
             if state.terms.last().is_none_or(|last| last.term != entry.term) {
@@ -461,7 +461,7 @@ impl Log {
         while state.tail.back().is_some_and(|batch| batch.index >= index) {
             state.tail.pop_back();
         }
-        state.evicted.retain(|(evicted, _)| *evicted < index);
+        state.evicted.retain(|evicted| evicted.index < index);
     }
 
     /// Replaces the log with an empty one that begins at `start`, after [`remove_log_files`].
@@ -577,7 +577,7 @@ impl Log {
         let TailBatch { header, batch, .. } = state.tail.pop_front().expect("just checked");
         // A copy, because a slice would pin the buffer of a whole request.
         let kept = if header.is_control() { batch.to_vec() } else { batch::header_only(&batch) };
-        state.evicted.push_back((index, kept.into()));
+        state.evicted.push_back(TailBatch { index, header, batch: kept.into() });
         true
     }
 

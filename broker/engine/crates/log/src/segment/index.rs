@@ -1,4 +1,7 @@
 //! A segment's extent and sparse index, and their encoding in the index file.
+//!
+//! The file ends with a summary, the summary's length and the file's checksum. The summary is
+//! encoded like a file without index entries. Releases before 0.4.0 ignore it.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_wire::batch::BatchHeader;
@@ -38,6 +41,8 @@ pub(crate) struct SegmentState {
     /// Used for time-based rolling.
     pub(crate) first_timestamp_ms: i64,
     pub(crate) marks: Vec<IndexEntry>,
+    /// `marks` is empty because it is not loaded.
+    pub(super) is_summary: bool,
     pub(crate) terms: Vec<TermStart>,
     pub(super) interval_bytes: u64,
     next_mark_at: u64,
@@ -52,6 +57,7 @@ impl SegmentState {
             max_timestamp_ms: NO_TIMESTAMP_MS,
             first_timestamp_ms: NO_TIMESTAMP_MS,
             marks: Vec::new(),
+            is_summary: false,
             terms: Vec::new(),
             interval_bytes: u64::from(interval_bytes.max(1)),
             next_mark_at: 0,
@@ -109,7 +115,26 @@ impl SegmentState {
         at.checked_sub(1).map(|at| self.marks[at])
     }
 
+    /// Returns the state without its index entries.
+    pub(super) fn summary(&self) -> SegmentState {
+        SegmentState { marks: Vec::new(), is_summary: true, terms: self.terms.clone(), ..*self }
+    }
+
+    /// Decodes the summary from the last bytes of an index file.
+    pub(super) fn decode_summary(mut end: Bytes) -> Option<SegmentState> {
+        let len = codec::u32(&mut end.split_off(end.len().checked_sub(8)?)).ok()?;
+        let summary = end.split_off(end.len().checked_sub(len as usize)?);
+        Some(Self::decode(summary).ok()?.summary())
+    }
+
     pub(super) fn encode(&self) -> Bytes {
+        let (mut out, summary) = (self.fields(), codec::with_checksum(self.summary().fields()));
+        out.put_slice(&summary);
+        out.put_u32(u32::try_from(summary.len()).expect("a summary is far below 4 GiB"));
+        codec::with_checksum(out)
+    }
+
+    fn fields(&self) -> BytesMut {
         let mut out = BytesMut::new();
         out.put_slice(INDEX_MAGIC);
         out.put_u16(VERSION);
@@ -132,7 +157,7 @@ impl SegmentState {
             out.put_u64(term.index);
             out.put_i64(term.offset);
         }
-        codec::with_checksum(out)
+        out
     }
 
     pub(super) fn decode(data: Bytes) -> Decoded<SegmentState> {
@@ -174,6 +199,7 @@ impl SegmentState {
             max_timestamp_ms,
             first_timestamp_ms,
             marks,
+            is_summary: false,
             terms,
             interval_bytes,
             next_mark_at,

@@ -8,7 +8,7 @@ use bytes::{Buf, Bytes};
 use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::{self, BatchHeader};
 
-use super::{IndexEntry, LogCursor, Segment, TermStart, Walker, HEADER_BYTES};
+use super::{IndexEntry, LogCursor, Segment, SegmentState, TermStart, Walker, HEADER_BYTES};
 use crate::StoreError;
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -62,13 +62,16 @@ impl LenientReader {
 
     /// Reads a live segment up to its current length.
     pub(crate) fn for_segment(segment: &Segment) -> LenientReader {
-        let (len, index) =
-            segment.with(|body| (body.len, (body.marks.clone(), body.terms.clone())));
+        let read = |body: &SegmentState| (body.len, (body.marks.clone(), body.terms.clone()));
+        let ((len, index), io_error) = match segment.with_index(read) {
+            Ok(loaded) => (loaded, OnceCell::new()),
+            Err(error) => (segment.with(read), error.into()),
+        };
         // The file may have been cut, and a read beyond its end would fail as a whole.
         let end = segment.file.len().map_or(len, |file_len| len.min(file_len));
         let base = (segment.header.base_offset, segment.header.base_index);
         let reader = Self::new(segment.path.clone(), segment.file.clone(), end, index, base);
-        LenientReader { has_packs: segment.header.cleaned_ms > 0, ..reader }
+        LenientReader { has_packs: segment.header.cleaned_ms > 0, io_error, ..reader }
     }
 
     fn new(

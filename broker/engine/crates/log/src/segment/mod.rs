@@ -7,7 +7,9 @@
 mod index;
 mod lenient;
 mod merged;
+mod on_demand;
 mod rewrite;
+mod verified;
 mod walk;
 
 use std::io;
@@ -27,6 +29,8 @@ pub(crate) use index::{IndexEntry, SegmentState, TermStart};
 pub(crate) use lenient::LenientReader;
 pub(crate) use merged::{term_of, MergedReader};
 pub(crate) use rewrite::{remove_leftovers, Purpose, Replacement, Rewrite};
+pub(crate) use verified::Boundary;
+pub use verified::FileRange;
 pub(crate) use walk::{Frame, LocatedBatch, LogCursor, Next, Walker};
 
 const MAGIC: &[u8; 8] = b"HRSEGMNT";
@@ -109,6 +113,13 @@ pub(crate) struct Segment {
     generation: AtomicU64,
     /// Whether a read failed.
     suspect: AtomicBool,
+    disk: Arc<dyn Disk>,
+    /// The length that the index file covers.
+    indexed_len: AtomicU64,
+    index_is_used: AtomicBool,
+    /// Held while the index entries are loaded.
+    loading: Mutex<()>,
+    verified: Mutex<verified::Verified>,
 }
 
 /// Writes data back in place, so that the next sync covers it.
@@ -208,10 +219,16 @@ impl Segment {
             disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
             disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         }
-        Ok(Segment::new(path, file, header, SegmentState::empty(&header, interval_bytes)))
+        Ok(Segment::new(disk, path, file, header, SegmentState::empty(&header, interval_bytes)))
     }
 
-    fn new(path: PathBuf, file: Arc<dyn DiskFile>, header: Header, body: SegmentState) -> Segment {
+    fn new(
+        disk: &dyn Disk,
+        path: PathBuf,
+        file: Arc<dyn DiskFile>,
+        header: Header,
+        body: SegmentState,
+    ) -> Segment {
         Segment {
             path,
             file,
@@ -224,6 +241,11 @@ impl Segment {
             index_lock: Mutex::new(()),
             generation: AtomicU64::new(0),
             suspect: AtomicBool::new(false),
+            disk: disk.handle(),
+            indexed_len: AtomicU64::new(0),
+            index_is_used: AtomicBool::new(false),
+            loading: Mutex::new(()),
+            verified: Mutex::default(),
         }
     }
 
@@ -286,6 +308,7 @@ impl Segment {
         path: &Path,
         meta: LogMeta,
         interval_bytes: u32,
+        is_closed: bool,
         terms: impl FnOnce() -> RangeInclusive<u64>,
     ) -> Result<(Segment, ScanResult), StoreError> {
         let file = disk.open(path, OpenMode::ReadWrite).map_err(StoreError::io("open", path))?;
@@ -301,11 +324,15 @@ impl Segment {
             return Err(corrupt("the segment belongs to another partition"));
         }
         let index_file = Self::index_path(path);
-        let covered = Self::read_index(disk, &index_file).ok().flatten();
+        let summary = is_closed.then(|| Self::read_summary(disk, &index_file)).flatten();
+        let covered = (summary.filter(|summary| summary.len == file_len))
+            .or_else(|| Self::read_index(disk, &index_file).ok().flatten());
         let covered = covered.filter(|body| body.len <= file_len);
         let synced = covered.as_ref().is_some_and(|body| body.len == file_len);
+        let indexed_len = covered.as_ref().map_or(0, |body| body.len);
         let body = covered.unwrap_or_else(|| SegmentState::empty(&header, interval_bytes));
-        let segment = Segment::new(path.to_path_buf(), file, header, body);
+        let segment = Segment::new(disk, path.to_path_buf(), file, header, body);
+        segment.indexed_len.store(indexed_len, Ordering::Release);
         segment.dirty.store(!synced, Ordering::Release);
         segment.synced_changes.store(synced.into(), Ordering::Release);
         let opened = match synced {
@@ -403,7 +430,10 @@ impl Segment {
         parts: &[Bytes],
         headers: &[BatchHeader],
     ) -> Result<(), StoreError> {
-        self.write_at_end(parts, |body| headers.iter().for_each(|header| body.record_batch(header)))
+        let position = self.len();
+        self.write_at_end(parts, |body| headers.iter().for_each(|h| body.record_batch(h)))?;
+        self.record_written(position, headers);
+        Ok(())
     }
 
     fn append_stored(&self, stored: &[StoredBatches]) -> Result<(), StoreError> {
@@ -419,7 +449,7 @@ impl Segment {
         update: impl FnOnce(&mut SegmentState),
     ) -> Result<(), StoreError> {
         self.dirty.store(true, Ordering::Release);
-        let position = self.len();
+        let position = self.with_index(|body| body.len)?;
         let write = self.file.write_vectored_all_at(parts, position);
         self.changes.fetch_add(1, Ordering::AcqRel);
         write.map_err(StoreError::io("write", &self.path))?;
@@ -461,7 +491,10 @@ impl Segment {
 
     fn unlink_index(&self, disk: &dyn Disk) -> Result<(), StoreError> {
         let index_file = Self::index_path(&self.path);
+        self.indexed_len.store(0, Ordering::Release);
         if disk.exists(&index_file) {
+            // If this fails, the entries are rebuilt when they are needed.
+            let _ = self.with_index(|_| ());
             disk.remove_file(&index_file).map_err(StoreError::io("remove", &index_file))?;
             let dir = self.path.parent().expect("a segment has a parent directory");
             disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
@@ -485,7 +518,7 @@ impl Segment {
             Ok(file)
         };
         let file = copy().map_err(StoreError::io("write", &self.path))?;
-        let segment = Segment::new(self.path.clone(), file, self.header, body);
+        let segment = Segment::new(disk, self.path.clone(), file, self.header, body);
         segment.append_located(rest)?;
         segment.file.sync_data().map_err(StoreError::io("sync", &self.path))?;
         segment.with_mtime_of(self)
@@ -534,12 +567,12 @@ impl Segment {
 
     /// Returns the part of the file before `index`.
     fn prefix(&self, index: u64) -> Result<Prefix, StoreError> {
-        if index >= self.next_index() {
+        let body = self.with_index(SegmentState::clone)?;
+        if index >= body.next_index {
             // Nothing is read, so corruption here cannot prevent the removal of later segments.
-            return Ok(Prefix { kept: self.body(), rest: Vec::new() });
+            return Ok(Prefix { kept: body, rest: Vec::new() });
         }
-        let entry = self.body().seek(|mark| mark.index <= index);
-        let body = self.body();
+        let entry = body.seek(|mark| mark.index <= index);
         let mut kept = SegmentState::empty(&self.header, 1);
         kept.interval_bytes = body.interval_bytes;
         if let Some(mark) = entry {
@@ -614,7 +647,7 @@ impl Segment {
         generation: u64,
     ) -> Result<(), StoreError> {
         let _guard = self.index_lock.lock().expect("lock poisoned");
-        if generation != self.generation() || !disk.exists(&self.path) {
+        if generation != self.generation() || body.is_summary || !disk.exists(&self.path) {
             return Ok(());
         }
         let index_file = Self::index_path(&self.path);
@@ -629,7 +662,9 @@ impl Segment {
             file.write_all_at(&body.encode(), 0)?;
             disk.rename(&temporary, &index_file)
         };
-        write().map_err(StoreError::io("write", &index_file))
+        write().map_err(StoreError::io("write", &index_file))?;
+        self.indexed_len.store(body.len, Ordering::Release);
+        Ok(())
     }
 
     /// Removes the files and stops checkpoints in flight from recreating the index.
@@ -670,8 +705,9 @@ impl Segment {
         before: impl Fn(&IndexEntry) -> bool,
         chunk_bytes: usize,
     ) -> (u64, Walker) {
-        let (mark, len, terms) =
-            self.with(|body| (body.seek(before), body.len, body.terms.clone()));
+        let seek = |body: &SegmentState| (body.seek(&before), body.len, body.terms.clone());
+        // Without the index, the walk starts at the first batch and meets the same error.
+        let (mark, len, terms) = self.with_index(seek).unwrap_or_else(|_| self.with(seek));
         let first = (self.header.base_index, self.header.base_offset, HEADER_BYTES);
         let (index, offset, position) =
             mark.map_or(first, |mark| (mark.index, mark.offset, mark.position));

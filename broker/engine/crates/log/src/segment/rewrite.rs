@@ -80,7 +80,7 @@ impl Rewrite {
         written.map_err(StoreError::io("write", &path))?;
         let interval = u32::try_from(old.with(|body| body.interval_bytes)).unwrap_or(u32::MAX);
         let body = SegmentState::empty(&header, interval);
-        let segment = Segment::new(old.path.clone(), file, header, body);
+        let segment = Segment::new(&**disk, old.path.clone(), file, header, body);
         let (out, pack) = (Replacement { segment, temporary }, Pack::default());
         Ok(Rewrite { out, reservation, pending: Vec::new(), pending_bytes: 0, pack })
     }

@@ -18,6 +18,7 @@ pub(crate) struct LocatedBatch {
     pub(crate) batch: Bytes,
     /// File position of the batch or its enclosing pack.
     pub(crate) position: u64,
+    pub(crate) is_packed: bool,
 }
 
 /// A unit of storage in a segment file.
@@ -78,7 +79,9 @@ pub(crate) struct Walker {
     position: u64,
     end: u64,
     chunk_bytes: usize,
-    /// Buffered bytes, starting at `position`.
+    /// The position and contents of the last read.
+    buffer: (u64, Bytes),
+    /// The rest of it, starting at `position`.
     chunk: Bytes,
     /// Remaining batches of the current pack.
     unpacked: VecDeque<LocatedBatch>,
@@ -94,8 +97,8 @@ impl Walker {
         chunk_bytes: usize,
     ) -> Walker {
         let path = path.to_path_buf();
-        let (chunk, unpacked, cursor) = Default::default();
-        Walker { path, file, position, end, chunk_bytes, chunk, unpacked, cursor }
+        let (buffer, chunk, unpacked, cursor) = Default::default();
+        Walker { path, file, position, end, chunk_bytes, buffer, chunk, unpacked, cursor }
     }
 
     /// Sets the expected log position of the first batch.
@@ -171,14 +174,14 @@ impl Walker {
         let frame = match pack::unpack(&header, &batch).map_err(corrupt)? {
             None => {
                 self.cursor.check(&header).map_err(corrupt)?;
-                Frame::Batch(LocatedBatch { header, batch, position })
+                Frame::Batch(LocatedBatch { header, batch, position, is_packed: false })
             }
             Some(batches) => {
                 let (mut cursor, mut entries) =
                     (self.cursor.clone(), Vec::with_capacity(batches.len()));
                 for (batch, header) in batches {
                     cursor.check(&header).map_err(corrupt)?;
-                    entries.push(LocatedBatch { header, batch, position });
+                    entries.push(LocatedBatch { header, batch, position, is_packed: true });
                 }
                 self.cursor = cursor;
                 Frame::Pack(batch, entries)
@@ -191,6 +194,11 @@ impl Walker {
 
     pub(crate) fn position(&self) -> u64 {
         self.position
+    }
+
+    /// Returns the position and contents of the read that holds the last batch.
+    pub(crate) fn buffer(&self) -> (u64, &Bytes) {
+        (self.buffer.0, &self.buffer.1)
     }
 
     /// Prefetches the next chunk for the consumer's next fetch.
@@ -208,6 +216,7 @@ impl Walker {
         let read = self.file.read_vec_at(len, self.position);
         let read = read.or_else(|_| self.file.read_vec_at(need, self.position));
         self.chunk = Bytes::from(read.map_err(StoreError::read(&self.path, self.position))?);
+        self.buffer = (self.position, self.chunk.clone());
         Ok(())
     }
 }

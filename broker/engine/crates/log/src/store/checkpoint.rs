@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use headrace_env::Disk;
 
@@ -11,11 +11,34 @@ use crate::log::MetadataFile;
 use crate::segment::{Segment, SegmentState};
 use crate::{Store, StoreError};
 
+/// Which changed active segments get a new index file. Closed segments always do.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Indexes {
+    All,
+    Outgrown,
+}
+
+/// Runs `operation` on the items in parallel, and starts no more after the first error.
+fn try_for_each<T: Sync>(
+    disk: &dyn Disk,
+    items: &[T],
+    operation: impl Fn(&T) -> Result<(), StoreError> + Sync,
+) -> Result<(), StoreError> {
+    let failure = OnceLock::new();
+    disk.for_each(items.len(), &|position| {
+        if failure.get().is_none() {
+            let _ = operation(&items[position]).map_err(|error| failure.set(error));
+        }
+    });
+    failure.into_inner().map_or(Ok(()), Err)
+}
+
 /// A checkpoint in progress. [`CheckpointJob::run`] blocks and may run on any thread.
 pub struct CheckpointJob {
     disk: Arc<dyn Disk>,
-    /// Segments to sync, with their state and generation when the job was created.
-    segments: Vec<(Arc<Segment>, SegmentState, u64)>,
+    segments: Vec<Arc<Segment>>,
+    /// Segments to index, with their state and generation when the job was created.
+    indexes: Vec<(Arc<Segment>, SegmentState, u64)>,
     starts: Vec<MetadataFile>,
     dirs: Vec<PathBuf>,
     retired: Vec<JournalFile>,
@@ -36,12 +59,8 @@ impl std::fmt::Debug for CheckpointJob {
 }
 
 impl CheckpointJob {
-    pub(crate) fn new(
-        store: &mut Store,
-        retired: Vec<JournalFile>,
-        poisoned: Arc<AtomicBool>,
-    ) -> CheckpointJob {
-        let mut job = Self::preallocate_only(store, None, poisoned);
+    pub(super) fn new(store: &mut Store, retired: Vec<JournalFile>, indexes: Indexes) -> Self {
+        let mut job = Self::preallocate_only(store, None);
         job.retired = retired;
         // One spare is enough. Recovery may have found more.
         job.reused = usize::from(store.spare.is_empty());
@@ -51,7 +70,8 @@ impl CheckpointJob {
         for segment in store.segments_pending_removal() {
             if segment.take_dirty() {
                 let (body, generation) = (segment.body(), segment.generation());
-                job.segments.push((segment, body, generation));
+                job.segments.push(segment.clone());
+                job.indexes.push((segment, body, generation));
             }
         }
         for id in store.log_ids() {
@@ -60,19 +80,24 @@ impl CheckpointJob {
                 job.starts.extend(log.start_files());
                 log.dirty = true;
             }
-            if !std::mem::take(&mut log.dirty) {
-                continue;
+            if std::mem::take(&mut log.dirty) {
+                job.dirs.push(log.dir.clone());
             }
-            job.dirs.push(log.dir.clone());
-            let dirty = |segment: &&Arc<Segment>| segment.take_dirty();
             // An index must not describe a segment whose truncation or removal is in progress.
             let generation = |segment: &Segment| match log.truncating_to {
                 Some(_) => u64::MAX,
                 None => segment.generation(),
             };
             log.with(|state| {
-                for segment in state.segments.iter().filter(dirty) {
-                    job.segments.push((segment.clone(), segment.body(), generation(segment)));
+                for (segment, count) in state.segments.iter().zip(1..).filter(|(s, _)| s.is_dirty())
+                {
+                    let is_due = indexes == Indexes::All
+                        || count < state.segments.len()
+                        || segment.has_outgrown_index();
+                    if is_due && segment.take_dirty() {
+                        job.indexes.push((segment.clone(), segment.body(), generation(segment)));
+                    }
+                    job.segments.push(segment.clone());
                 }
             });
         }
@@ -80,21 +105,18 @@ impl CheckpointJob {
     }
 
     /// Creates a job that only preallocates a spare file.
-    pub(crate) fn preallocate_only(
-        store: &Store,
-        spare: Option<JournalFile>,
-        poisoned: Arc<AtomicBool>,
-    ) -> CheckpointJob {
+    pub(crate) fn preallocate_only(store: &Store, spare: Option<JournalFile>) -> CheckpointJob {
         CheckpointJob {
             disk: store.disk.clone(),
             segments: Vec::new(),
+            indexes: Vec::new(),
             starts: Vec::new(),
             dirs: Vec::new(),
             retired: Vec::new(),
             reused: 0,
             spare,
             journal_bytes: store.journal_bytes(),
-            poisoned,
+            poisoned: store.poisoned.clone(),
             result: None,
         }
     }
@@ -109,20 +131,22 @@ impl CheckpointJob {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        self.segments.iter().try_for_each(|(segment, ..)| segment.sync())?;
-        for start in &self.starts {
-            self.ignore_if_removed(start.write(&*self.disk), start.dir())?;
-        }
-        for dir in &self.dirs {
-            let synced = self.disk.sync_dir(dir).map_err(StoreError::io("sync", dir));
-            self.ignore_if_removed(synced, dir)?;
-        }
+        let disk = &*self.disk;
+        try_for_each(disk, &self.segments, |segment| segment.sync())?;
+        // A start file and its copy are never rewritten at the same time.
+        let starts: Vec<_> = self.starts.chunk_by(|a, b| a.dir() == b.dir()).collect();
+        try_for_each(disk, &starts, |files| {
+            files.iter().try_for_each(|file| self.ignore_if_removed(file.write(disk), file.dir()))
+        })?;
+        try_for_each(disk, &self.dirs, |dir| {
+            self.ignore_if_removed(disk.sync_dir(dir).map_err(StoreError::io("sync", dir)), dir)
+        })?;
         // Journal files may be retired only after everything above is durable.
         self.retired.iter_mut().try_for_each(JournalFile::retire)?;
         for file in self.retired.drain(self.reused.min(self.retired.len())..) {
             self.disk.remove_file(&file.path).map_err(StoreError::io("remove", &file.path))?;
         }
-        for (segment, body, generation) in &self.segments {
+        for (segment, body, generation) in &self.indexes {
             segment.write_index(&*self.disk, body, *generation)?;
         }
         self.spare.as_mut().map_or(Ok(()), |file| file.preallocate(self.journal_bytes))

@@ -13,6 +13,7 @@ use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::{retain, Record, RecordIter};
 
+use crate::io_budget::Pacer;
 use crate::log::Renamed;
 use crate::segment::{Purpose, Replacement, Rewrite, Segment, HEADER_BYTES};
 use crate::space::SpaceBudget;
@@ -35,6 +36,7 @@ pub struct CleanJob {
     pub(crate) log_id: LogId,
     disk: Arc<dyn Disk>,
     space: Arc<SpaceBudget>,
+    pacer: Pacer,
     config: Compaction,
     cleanable: Cleanable,
     now_ms: i64,
@@ -92,6 +94,7 @@ impl CleanJob {
             }
             let (_, mut walker) = segment.walk(|m| m.offset <= self.from_offset, CHUNK_BYTES);
             while let Some(entry) = walker.next()? {
+                self.pacer.pace(entry.batch.len());
                 if entry.header.base_offset >= self.upto_offset {
                     // A truncation reopened the segment, and this batch was written after the pass
                     // began.
@@ -157,7 +160,10 @@ impl CleanJob {
         let cleaned_ms = if first_time { now_ms } else { segment.header.cleaned_ms };
         let purpose = Purpose::Compaction;
         let mut out = Rewrite::start(&self.disk, segment, purpose, cleaned_ms, reservation)?;
-        let changed = self.clean_batches(segment, latest, |batch| out.put(batch))?;
+        let changed = self.clean_batches(segment, latest, |batch| {
+            self.pacer.pace(batch.len());
+            out.put(batch)
+        })?;
         (changed || first_time).then(|| out.finish(segment)).transpose()
     }
 
@@ -186,6 +192,7 @@ impl CleanJob {
         let mut changed = false;
         let (_, mut walker) = segment.walk(|_| false, CHUNK_BYTES);
         while let Some(entry) = walker.next()? {
+            self.pacer.pace(entry.batch.len());
             let cleaned = match entry.header.is_control() {
                 true => None,
                 false => {
@@ -238,6 +245,7 @@ impl Store {
                     log_id: id,
                     disk: self.disk.clone(),
                     space: self.space.clone(),
+                    pacer: self.pacer.clone(),
                     config,
                     cleanable,
                     now_ms,

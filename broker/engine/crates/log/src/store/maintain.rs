@@ -11,6 +11,8 @@ use crate::{LogId, Store, StoreError};
 
 /// A `segment.ms` or `retention.ms` below this is evaluated on every check.
 const SHORT_AGE_MS: i64 = 300_000;
+/// Unused indexes and verified ranges are checked once in this many runs.
+const SWEEP_INTERVAL: u64 = 30;
 
 impl Store {
     /// Rolls segments by age and removes those that contain only deleted records. Called about once
@@ -22,11 +24,23 @@ impl Store {
     ) -> Result<(), StoreError> {
         self.check_usable()?;
         let disk = self.disk.clone();
+        self.maintenance_runs += 1;
         for id in self.log_ids() {
             let removable = bounds(id);
             let log = self.logs.get_mut(&id).expect("the ID came from log_ids");
             if log.truncating_to.is_some() {
                 continue;
+            }
+            if id.wrapping_add(self.maintenance_runs).is_multiple_of(SWEEP_INTERVAL) {
+                log.with(|state| {
+                    state.segments.iter().for_each(|segment| segment.age_verified());
+                    state
+                        .segments
+                        .iter()
+                        .rev()
+                        .skip(1)
+                        .for_each(|closed| closed.unload_idle_index());
+                });
             }
             if log.should_roll(now_ms, &removable) {
                 let rolled = log.roll(&*disk);

@@ -12,6 +12,7 @@ mod maintain;
 mod repair;
 mod rescue;
 mod salvage;
+mod scrub;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
@@ -23,6 +24,7 @@ use headrace_env::{Disk, Env};
 use headrace_wire::batch::BatchHeader;
 
 use crate::frame::{Change, Summary};
+use crate::io_budget::{IoBudget, Pacer};
 use crate::journal::{JournalFile, Prerequisites, Round};
 use crate::log::{log_dir, Log, Renamed, TruncationMarker};
 use crate::segment::Segment;
@@ -31,11 +33,13 @@ use crate::sync_cost::SyncCost;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
 use crate::{recovery, LogId, RecoveryReport, StoreError};
 pub use checkpoint::CheckpointJob;
+use checkpoint::Indexes;
 pub use clean::CleanJob;
 pub use files::{FileJob, Resumable};
-use repair::Scrub;
+use repair::Repairs;
 pub use repair::{Gap, RepairJob, RepairStatus, Unreadable};
 pub use salvage::InspectJob;
+use scrub::Scrubber;
 
 /// Maximum number of full journal files awaiting a checkpoint. Beyond it, the shard blocks on the
 /// checkpoint, which applies backpressure.
@@ -126,7 +130,11 @@ pub struct Store {
     checkpoint_in_flight: bool,
     /// Whether a compaction pass is running.
     pub(crate) cleaning: bool,
-    pub(crate) scrub: Scrub,
+    repairs: Repairs,
+    scrubber: Scrubber,
+    pacer: Pacer,
+    /// Calls of [`Store::maintain`] so far.
+    maintenance_runs: u64,
     pub(crate) space: Arc<SpaceBudget>,
     pub(crate) poisoned: Arc<AtomicBool>,
     /// Log ID, index and size of every cached batch, oldest first.
@@ -181,6 +189,7 @@ impl Store {
         let config = StoreConfig { journal_bytes, ..config };
         let mut store = Store {
             journal: recovered.fresh,
+            scrubber: Scrubber::open(&*disk, &dir),
             disk,
             dir,
             config,
@@ -199,7 +208,9 @@ impl Store {
             files: FileTasks::default(),
             checkpoint_in_flight: false,
             cleaning: false,
-            scrub: Scrub::default(),
+            repairs: Repairs::default(),
+            pacer: Pacer::new(env),
+            maintenance_runs: 0,
             space: Arc::default(),
             poisoned: Arc::new(AtomicBool::new(false)),
             tail: VecDeque::new(),
@@ -219,6 +230,11 @@ impl Store {
     /// Makes compaction and repair share their disk space with the volume's other stores.
     pub fn set_space_budget(&mut self, space: Arc<SpaceBudget>) {
         self.space = space;
+    }
+
+    /// Makes background jobs share their disk bandwidth with the volume's other stores.
+    pub fn set_io_budget(&mut self, budget: Arc<IoBudget>) {
+        self.pacer.budget = budget;
     }
 
     /// Returns the log IDs in ascending order.
@@ -567,7 +583,7 @@ impl Store {
         if !self.retired.is_empty() && replaced {
             self.checkpoint_in_flight = true;
             let retired = std::mem::take(&mut self.retired);
-            return Some(CheckpointJob::new(self, retired, self.poisoned.clone()));
+            return Some(CheckpointJob::new(self, retired, Indexes::Outgrown));
         }
         if !self.retired.is_empty() {
             return None;
@@ -583,7 +599,7 @@ impl Store {
         match spare {
             Ok(spare) => {
                 self.checkpoint_in_flight = true;
-                Some(CheckpointJob::preallocate_only(self, Some(spare), self.poisoned.clone()))
+                Some(CheckpointJob::preallocate_only(self, Some(spare)))
             }
             Err(error) => {
                 // Not fatal: creation is retried when the file is needed.
@@ -612,7 +628,7 @@ impl Store {
     pub(crate) fn checkpoint_now(&mut self) -> Result<(), StoreError> {
         assert!(!self.checkpoint_in_flight, "one checkpoint at a time");
         let retired = std::mem::take(&mut self.retired);
-        let mut job = CheckpointJob::new(self, retired, self.poisoned.clone());
+        let mut job = CheckpointJob::new(self, retired, Indexes::All);
         job.run();
         self.checkpoint_done(job)
     }

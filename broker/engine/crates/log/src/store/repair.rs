@@ -16,29 +16,24 @@ use bytes::Bytes;
 use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
+use super::scrub::ScrubStep;
 use super::Task;
 use crate::filler::{self, Markers};
+use crate::io_budget::Pacer;
 use crate::segment::{Header, LenientReader, Purpose, Replacement, Rewrite, Segment};
 use crate::space::SpaceBudget;
 use crate::types::{LogEntry, LogMeta};
 use crate::{LogId, Store, StoreError};
 
-/// Average scrub rate per store.
-const SCRUB_BYTES_PER_S: u64 = 4 << 20;
-/// Delay before retrying when there are no closed segments.
-const SCRUB_IDLE_MS: i64 = 60_000;
 /// Delay before flagged segments are tried again after a repair could not be written.
 const RETRY_MS: i64 = 10_000;
 /// The size of a transaction marker, which is the largest common batch in a pack.
 const UNPACKED_BYTES: u64 = 78;
 
-/// Scrubber progress.
 #[derive(Debug, Default)]
-pub(crate) struct Scrub {
-    /// Log ID and base index of the last scrubbed segment.
-    last: (LogId, u64),
-    paused_until_ms: i64,
-    /// The same two for flagged segments. They take turns, since some may be beyond repair.
+pub(crate) struct Repairs {
+    /// Log ID and base index of the last flagged segment. Such segments take turns, since some may
+    /// be beyond repair.
     last_suspect: (LogId, u64),
     suspects_paused_until_ms: i64,
     /// Whether the last job was for a flagged segment. Scrubbing is next then, if it is due.
@@ -54,6 +49,9 @@ pub struct RepairJob {
     segment: Arc<Segment>,
     generation: u64,
     space: Arc<SpaceBudget>,
+    pacer: Pacer,
+    /// If this part of the segment is intact, the rest is not read.
+    scrub: Option<ScrubStep>,
     started_ms: i64,
     source: Source,
     poisoned: Arc<AtomicBool>,
@@ -72,6 +70,8 @@ enum Source {
 
 enum Outcome {
     Intact,
+    /// Holds the index at which scrubbing continues.
+    Scrubbed(u64),
     Gaps(Unreadable),
     /// Holds the gaps whose entries are lost.
     Repaired(Box<Replacement>, Vec<Gap>),
@@ -127,7 +127,10 @@ impl RepairJob {
     /// Verifies the segment and, given replacements, writes a repaired copy. Blocks, and keeps the
     /// result for [`Store::repair_done`].
     pub fn run(&mut self) {
-        self.result = Some(self.step());
+        let scrubbed =
+            self.scrub.take().and_then(|s| s.run(&*self.disk, &self.segment, &self.pacer));
+        self.result =
+            Some(scrubbed.map_or_else(|| self.step(), |index| Ok(Outcome::Scrubbed(index))));
     }
 
     fn step(&mut self) -> Result<Outcome, StoreError> {
@@ -164,6 +167,7 @@ impl RepairJob {
                 batches.into_iter().try_for_each(|batch| out.put(batch))?;
             }
             let Some((index, header, _)) = entry else { break };
+            self.pacer.pace(header.size_bytes * (1 + usize::from(out.is_some())));
             let (offset, term) = (header.next_offset(), header.leader_epoch as u64);
             position = Position { index: index + 1, offset, term };
         }
@@ -277,14 +281,17 @@ impl Store {
     /// Returns a job for a flagged segment or the next one due for scrubbing. Only one job runs at
     /// a time. `now_ms` is monotonic.
     pub fn take_repair(&mut self, now_ms: i64) -> Option<RepairJob> {
-        if self.scrub.busy || self.cleaning || self.is_poisoned() {
+        if self.repairs.busy || self.cleaning || self.is_poisoned() {
             return None;
         }
-        let yields = std::mem::take(&mut self.scrub.was_suspect);
-        let (log_id, segment) = (yields.then(|| self.due_segment(now_ms)).flatten())
-            .or_else(|| self.suspect_segment(now_ms))
-            .or_else(|| self.due_segment(now_ms))?;
-        self.scrub.busy = true;
+        let yields = std::mem::take(&mut self.repairs.was_suspect);
+        let due = |store: &mut Store| {
+            store.due_scrub(now_ms).map(|(id, segment, step)| (id, segment, Some(step)))
+        };
+        let (log_id, segment, scrub) = (yields.then(|| due(self)).flatten())
+            .or_else(|| self.suspect_segment(now_ms).map(|(id, segment)| (id, segment, None)))
+            .or_else(|| due(self))?;
+        self.repairs.busy = true;
         let (disk, generation) = (self.disk.clone(), segment.generation());
         Some(RepairJob {
             log_id,
@@ -292,6 +299,8 @@ impl Store {
             segment,
             generation,
             space: self.space.clone(),
+            pacer: self.pacer.clone(),
+            scrub,
             started_ms: now_ms,
             source: Source::None,
             poisoned: self.poisoned.clone(),
@@ -299,22 +308,9 @@ impl Store {
         })
     }
 
-    /// Returns the next segment to scrub, unless that would exceed the scrub rate.
-    fn due_segment(&mut self, now_ms: i64) -> Option<(LogId, Arc<Segment>)> {
-        if now_ms < self.scrub.paused_until_ms {
-            return None;
-        }
-        let target = self.next_to_scrub();
-        let pause_ms = target.as_ref().and_then(|(_, segment)| {
-            i64::try_from(segment.len().saturating_mul(1_000) / SCRUB_BYTES_PER_S).ok()
-        });
-        self.scrub.paused_until_ms = now_ms + pause_ms.unwrap_or(SCRUB_IDLE_MS);
-        target
-    }
-
     /// Returns the next segment flagged by a reader, rolling it first if it is active.
     fn suspect_segment(&mut self, now_ms: i64) -> Option<(LogId, Arc<Segment>)> {
-        if now_ms < self.scrub.suspects_paused_until_ms {
+        if now_ms < self.repairs.suspects_paused_until_ms {
             return None;
         }
         let mut suspects = BTreeMap::new();
@@ -327,9 +323,9 @@ impl Store {
                 suspects.insert((id, segment.header.base_index), segment);
             }
         }
-        let later = suspects.range((Excluded(self.scrub.last_suspect), Unbounded));
+        let later = suspects.range((Excluded(self.repairs.last_suspect), Unbounded));
         let (&(log_id, base_index), segment) = later.chain(&suspects).next()?;
-        (self.scrub.last_suspect, self.scrub.was_suspect) = ((log_id, base_index), true);
+        (self.repairs.last_suspect, self.repairs.was_suspect) = ((log_id, base_index), true);
         let log = self.logs.get_mut(&log_id)?;
         if log.with(|state| state.segments.last().is_some_and(|last| Arc::ptr_eq(last, segment))) {
             let rolled = log.roll(&*self.disk);
@@ -338,46 +334,26 @@ impl Store {
         Some((log_id, segment.clone()))
     }
 
-    /// Returns the next closed segment, cycling through all logs.
-    fn next_to_scrub(&mut self) -> Option<(LogId, Arc<Segment>)> {
-        let (log_id, index) = self.scrub.last;
-        let ids = self.log_ids();
-        let from = ids.partition_point(|&id| id < log_id);
-        let first_after = |id: LogId, index: u64| {
-            self.logs[&id].with(|state| {
-                let closed = state.segments.len().saturating_sub(1);
-                let mut segments = state.segments[..closed].iter();
-                segments.find(|segment| segment.header.base_index > index).cloned()
-            })
-        };
-        let cycle = ids[from..].iter().chain(&ids[..from]).chain(ids.get(from));
-        let target = cycle.enumerate().find_map(|(ordinal, &id)| {
-            let after = if ordinal == 0 && id == log_id { index } else { 0 };
-            first_after(id, after).map(|segment| (id, segment))
-        })?;
-        self.scrub.last = (target.0, target.1.header.base_index);
-        Some(target)
-    }
-
     /// Completes a job and installs the repaired segment, if any.
     ///
     /// # Errors
     /// `Io` if the files cannot be swapped, which poisons the store.
     pub fn repair_done(&mut self, mut job: Box<RepairJob>) -> Result<RepairStatus, StoreError> {
-        self.scrub.busy = false;
+        self.repairs.busy = false;
         self.check_usable()?;
         let disk = self.disk.clone();
         let Some(log) = self.logs.get_mut(&job.log_id) else { return Ok(RepairStatus::Done) };
         let path = job.segment.path.display();
         let LogMeta { topic_id, partition } = job.segment.header.meta;
         match job.result.take().unwrap_or(Err(StoreError::Poisoned)) {
+            Ok(Outcome::Scrubbed(index)) => self.scrubber.position = (job.log_id, index),
             Ok(Outcome::Intact) => job.segment.clear_suspect(),
             Ok(Outcome::Gaps(unreadable)) => {
                 let Unreadable { gaps, is_io_error } = &unreadable;
                 tracing::error!(
                     %topic_id, partition, %path, ?gaps, is_io_error, "unreadable entries found"
                 );
-                self.scrub.busy = true;
+                self.repairs.busy = true;
                 return Ok(RepairStatus::NeedsEntries(job, unreadable));
             }
             Ok(Outcome::Repaired(..))
@@ -405,7 +381,7 @@ impl Store {
             Err(error) => {
                 tracing::warn!(%topic_id, partition, %error, "segment repair failed; will retry");
                 log.flag_suspect(&job.segment);
-                self.scrub.suspects_paused_until_ms = job.started_ms + RETRY_MS;
+                self.repairs.suspects_paused_until_ms = job.started_ms + RETRY_MS;
             }
         }
         Ok(RepairStatus::Done)
@@ -413,7 +389,7 @@ impl Store {
 
     /// Abandons a job whose entries could not be fetched, and flags its segment for a retry.
     pub fn repair_failed(&mut self, job: &RepairJob) {
-        self.scrub.busy = false;
+        self.repairs.busy = false;
         if let Some(log) = self.logs.get(&job.log_id) {
             log.flag_suspect(&job.segment);
         }

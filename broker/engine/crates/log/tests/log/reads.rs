@@ -6,8 +6,8 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode};
 use headrace_log::{
-    HardState, LogConfig, LogEntry, LogMeta, LogStart, ReadError, Removable, RetentionCheck, Store,
-    StoreConfig, StoreError,
+    HardState, IoBudget, LogConfig, LogEntry, LogMeta, LogStart, ReadError, Removable,
+    RepairStatus, RetentionCheck, Store, StoreConfig, StoreError,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::records::BatchBuilder;
@@ -494,4 +494,114 @@ fn committed_reads_survive_concurrent_truncation() {
             });
         }
     });
+}
+
+impl Fixture {
+    fn files(&self, extension: &str) -> Vec<std::path::PathBuf> {
+        let files = self.sim.disk.files(Path::new("/d")).into_iter();
+        files.filter(|path| path.extension().is_some_and(|e| e == extension)).collect()
+    }
+
+    fn flip(&self, path: &Path, position: usize) {
+        self.sim
+            .disk
+            .tamper(path, |bytes| bytes.get_mut(position).into_iter().for_each(|b| *b ^= 1));
+    }
+
+    fn reopened(self) -> Fixture {
+        self.store.flush_and_close().unwrap();
+        let (store, _) =
+            Store::open(&self.sim.env, Path::new("/d"), 0, StoreConfig::default()).unwrap();
+        Fixture { store, ..self }
+    }
+
+    fn maintain(&mut self, seconds: usize) {
+        (0..seconds).for_each(|_| self.store.maintain(0, &|_| Removable::default()).unwrap());
+    }
+
+    /// Reads the batch at `offset`, and returns how many bytes that took from the disk.
+    fn cost_of_read(&self, offset: i64) -> u64 {
+        let before = self.sim.disk.stats().read_bytes;
+        let slice = self.store.log(LOG).unwrap().read(offset, 1, i64::MAX, true).unwrap();
+        assert_eq!(slice.batches, [self.written[offset as usize].batch.clone()]);
+        self.sim.disk.stats().read_bytes - before
+    }
+}
+
+#[test]
+fn a_file_range_holds_exactly_what_a_read_returns() {
+    let plan: Vec<u32> = (0..80).map(|n| n * 7 % 11).collect();
+    let fixture = fixture(&plan, 0, 6_000);
+    let (log, mut ranges) = (fixture.store.log(LOG).unwrap(), 0);
+    for offset in 0..log.end_offset() {
+        for (upto, max_bytes) in [(offset + 20, usize::MAX), (i64::MAX, 900), (i64::MAX, 9_000)] {
+            let Some(range) = log.file_range(offset..upto, 1, max_bytes) else { continue };
+            assert!(offset < range.next_offset && range.next_offset <= upto);
+            let read = log.read(offset, max_bytes, range.next_offset, false).unwrap();
+            let sent = range.file().read_vec_at(range.size_bytes(), range.positions.start).unwrap();
+            assert_eq!(range.read().unwrap(), sent);
+            assert_eq!(read.batches, [sent], "adjacent batches are one slice");
+            ranges += 1;
+        }
+    }
+    assert!(ranges > 2 * log.end_offset(), "{ranges}");
+}
+
+#[test]
+fn only_recently_verified_bytes_have_a_file_range() {
+    let mut fixture = fixture(&[1; 50], 0, 1 << 20).reopened();
+    let log = fixture.store.log(LOG).unwrap().reader();
+    let (range, read) = (|| log.file_range(0..50, 1, 1 << 20), || log.read(0, 1 << 20, 50, true));
+    for _ in 0..2 {
+        assert!(range().is_none());
+        read().unwrap();
+        assert_eq!(range().unwrap().next_offset, 50);
+        fixture.maintain(600);
+    }
+    read().unwrap();
+    let stale = range().unwrap();
+    fixture.flip(&fixture.files("log")[0], 3_000);
+    assert!(!stale.is_current() && stale.read().is_err() && range().is_none());
+    assert!(read().is_err() && range().is_none());
+}
+
+#[test]
+fn the_index_of_a_closed_segment_is_in_memory_only_while_it_is_used() {
+    let mut fixture = fixture(&[1; 6_000], 0, 300_000).reopened();
+    let index = fixture.files("idx").remove(0);
+    let index_bytes = fixture.sim.disk.open(&index, OpenMode::Read).unwrap().len().unwrap();
+    for _ in 0..2 {
+        assert_eq!(fixture.cost_of_read(1_000) - fixture.cost_of_read(1_000), index_bytes);
+        fixture.maintain(60);
+    }
+    fixture.flip(&index, 500);
+    assert!(fixture.cost_of_read(1_000) > 300_000, "the index is rebuilt");
+    let fixture = fixture.reopened();
+    assert_eq!(fixture.cost_of_read(1_000) - fixture.cost_of_read(1_000), index_bytes);
+}
+
+#[test]
+fn scrubbing_keeps_to_its_rate_and_reaches_the_end_of_a_segment() {
+    let mut fixture = fixture(&[1_000; 200], 0, 10 << 20);
+    fixture.store.set_io_budget(IoBudget::new(1 << 40, 2 << 20).into());
+    fixture.flip(&fixture.files("log")[0], 9 << 20);
+    let found_ms = (0..10_000).step_by(100).find(|&now_ms| {
+        fixture.store.take_repair(now_ms).is_some_and(|mut job| {
+            job.run();
+            matches!(fixture.store.repair_done(job.into()), Ok(RepairStatus::NeedsEntries(..)))
+        })
+    });
+    assert_eq!(found_ms, Some(4_000));
+}
+
+#[test]
+fn a_checkpoint_syncs_a_directory_only_if_it_has_changed() {
+    let dir_syncs = [0, 1].map(|appends| {
+        let Fixture { sim, mut store, .. } = fixture(&[1], 0, 1 << 20).reopened();
+        let entry = LogEntry { index: 2, term: 1, batch: data(1, 1, 1, 0) };
+        store.stage(LOG, vec![entry; appends], None).unwrap();
+        store.flush_and_close().unwrap();
+        sim.disk.stats().dir_syncs
+    });
+    assert_eq!(dir_syncs[0], dir_syncs[1]);
 }

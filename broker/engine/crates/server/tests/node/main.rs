@@ -7,6 +7,7 @@ mod clocks;
 mod dead_letters;
 mod disk;
 mod edges;
+mod fetch_cost;
 mod group_types;
 mod groups;
 mod harness;

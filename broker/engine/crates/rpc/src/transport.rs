@@ -4,14 +4,14 @@ use std::io;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use headrace_controller::image::HostPort;
 use headrace_env::{Network, OnClose, Socket};
 use headrace_tls::{ClientCertificates, LoadError, Stream, Tls, TlsFiles};
 use serde::{Deserialize, Serialize};
 
-use super::frame::with_timeout;
-use super::hello::{self, Hello};
-use super::trust::NodeTrust;
-use crate::image::HostPort;
+use crate::frame::with_timeout;
+use crate::hello::{self, Hello};
+use crate::trust::NodeTrust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// TCP backs off for up to two minutes, so a new connection ends a network outage sooner.
@@ -38,7 +38,7 @@ pub enum RpcTls {
 
 /// Opens and accepts peer connections.
 #[derive(Debug)]
-pub(crate) struct Transport {
+pub struct Transport {
     mode: RpcTls,
     network: Arc<dyn Network>,
     trust: Option<NodeTrust>,
@@ -118,7 +118,7 @@ impl Transport {
             let on_close = match hello.purpose {
                 // The kernel must not keep retransmitting a request that its caller has abandoned.
                 hello::Purpose::Requests => OnClose::Discard,
-                hello::Purpose::Link => OnClose::Deliver,
+                _ => OnClose::Deliver,
             };
             let stream = self.network.connect(&address.host, address.port, on_close).await?;
             stream.limit_retransmission(RETRANSMISSION_LIMIT)?;

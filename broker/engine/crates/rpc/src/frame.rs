@@ -8,7 +8,10 @@
 //! | 9 | – | payload |
 
 use std::collections::VecDeque;
+use std::future::Future;
 use std::io::{self, IoSlice};
+use std::pin::pin;
+use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -18,7 +21,7 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 pub const PREFACE: &[u8; 4] = b"HRR\x01";
 /// Must not change, because all releases have to agree on it.
 pub const MAX_FRAME_BYTES: usize = 136 << 20;
-const _: () = assert!(crate::MAX_REPLICATED_BATCH_BYTES < MAX_FRAME_BYTES);
+const _: () = assert!(headrace_controller::MAX_REPLICATED_BATCH_BYTES < MAX_FRAME_BYTES);
 /// A write fails if it makes no progress for this long.
 const WRITE_STALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// The frame size limit during the handshake.
@@ -48,6 +51,8 @@ pub mod kind {
     pub const DEADLINE: u8 = 13;
     /// In place of a response: the request arrived after its deadline and was not executed.
     pub const EXPIRED: u8 = 14;
+    /// From the receiver of a data connection (`credits.rs`).
+    pub const CREDIT: u8 = 15;
 }
 
 fn invalid(reason: String) -> io::Error {
@@ -62,6 +67,21 @@ pub async fn read_frame(
     stream: &mut (impl AsyncRead + Unpin),
     max_bytes: usize,
 ) -> io::Result<(u8, Bytes)> {
+    read_in_steps(stream, max_bytes, READ_STEP_BYTES).await
+}
+
+/// Reads a frame from an admitted peer. An ordinary frame needs only one allocation.
+pub(crate) async fn read_link_frame(
+    stream: &mut (impl AsyncRead + Unpin),
+) -> io::Result<(u8, Bytes)> {
+    read_in_steps(stream, MAX_FRAME_BYTES, 4 * READ_STEP_BYTES).await
+}
+
+async fn read_in_steps(
+    stream: &mut (impl AsyncRead + Unpin),
+    max_bytes: usize,
+    step_bytes: usize,
+) -> io::Result<(u8, Bytes)> {
     let mut header = [0u8; HEADER_BYTES];
     stream.read_exact(&mut header).await?;
     let [l0, l1, l2, l3, c0, c1, c2, c3] = header;
@@ -70,9 +90,9 @@ pub async fn read_frame(
     if len == 0 || len > max_bytes {
         return Err(invalid(format!("invalid frame size {len}; the limit is {max_bytes} bytes")));
     }
-    let mut body = BytesMut::with_capacity(len.min(READ_STEP_BYTES));
+    let mut body = BytesMut::with_capacity(len.min(step_bytes));
     while body.len() < len {
-        body.reserve((len - body.len()).min(READ_STEP_BYTES));
+        body.reserve((len - body.len()).min(step_bytes));
         let mut part = (&mut *stream).take((len - body.len()) as u64);
         if part.read_buf(&mut body).await? == 0 {
             return Err(io::ErrorKind::UnexpectedEof.into());
@@ -95,8 +115,8 @@ pub(crate) struct FrameBatch {
 }
 
 impl FrameBatch {
-    /// Adds a frame made of `parts`. An oversized frame fails with `InvalidData` and is not added.
-    pub fn push(&mut self, kind: u8, parts: &[Bytes]) -> io::Result<()> {
+    /// Adds a frame made of `parts` and returns its size. An oversized one fails with `InvalidData`.
+    pub fn push(&mut self, kind: u8, parts: &[Bytes]) -> io::Result<usize> {
         let len = 1 + parts.iter().map(Bytes::len).sum::<usize>();
         if len > MAX_FRAME_BYTES {
             return Err(invalid(format!("frame too large to send: {len} bytes")));
@@ -117,18 +137,31 @@ impl FrameBatch {
             self.chunks.push_back(part.clone());
         }
         self.bytes += HEADER_BYTES + len;
-        Ok(())
+        Ok(HEADER_BYTES + len)
     }
 
     pub fn len(&self) -> usize {
         self.bytes
     }
 
-    /// Writes all frames and returns their size. Times out only if the socket stalls.
-    pub async fn write_to(mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<usize> {
+    fn take_chunks(&mut self) -> Chunks {
         self.chunks.push_back(self.coalesced.split().freeze());
         self.chunks.retain(|chunk| !chunk.is_empty());
-        let mut chunks = Chunks(self.chunks);
+        Chunks(std::mem::take(&mut self.chunks))
+    }
+
+    /// Writes what the socket takes at once, and returns whether that was everything. Otherwise
+    /// [`FrameBatch::write_to`] must follow, which also reports a broken connection.
+    pub fn try_write_to(&mut self, stream: &mut (impl AsyncWrite + Unpin)) -> bool {
+        let (mut chunks, cx) = (self.take_chunks(), &mut Context::from_waker(Waker::noop()));
+        let _ = pin!(stream.write_buf(&mut chunks)).poll(cx);
+        (self.bytes, self.chunks) = (chunks.remaining(), chunks.0);
+        self.bytes == 0 && matches!(pin!(stream.flush()).poll(cx), Poll::Ready(Ok(())))
+    }
+
+    /// Writes all frames and returns their size. Times out only if the socket stalls.
+    pub async fn write_to(mut self, stream: &mut (impl AsyncWrite + Unpin)) -> io::Result<usize> {
+        let mut chunks = self.take_chunks();
         while chunks.has_remaining() {
             if with_timeout(WRITE_STALL_TIMEOUT, stream.write_buf(&mut chunks)).await? == 0 {
                 return Err(io::ErrorKind::WriteZero.into());
@@ -184,7 +217,7 @@ pub async fn write_frame(
 /// Awaits `future`, failing with `TimedOut` after `timeout`.
 pub(crate) async fn with_timeout<T>(
     timeout: Duration,
-    future: impl std::future::Future<Output = io::Result<T>>,
+    future: impl Future<Output = io::Result<T>>,
 ) -> io::Result<T> {
     match tokio::time::timeout(timeout, future).await {
         Ok(result) => result,
@@ -196,7 +229,7 @@ pub(crate) async fn with_timeout<T>(
 mod tests {
     use super::*;
 
-    fn run<T>(future: impl std::future::Future<Output = T>) -> T {
+    fn run<T>(future: impl Future<Output = T>) -> T {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build();
         runtime.expect("runtime").block_on(future)
     }

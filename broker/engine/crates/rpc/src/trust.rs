@@ -10,13 +10,13 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_controller::image::HostPort;
 use headrace_env::{Network, OnClose, Socket};
 use headrace_tls::{cluster_of, node_marks, CertificateDer, Stream, Tls};
 use tokio::sync::watch;
 use tokio::time::{timeout, Instant};
 
-use super::frame::with_timeout;
-use crate::image::HostPort;
+use crate::frame::with_timeout;
 
 /// Limits how often callers can make this node connect to one address.
 const PROBE_INTERVAL: Duration = Duration::from_millis(250);
@@ -32,7 +32,7 @@ struct Pin {
 
 /// TLS between nodes. Cheap to clone.
 #[derive(Clone, Debug)]
-pub(super) struct NodeTrust {
+pub(crate) struct NodeTrust {
     pub tls: Tls,
     network: Arc<dyn Network>,
     /// The certificate last served at each address that this node has connected to.

@@ -11,16 +11,16 @@ use bytes::Bytes;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Instant;
 
-use super::frame::{kind, read_frame, write_frame, MAX_FRAME_BYTES};
+use crate::frame::{kind, read_frame, write_frame, MAX_FRAME_BYTES};
 
 /// Returns the payload of a deadline frame: milliseconds, 4 bytes, little endian.
-pub(super) fn encode(since_last_frame: Duration) -> Bytes {
+pub(crate) fn encode(since_last_frame: Duration) -> Bytes {
     let ms = u32::try_from(since_last_frame.as_millis()).unwrap_or(u32::MAX);
     Bytes::copy_from_slice(&ms.to_le_bytes())
 }
 
 /// The server's side of a request connection.
-pub(super) struct RequestStream<S> {
+pub(crate) struct RequestStream<S> {
     stream: S,
     last_sent: Instant,
     /// The current request's deadline. Releases before 0.3.0 send none.

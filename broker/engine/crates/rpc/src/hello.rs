@@ -3,18 +3,21 @@
 use std::io;
 
 use bytes::Bytes;
+use headrace_controller::image::{HostPort, NodeId};
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use uuid::Uuid;
 
-use super::frame::{kind, read_frame, write_frame, MAX_HELLO_BYTES, PREFACE};
-use crate::image::{HostPort, NodeId};
+use crate::frame::{kind, read_frame, write_frame, MAX_HELLO_BYTES, PREFACE};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Purpose {
-    /// One-way Raft traffic and gossip from the caller.
+    /// The control connection of the caller's link.
     Link,
+    /// The link's data connections. Opened only to a peer that announces `credits`.
+    Live,
+    CatchUp,
     /// Request-response traffic.
     Requests,
 }
@@ -31,6 +34,9 @@ pub struct Hello {
     /// The node understands deadline frames (since 0.3.0).
     #[serde(default)]
     pub deadlines: bool,
+    /// The node has data connections with flow control (since 0.4.0).
+    #[serde(default)]
+    pub credits: bool,
 }
 
 fn invalid(error: impl std::fmt::Display) -> io::Error {
@@ -103,6 +109,7 @@ mod tests {
             cluster_uuid: None,
             rpc: HostPort { host: "h".into(), port: 1 },
             deadlines: true,
+            credits: false,
         }
     }
 
