@@ -94,6 +94,11 @@ impl State {
         self.image.clone()
     }
 
+    /// Assigns no more group IDs below `next`. This changes nothing unless entries were lost.
+    pub fn skip_groups_below(&mut self, next: u64) {
+        self.image.next_group = self.image.next_group.max(next);
+    }
+
     /// Skips a Raft-internal entry.
     pub fn skip(&mut self, index: u64) {
         self.image.version = self.image.version.max(index);

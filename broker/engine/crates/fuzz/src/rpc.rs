@@ -136,6 +136,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
     ];
     let gossip = Gossip {
         has_losses: true,
+        has_lost_metadata: true,
         leaders: vec![(4, LeaderInfo { leader: SENDER, epoch: 2, in_sync: vec![1, SENDER] })],
         now_ms: Some(1_800_000_000_000),
         degraded_reason: Some("disk full".into()),

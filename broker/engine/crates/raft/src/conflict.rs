@@ -1,12 +1,51 @@
 //! Detects conflicts and snapshots before a ready is taken, so that the log can be truncated or
-//! reset on another thread.
+//! reset on another thread. Also detects a leader whose history contradicts committed entries.
 
 use headrace_log::LogEntry;
+use raft::eraftpb::MessageType;
 
 use crate::group::install;
-use crate::{InstallSnapshot, RaftGroup, SourceError};
+use crate::{Body, InstallSnapshot, PeerId, RaftEntry, RaftGroup, RaftMessage, SourceError};
+
+/// Returns an index of the leader's log, its term and the entries that follow.
+fn leader_log(message: &RaftMessage) -> Option<(u64, u64, &[RaftEntry])> {
+    match &message.body {
+        Body::Append { index, log_term, entries, .. } => Some((*index, *log_term, entries)),
+        Body::Snapshot { index, log_term, .. } => Some((*index, *log_term, &[])),
+        _ => None,
+    }
+}
 
 impl RaftGroup {
+    /// Returns the first committed index at which the leader that sent `message` has another entry.
+    /// Only a forced recovery or a restored copy causes that, and Raft cannot resolve it.
+    pub fn divergence(&self, message: &RaftMessage) -> Option<u64> {
+        let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
+        let (index, log_term, entries) =
+            leader_log(message).filter(|_| message.term >= raft.term)?;
+        let terms = std::iter::once(log_term).chain(entries.iter().map(|entry| entry.term));
+        let differs = |&(index, term): &(u64, u64)| {
+            let known = index.max(log.first_index() - 1);
+            log.term(known).is_ok_and(|own| term > own || (known == index && term < own))
+        };
+        (index..=log.committed).zip(terms).find(differs).map(|(index, _)| index)
+    }
+
+    /// Processes an append or snapshot. If it starts below the commit index, raft-rs acknowledges
+    /// that index without comparing anything, which would hide a divergence.
+    pub(crate) fn step_entries(&mut self, from: PeerId, message: RaftMessage) {
+        let Some((index, _, entries)) = leader_log(&message) else { return };
+        let raft = &self.raw.raft;
+        let compared = (index + entries.len() as u64).max(raft.raft_log.first_index() - 1);
+        let earlier = raft.msgs.len();
+        self.step_raft(from, message);
+        for response in &mut self.raw.raft.msgs[earlier..] {
+            if response.msg_type == MessageType::MsgAppendResponse {
+                response.index = response.index.min(compared);
+            }
+        }
+    }
+
     /// Returns the snapshot of the next ready.
     ///
     /// The caller may postpone [`RaftGroup::ready`] while it resets the log, which Raft no longer

@@ -458,6 +458,7 @@ impl RaftGroup {
             Body::AppendResponse { .. } | Body::HeartbeatResponse { .. } => {
                 self.step_response(from, message)
             }
+            Body::Append { .. } | Body::Snapshot { .. } => self.step_entries(from, message),
             _ => self.step_raft(from, message),
         }
     }

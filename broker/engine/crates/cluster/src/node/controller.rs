@@ -6,7 +6,7 @@ use std::time::Duration;
 use headrace_wire::records::BatchBuilder;
 use tokio::time::Instant;
 
-use super::controller_machine::Outcome;
+use super::controller_machine::{Outcome, NEXT_GROUP_HEADER};
 use super::inner::Inner;
 use super::voters;
 use crate::controller::command::NewTopic;
@@ -120,7 +120,9 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
     let id = inner.env.random.next_u64();
     let mut builder = BatchBuilder::new();
     let now_ms = inner.env.clock.now_ms();
-    builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), &[]);
+    let next_group = next_group(inner).to_be_bytes();
+    let headers = [(NEXT_GROUP_HEADER, Some(&next_group[..]))];
+    builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), &headers);
     let batch = builder.build().map_err(|error| {
         tracing::error!(%error, "cannot encode a controller command");
         AttemptError::Final(ControllerError::TimedOut)
@@ -145,6 +147,13 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
             Err(AttemptError::Final(ControllerError::TimedOut))
         }
     }
+}
+
+/// Returns the lowest unused group ID. After a loss of metadata, only the disk may know of a group.
+fn next_group(inner: &Inner) -> ReplicaGroupId {
+    let stored = inner.replicas.stored().last().copied();
+    let stored = stored.filter(|_| inner.losses.has_lost_metadata());
+    inner.view.image().next_group().max(stored.map_or(0, |group| group + 1))
 }
 
 /// Fills in the inputs that the state machine cannot compute deterministically: the time, node

@@ -15,6 +15,10 @@ use crate::shard::StateMachine;
 /// Maximum number of local commands waiting to be applied.
 const MAX_WAITING: usize = 4096;
 
+/// A record header with the proposer's next group ID, so that the loss of an entry does not shift
+/// the IDs of later partitions. Releases before 0.4.0 neither write nor read it.
+pub(super) const NEXT_GROUP_HEADER: &str = "next-group";
+
 /// The index at which a command was applied, and its result.
 pub(crate) type Outcome = (u64, Result<ControllerReply, ControllerError>);
 
@@ -95,6 +99,10 @@ impl ControllerMachine {
             self.state.skip(index);
             return;
         };
+        let header = record.headers.iter().find(|header| header.key == NEXT_GROUP_HEADER);
+        if let Some(next) = header.and_then(|header| header.value.as_deref()?.try_into().ok()) {
+            self.state.skip_groups_below(u64::from_be_bytes(next));
+        }
         let command = ControllerCommand::decode(&record.value.unwrap_or_default());
         let reply = match command {
             Ok(command) => self.state.apply(index, command),

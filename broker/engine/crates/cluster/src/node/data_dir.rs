@@ -16,9 +16,9 @@ use crate::image::NodeId;
 const LOCK_FILE: &str = "lock";
 /// Separate from the identity file, because earlier releases reject unknown fields there.
 const SHARD_COUNT_FILE: &str = "shards";
-const REJOIN: &str =
-    "restore it, or empty the data directory so that the node rejoins under a new \
-                      ID and replicates its data from its peers";
+const REJOIN: &str = "put it back if it was moved or unmounted, but never use an older copy; \
+    or empty the data directory so that the node rejoins under a new ID and replicates its data \
+    from its peers";
 
 pub(crate) struct DataDir {
     path: PathBuf,

@@ -12,7 +12,7 @@ use crate::image::NodeId;
 pub(crate) struct Health {
     failure: ArcSwapOption<StartError>,
     /// The error that stopped a shard's store, if any.
-    store_failure: ArcSwapOption<String>,
+    restart_reason: ArcSwapOption<String>,
     /// The health message while the disk is nearly full.
     disk_full: ArcSwapOption<String>,
     /// Peers that report being degraded, with the reason.
@@ -33,8 +33,8 @@ impl Health {
         self.failure.load_full()
     }
 
-    pub fn record_store_failure(&self, reason: String) {
-        self.store_failure.store(Some(Arc::new(reason)));
+    pub fn require_restart(&self, reason: String) {
+        self.restart_reason.store(Some(Arc::new(reason)));
     }
 
     pub fn set_disk_full(&self, message: Option<String>) {
@@ -50,8 +50,7 @@ impl Health {
         if let Some(failure) = self.failure() {
             return Some(failure.to_string());
         }
-        let reason = self.store_failure.load_full()?;
-        Some(format!("a journal failed ({reason}); check the disk, then restart the node"))
+        self.restart_reason.load().as_deref().cloned()
     }
 
     /// Returns the reason this node is degraded, if it is.

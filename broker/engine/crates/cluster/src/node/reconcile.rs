@@ -257,15 +257,15 @@ fn compare(
         desired.get(group).filter(|w| w.settings != hosted.settings).map(|_| *group)
     };
     let changed = hosted.iter().filter_map(changed).collect();
+    // Without a lost controller entry, later partitions can have other IDs and replicas. So nothing
+    // is removed until an operator has acknowledged the loss.
+    if inner.losses.any_has_lost_metadata(|node| image.node(node).is_some()) {
+        return (missing, changed, Vec::new());
+    }
     // Group IDs increase and are never reused. An unknown ID below `next_group` was deleted; a
     // higher one has not reached this node's metadata yet.
-    // A lost controller entry shifts the later IDs, so deletions wait for its acknowledgment.
-    let has_true_ids = !inner.losses.local().contains_key(&CONTROLLER_GROUP);
     let deleted = |group: ReplicaGroupId| {
-        has_true_ids
-            && group != CONTROLLER_GROUP
-            && group < image.next_group()
-            && image.group(group).is_none()
+        group != CONTROLLER_GROUP && group < image.next_group() && image.group(group).is_none()
     };
     // Before registration the metadata may be stale, and the replica may have been reassigned back
     // to this node.

@@ -135,7 +135,7 @@ pub(super) async fn force_single_member_local(
     above_term: u64,
 ) -> Result<(), String> {
     let initial_members = wait_for_sole_assignment(inner, group).await?;
-    rescue_lost_entries(inner, group).await?;
+    rescue_lost_entries(inner, group, true).await?;
     let input = |reply| Input::ForceSingleMember { group, initial_members, above_term, reply };
     inner.shards.call(group, input).await.and_then(|forced| forced).map_err(|e| e.to_string())?;
     reconcile::reopen(inner, group).await
@@ -145,11 +145,15 @@ pub(super) async fn force_single_member_local(
 pub(super) async fn rescue_lost_entries(
     inner: &Arc<Inner>,
     group: ReplicaGroupId,
+    may_close_replica: bool,
 ) -> Result<(), String> {
     let mut peers = entries::peers(inner, group);
     peers.retain(|&node| inner.is_alive(node));
     if !peers.is_empty() {
         rescue::scrub(inner, group).await?;
+        if may_close_replica {
+            rescue::quarantine_unrepaired(inner, group).await?;
+        }
     }
     for node in peers {
         let preview = rescue::inspect(inner, group, InspectJob::run).await?;

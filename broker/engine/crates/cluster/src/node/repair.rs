@@ -61,7 +61,7 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     for node in peers(&inner, group) {
         while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
     }
-    if needs_rescue && recovery::rescue_lost_entries(&inner, group).await.is_ok() {
+    if needs_rescue && recovery::rescue_lost_entries(&inner, group, false).await.is_ok() {
         let preview = rescue::inspect(&inner, group, InspectJob::run).await.ok().flatten();
         compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
     }

@@ -122,6 +122,18 @@ pub(super) async fn scrub(inner: &Inner, group: ReplicaGroupId) -> Result<(), St
     Ok(())
 }
 
+/// Closes the replica and quarantines what [`scrub`] could not repair. A repair needs all gaps of a
+/// segment, whereas a salvage keeps each entry that any peer has.
+pub(super) async fn quarantine_unrepaired(
+    inner: &Inner,
+    group: ReplicaGroupId,
+) -> Result<(), String> {
+    let first = inspect(inner, group, |job| Ok(job.first_unrepaired())).await?;
+    let Some(index) = first.flatten() else { return Ok(()) };
+    let done = inner.shards.call(group, |reply| Input::Quarantine { group, index, reply });
+    done.await.and_then(|done| done).map_err(|e| e.to_string())
+}
+
 fn count(inner: &Inner, rescued: Rescued) {
     rescued.action().inspect(|action| inner.metrics.record_damage_action(action));
 }

@@ -174,7 +174,7 @@ impl Inner {
             self.broadcast_draining();
         }
         self.health.set_peer_degraded(from, gossip.degraded_reason);
-        self.losses.set_peer(from, gossip.has_losses);
+        self.losses.set_peer(from, gossip.has_losses, gossip.has_lost_metadata);
         let claims = gossip.complete.then_some(&gossip.leaders[..]);
         self.leaders.expire_unclaimed(from, claims, self.monotonic_ms());
         for (group, info) in gossip.leaders {

@@ -11,7 +11,7 @@ use super::repair;
 use crate::clocks::ClusterTime;
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::image::NodeId;
+use crate::image::{NodeId, CONTROLLER_GROUP};
 use crate::rpc::heartbeat;
 use crate::runtime::{start_shard, ShardOutput};
 use crate::shard::{Frame, ShardConfig, ShardEvent};
@@ -125,11 +125,17 @@ impl ShardOutput for Output {
             ShardEvent::LogIncomplete { group } => {
                 inner.rt.spawn(repair::assist_incomplete(inner.clone(), group));
             }
+            // A running node must not see its metadata go back to the start.
+            ShardEvent::Discarded { group: CONTROLLER_GROUP } => inner.health.require_restart(
+                "a forced recovery has replaced the cluster metadata; restart the node".into(),
+            ),
             ShardEvent::Discarded { group } => {
                 inner.rt.spawn(repair::reopen(inner.clone(), group));
             }
             ShardEvent::Losses { group, ranges } => inner.losses.set_local(group, ranges),
-            ShardEvent::StoreFailed { reason } => inner.health.record_store_failure(reason),
+            ShardEvent::StoreFailed { reason } => inner.health.require_restart(format!(
+                "a journal failed ({reason}); check the disk, then restart the node"
+            )),
         }
     }
 }

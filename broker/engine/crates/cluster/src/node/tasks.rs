@@ -134,9 +134,16 @@ async fn gossip(inner: Arc<Inner>) {
             (inner.should_drain_leadership(), inner.health.degraded_reason());
         let now_ms = Some(inner.env.clock.now_ms());
         let has_losses = inner.losses.local_count() > 0;
-        let message =
-            Gossip { draining, complete: full, has_losses, leaders, now_ms, degraded_reason }
-                .encode();
+        let message = Gossip {
+            draining,
+            complete: full,
+            has_losses,
+            has_lost_metadata: inner.losses.has_lost_metadata(),
+            leaders,
+            now_ms,
+            degraded_reason,
+        }
+        .encode();
         for node in inner.links.nodes() {
             inner.links.send(node, kind::GOSSIP, message.clone());
         }

@@ -13,6 +13,7 @@ const FORMAT: u8 = 1;
 const FLAG_DRAINING: u8 = 1;
 const FLAG_COMPLETE: u8 = 2;
 const FLAG_LOSSES: u8 = 4;
+const FLAG_METADATA_LOSSES: u8 = 8;
 /// The minimum encoded size of a leader entry: group, epoch and ISR length.
 const MIN_LEADER_BYTES: usize = 3;
 const MAX_IN_SYNC: u64 = 1024;
@@ -26,6 +27,8 @@ pub struct Gossip {
     pub complete: bool,
     /// The sender has lost offsets that no operator has acknowledged. Ignored before 0.4.0.
     pub has_losses: bool,
+    /// They include entries of the controller's log.
+    pub has_lost_metadata: bool,
     /// Groups that the sender leads. An empty ISR means that it stepped down in that epoch without
     /// a successor; older releases ignore such entries.
     pub leaders: Vec<(ReplicaGroupId, LeaderInfo)>,
@@ -40,7 +43,9 @@ impl Gossip {
         let mut out = FrameWriter::new();
         out.put_u8(FORMAT);
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
-        let status = flag(self.draining, FLAG_DRAINING) | flag(self.has_losses, FLAG_LOSSES);
+        let status = flag(self.draining, FLAG_DRAINING)
+            | flag(self.has_losses, FLAG_LOSSES)
+            | flag(self.has_lost_metadata, FLAG_METADATA_LOSSES);
         out.put_u8(status | flag(self.complete, FLAG_COMPLETE));
         out.put_varint(self.leaders.len() as u64);
         for (group, info) in &self.leaders {
@@ -94,7 +99,15 @@ impl Gossip {
             _ => Some(String::from_utf8_lossy(&input.bytes()?).into_owned()),
         };
         let has_losses = flags & FLAG_LOSSES != 0;
-        Ok(Gossip { draining, complete, has_losses, leaders, now_ms, degraded_reason })
+        Ok(Gossip {
+            draining,
+            complete,
+            has_losses,
+            has_lost_metadata: flags & FLAG_METADATA_LOSSES != 0,
+            leaders,
+            now_ms,
+            degraded_reason,
+        })
     }
 }
 
@@ -114,6 +127,7 @@ mod tests {
             draining: true,
             complete: true,
             has_losses: true,
+            has_lost_metadata: true,
             leaders,
             ..Gossip::default()
         };

@@ -10,7 +10,9 @@ use crate::image::ReplicaGroupId;
 fn changed_group(input: &Input) -> Option<ReplicaGroupId> {
     match input {
         Input::Open { replica, .. } => Some(replica.group),
-        Input::Remove { group, .. } | Input::ForceSingleMember { group, .. } => Some(*group),
+        Input::Remove { group, .. }
+        | Input::Quarantine { group, .. }
+        | Input::ForceSingleMember { group, .. } => Some(*group),
         _ => None,
     }
 }

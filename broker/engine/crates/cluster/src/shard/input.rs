@@ -221,6 +221,12 @@ pub enum Input {
         entries: Vec<LogEntry>,
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
+    /// Closes a replica and quarantines its log from `index`, before a forced recovery.
+    Quarantine {
+        group: ReplicaGroupId,
+        index: u64,
+        reply: oneshot::Sender<Result<(), PartitionError>>,
+    },
     /// Prepares a scan for the recoverable part of a log.
     InspectLog {
         group: ReplicaGroupId,

@@ -311,9 +311,8 @@ impl Shard {
             Input::Rescued { group, entries, reply } => {
                 drop(reply.send(self.add_rescued(group, &entries)))
             }
-            Input::InspectLog { group, reply } => {
-                let _ = reply.send(self.store.borrow().inspect(group));
-            }
+            Input::Quarantine { group, index, reply } => drop(reply.send(self.cut(group, index))),
+            Input::InspectLog { group, reply } => drop(reply.send(self.inspect(group))),
             Input::ForceSingleMember { group, initial_members, above_term, reply } => {
                 self.count(crate::policy::ForcedRecovery);
                 let _ = reply.send(self.force_single_member(group, &initial_members, above_term));

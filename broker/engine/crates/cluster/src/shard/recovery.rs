@@ -1,7 +1,7 @@
 //! Forced recovery of a group that has permanently lost its majority. An operator chooses the
 //! surviving replica, because Raft cannot determine which log is authoritative.
 
-use headrace_log::{HardState, LogEntry, LogStart};
+use headrace_log::{HardState, InspectJob, LogEntry, LogStart};
 use headrace_raft::{ConfState, Membership};
 
 use super::startup::StoredState;
@@ -49,6 +49,17 @@ impl Shard {
         forced.map_err(PartitionError::Storage)?;
         tracing::warn!(partition = name, "forced the replica to become the only member");
         Ok(())
+    }
+
+    pub(super) fn inspect(&self, group: ReplicaGroupId) -> Option<InspectJob> {
+        self.store.borrow().inspect(group)
+    }
+
+    /// Closes a replica and quarantines its log from `index`.
+    pub(super) fn cut(&mut self, group: ReplicaGroupId, index: u64) -> Result<(), PartitionError> {
+        self.close_replica(group);
+        let quarantined = self.store.borrow_mut().quarantine_from(group, index);
+        quarantined.map_err(|error| PartitionError::Storage(error.to_string()))
     }
 
     pub(super) fn add_rescued(

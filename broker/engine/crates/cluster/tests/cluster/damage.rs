@@ -517,3 +517,115 @@ fn a_producer_that_was_replayed_with_a_wrong_clock_does_not_expire() {
         cluster.stop_all().await;
     });
 }
+
+/// Node 1 has 20 committed records that a recovery from node 0 overrules while it is down.
+async fn overruled_replica_starts_over(written_since: usize) {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 3, &SMALL_SEGMENTS).await[0];
+    write_values(&cluster, group, 10).await;
+    sleep(SETTLE).await;
+    cluster.stop(0).await;
+    write_values(&cluster, group, 20).await;
+    sleep(SETTLE).await;
+    cluster.stop_all().await;
+    files(&cluster, 2, group, "log").iter().for_each(|path| disk().remove_file(path).unwrap());
+    [0, 2].into_iter().for_each(|node| cluster.start(node));
+    sleep(SETTLE).await;
+    force_recovery(&cluster, group).await;
+    wait_for_reassignment(&cluster, "t", group, &[0]).await;
+    reassign(&cluster, 0, "t", vec![0, 1, 2]).await;
+    for _ in 0..written_since {
+        cluster.append(group, batch("new")).await;
+    }
+    cluster.start(1);
+    sleep(SETTLE).await;
+    assert_eq!(read_values(cluster.node(1), group), read_values(cluster.node(0), group));
+    assert!(!files(&cluster, 1, group, "aside").is_empty(), "the overruled records are kept");
+    cluster.stop_all().await;
+}
+
+#[test]
+fn a_replica_that_missed_a_forced_recovery_is_quarantined_and_copied_again() {
+    simulate(async {
+        for written_since in [0, 5, 60] {
+            overruled_replica_starts_over(written_since).await;
+        }
+    });
+}
+
+#[test]
+fn a_node_that_missed_a_controller_recovery_rejoins_after_a_restart() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "first-topic", 1, 3, &[]).await[0];
+        cluster.create_topic(0, "second-topic", 1, 3, &[]).await;
+        write_values(&cluster, group, 5).await;
+        sleep(SETTLE).await;
+        cluster.stop_all().await;
+        flip(find(&cluster, 0, 0, b"first-topic"));
+        flip(find(&cluster, 1, 0, b"second-topic"));
+        (0..2).for_each(|node| cluster.start(node));
+        sleep(SETTLE).await;
+        cluster.node(0).force_single_member(0, 0, 0).await.expect("is recovered");
+        cluster.start(2);
+        let error = cluster.until("the request to restart", |c| c.node(2).fatal_error()).await;
+        assert!(error.contains("forced recovery"), "{error}");
+        sleep(SETTLE).await;
+        cluster.stop_all().await;
+        cluster.start_all();
+        cluster.ready().await;
+        sleep(SETTLE).await;
+        assert_eq!(read_values(cluster.node(2), group).len(), 5);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_forced_recovery_loses_only_the_batches_that_no_running_node_has() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &SMALL_SEGMENTS).await[0];
+        write_values(&cluster, group, 40).await;
+        sleep(SETTLE).await;
+        cluster.stop_all().await;
+        for (node, value) in [(0, b"value-002"), (0, b"value-006"), (1, b"value-006")] {
+            flip(find(&cluster, node, group, value));
+        }
+        for (node, value) in [(0, b"value-039"), (1, b"value-025")] {
+            disk().remove_file(&find(&cluster, node, group, value).0).expect("exists");
+        }
+        (0..2).for_each(|node| cluster.start(node));
+        sleep(SETTLE).await;
+        force_recovery(&cluster, group).await;
+        sleep(SETTLE).await;
+        let lost = cluster.node(0).lost_offsets().await;
+        assert_eq!(lost.into_iter().flat_map(|loss| loss.ranges).collect::<Vec<_>>(), [(6, 7)]);
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn a_lost_topic_creation_affects_no_other_topic() {
+    simulate(async {
+        let names = ["first-topic", "second-topic", "third-topic"];
+        for lost in names {
+            let mut cluster = Cluster::started(1).await;
+            let mut kept = Vec::new();
+            for name in names {
+                let group = cluster.create_topic(0, name, 1, 1, &[]).await[0];
+                cluster.append(group, batch(name)).await;
+                kept.extend((name != lost).then_some((name, group)));
+            }
+            cluster.stop_all().await;
+            flip(find(&cluster, 0, 0, lost.as_bytes()));
+            cluster.start_all();
+            cluster.ready().await;
+            for (name, group) in kept {
+                assert_eq!(cluster.read_all(group).await, [name]);
+            }
+            let new = cluster.create_topic(0, "new", 1, 1, &[]).await[0];
+            assert_eq!(cluster.append(new, batch("new")).await.base_offset, 0);
+            cluster.stop_all().await;
+        }
+    });
+}

@@ -82,6 +82,16 @@ impl InspectJob {
         self.log.with(|state| state.segments.iter().any(|segment| segment.is_suspect()))
     }
 
+    /// Returns the first unreadable index of the segments that await repair.
+    pub fn first_unrepaired(&self) -> Option<u64> {
+        let segments = self.log.with(|state| state.segments.clone());
+        segments.iter().filter(|segment| segment.is_suspect()).find_map(|segment| {
+            let (end, gap) =
+                (segment.next_index(), LenientReader::for_segment(segment).first_gap());
+            (gap < end).then_some(gap)
+        })
+    }
+
     /// Returns the first of another replica's lost entries that this log or its quarantined files
     /// have. They are in order, and may have gaps.
     pub fn rescue(&self, lost: &LostEntries, max_bytes: u64) -> Result<Vec<LogEntry>, StoreError> {
