@@ -93,3 +93,4 @@ nav:
           - decisions/0016-links-forward-writes.md
           - decisions/0017-truncation-is-journaled-first.md
           - decisions/0018-one-damage-policy.md
+          - decisions/0019-flow-control.md

@@ -189,6 +189,7 @@ ZERO_WITHOUT_FAULTS = {
     "headrace_kafka_client_telemetry_bytes_total",
     "headrace_kafka_refused_logins_total",
     "headrace_kafka_throttled_seconds_total",
+    "headrace_background_io_bytes_total",
     "headrace_rpc_dropped_bytes_total",
     "headrace_rpc_dropped_frames_total",
     "headrace_under_replicated_partitions",
