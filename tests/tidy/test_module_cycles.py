@@ -18,7 +18,6 @@ CRATES = Path(__file__).parents[2] / "broker/engine/crates"
 PERMITTED_CYCLES = [
     ("controller", "command image"),
     ("env", "direct real"),
-    ("raft", "cached group"),
     ("raft", "entry source"),
     ("txn", "api records state"),
     ("txn::coordinator", "partitions writes"),

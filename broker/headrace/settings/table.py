@@ -6,10 +6,9 @@ The nested keys of listeners and TLS are in `headrace.settings.addresses`.
 from __future__ import annotations
 
 from pathlib import Path
-from typing import Annotated, Any, Literal
+from typing import Annotated, Literal
 
 from pydantic import AfterValidator, Field, model_validator
-from pydantic_core import PydanticCustomError
 
 from headrace.settings.addresses import (
     DEFAULT_KAFKA_PORT,
@@ -30,6 +29,7 @@ from headrace.settings.addresses import (
     join_host_port,
 )
 from headrace.settings.cores import usable_cores
+from headrace.settings.fields import conflict, prop
 from headrace.settings.tuning import TunerSettings
 
 KIB = 1024
@@ -51,19 +51,6 @@ REPLICATED_BATCH_MAX_BYTES = 120 * MIB
 
 # An election must outlast a few lost heartbeats, or a busy network looks like a dead leader.
 HEARTBEATS_PER_ELECTION_TIMEOUT = 3
-
-
-def prop(default: Any, doc: str, *, unit: str | None = None, **bounds: Any) -> Any:
-    """Define a setting. `default` may be a factory; `bounds` are passed to pydantic."""
-    extra: dict[str, Any] = {"unit": unit}
-    if callable(default):
-        return Field(default_factory=default, description=doc, json_schema_extra=extra, **bounds)
-    return Field(default=default, description=doc, json_schema_extra=extra, **bounds)
-
-
-def _conflict(key: str, detail: str) -> PydanticCustomError:
-    """Return the error for conflicting settings. `key` is the one to change."""
-    return PydanticCustomError("rule", "{detail}", {"key": key, "detail": detail})
 
 
 class NodeSettings(Model):
@@ -436,25 +423,25 @@ class NodeSettings(Model):
         if self.raft_election_timeout_ms < (
             HEARTBEATS_PER_ELECTION_TIMEOUT * self.raft_heartbeat_interval_ms
         ):
-            raise _conflict(
+            raise conflict(
                 "raft_election_timeout_ms",
                 f"must be at least {HEARTBEATS_PER_ELECTION_TIMEOUT} times "
                 f"raft_heartbeat_interval_ms ({self.raft_heartbeat_interval_ms})",
             )
         if self.group_min_session_timeout_ms > self.group_max_session_timeout_ms:
-            raise _conflict(
+            raise conflict(
                 "group_min_session_timeout_ms",
                 "must not exceed group_max_session_timeout_ms "
                 f"({self.group_max_session_timeout_ms})",
             )
         if self.message_max_bytes > self.kafka_request_max_bytes:
-            raise _conflict(
+            raise conflict(
                 "message_max_bytes",
                 f"must not exceed kafka_request_max_bytes ({self.kafka_request_max_bytes}): "
                 "a larger batch could not be received",
             )
         if len(self.seed_servers) > 1 and self.message_max_bytes > REPLICATED_BATCH_MAX_BYTES:
-            raise _conflict(
+            raise conflict(
                 "message_max_bytes",
                 f"must not exceed {REPLICATED_BATCH_MAX_BYTES} in a multi-node cluster: larger "
                 "batches cannot be replicated",
@@ -468,14 +455,14 @@ class NodeSettings(Model):
         seen: set[tuple[str, int]] = set()
         for index, seed in enumerate(self.seed_servers):
             if (seed.host, seed.port) in seen:
-                raise _conflict(f"seed_servers[{index}]", f"duplicate seed {seed}")
+                raise conflict(f"seed_servers[{index}]", f"duplicate seed {seed}")
             if is_wildcard(seed.host):
-                raise _conflict(
+                raise conflict(
                     f"seed_servers[{index}]", f"{seed.host}: no other node can connect to it"
                 )
             seen.add((seed.host, seed.port))
         if not self.seed_servers and not self.empty_seed_starts_cluster:
-            raise _conflict(
+            raise conflict(
                 "empty_seed_starts_cluster",
                 "is false while seed_servers is empty: list the seeds "
                 "(headrace config bootstrap --self IP --ips IP,IP,IP)",
@@ -485,23 +472,23 @@ class NodeSettings(Model):
         names = [listener.name for listener in self.kafka_api]
         for index, name in enumerate(names):
             if name in names[:index]:
-                raise _conflict(f"kafka_api[{index}]", f"duplicate listener name {name!r}")
+                raise conflict(f"kafka_api[{index}]", f"duplicate listener name {name!r}")
         advertised: set[str] = set()
         for index, entry in enumerate(self.advertised_kafka_api):
             key = f"advertised_kafka_api[{index}]"
             if entry.name not in names:
-                raise _conflict(
+                raise conflict(
                     key, f"unknown listener {entry.name!r}; kafka_api defines {', '.join(names)}"
                 )
             if entry.name in advertised:
-                raise _conflict(key, f"duplicate listener name {entry.name!r}")
+                raise conflict(key, f"duplicate listener name {entry.name!r}")
             if is_wildcard(entry.address):
-                raise _conflict(key, f"{entry.address}: no client can connect to it")
+                raise conflict(key, f"{entry.address}: no client can connect to it")
             advertised.add(entry.name)
         for index, listener in enumerate(self.kafka_api):
             self._check_security(f"kafka_api[{index}]", listener)
             if is_wildcard(listener.address) and listener.name not in advertised:
-                raise _conflict(
+                raise conflict(
                     f"kafka_api[{index}]",
                     f"listens on {listener.address}: add an address for the listener "
                     f"{listener.name!r} to advertised_kafka_api",
@@ -510,18 +497,18 @@ class NodeSettings(Model):
     def _check_security(self, key: str, listener: KafkaListener) -> None:
         protocol = listener.security_protocol
         if listener.is_encrypted() and self.tls is None:
-            raise _conflict(f"{key}.security_protocol", f"{protocol} needs a certificate: set tls")
+            raise conflict(f"{key}.security_protocol", f"{protocol} needs a certificate: set tls")
         if listener.sasl_mechanisms and not listener.mechanisms():
-            raise _conflict(f"{key}.sasl_mechanisms", f"requires a SASL listener, not {protocol}")
+            raise conflict(f"{key}.sasl_mechanisms", f"requires a SASL listener, not {protocol}")
         if "OAUTHBEARER" in listener.sasl_mechanisms and self.token_login is None:
             message = "OAUTHBEARER needs an identity provider: set token_login"
-            raise _conflict(f"{key}.sasl_mechanisms", message)
+            raise conflict(f"{key}.sasl_mechanisms", message)
         if listener.client_certificates != "none":
             if not listener.is_encrypted():
                 message = f"requires a TLS listener, not {protocol}"
-                raise _conflict(f"{key}.client_certificates", message)
+                raise conflict(f"{key}.client_certificates", message)
             if self.tls is None or self.tls.ca is None:
-                raise _conflict(
+                raise conflict(
                     f"{key}.client_certificates", "needs a CA to verify clients: set tls.ca"
                 )
 
@@ -529,13 +516,13 @@ class NodeSettings(Model):
         if self.console is None or self.console.openid is None:
             return
         if not self.console.login:
-            raise _conflict("console.openid", "requires console.login to be true")
+            raise conflict("console.openid", "requires console.login to be true")
         client, provider = self.console.openid.client_id, self.token_login
         if provider is None or client not in provider.audience:
             message = (
                 f"needs an identity provider: set token_login, with {client!r} in its audience"
             )
-            raise _conflict("console.openid", message)
+            raise conflict("console.openid", message)
 
     def _check_other_addresses(self) -> None:
         http_listeners = {
@@ -546,18 +533,18 @@ class NodeSettings(Model):
         }
         for key, listener in http_listeners.items():
             if listener and listener.tls and self.tls is None:
-                raise _conflict(f"{key}.tls", "needs a certificate: set tls")
+                raise conflict(f"{key}.tls", "needs a certificate: set tls")
         self._check_openid()
         if self.rpc_tls != "off" and (self.tls is None or self.tls.ca is None):
-            raise _conflict("rpc_tls", "needs certificates: set tls, including tls.ca")
+            raise conflict("rpc_tls", "needs certificates: set tls, including tls.ca")
         if is_wildcard((self.advertised_rpc_api or self.rpc_server).address):
-            raise _conflict(
+            raise conflict(
                 "advertised_rpc_api",
                 "must be an address that other nodes can connect to, since rpc_server listens on "
                 f"{self.rpc_server.address}",
             )
         if self.advertised_admin_api and is_wildcard(self.advertised_admin_api.address):
-            raise _conflict("advertised_admin_api", "must be an address that others can connect to")
+            raise conflict("advertised_admin_api", "must be an address that others can connect to")
         bound: dict[tuple[str, int], str] = {}
         listening = [
             ("rpc_server", self.rpc_server.address, self.rpc_server.port),
@@ -567,7 +554,7 @@ class NodeSettings(Model):
         for key, host, port in listening:
             other = bound.setdefault((host, port), key)
             if other != key:
-                raise _conflict(key, f"{join_host_port(host, port)} is already used by {other}")
+                raise conflict(key, f"{join_host_port(host, port)} is already used by {other}")
 
     def rpc_advertised(self) -> HostPort:
         """Return the address that other nodes use for Raft."""

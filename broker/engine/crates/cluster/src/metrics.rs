@@ -96,7 +96,7 @@ fn register_rpc(r: &mut Registry) -> Counters {
         dropped_frames: counter(
             r,
             "rpc_dropped_frames",
-            "Outgoing frames dropped because the peer was slow or unreachable",
+            "Frames dropped because a peer or shard was slow or unreachable",
         ),
         dropped_bytes: counter(r, "rpc_dropped_bytes", "Bytes in dropped frames"),
     }

@@ -21,7 +21,13 @@ pub(crate) enum TrySendError<T> {
     Closed(T),
 }
 
+/// Selects the items that do not wake the receiver.
+pub(crate) type CanWait<T> = fn(&T) -> bool;
+/// This many items always wake the receiver.
+const MAX_UNNOTICED: usize = 128;
+
 struct State<T> {
+    can_wait: CanWait<T>,
     waiting: VecDeque<T>,
     urgent: VecDeque<T>,
     receiver_parked: bool,
@@ -51,6 +57,7 @@ impl<T> Shared<T> {
 /// Creates a queue for `max` items. The receiver can buffer up to `max` more.
 pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
     let state = State {
+        can_wait: |_| false,
         waiting: VecDeque::new(),
         urgent: VecDeque::new(),
         receiver_parked: false,
@@ -68,7 +75,7 @@ pub(crate) fn queue<T>(max: usize) -> (Sender<T>, Receiver<T>) {
         not_full: Condvar::new(),
     };
     let shared = Arc::new(shared);
-    (Sender(shared.clone()), Receiver { shared, buffered: VecDeque::new() })
+    (Sender(shared.clone()), Receiver { shared, buffered: VecDeque::new(), can_wait: |_| false })
 }
 
 pub(crate) struct Sender<T>(Arc<Shared<T>>);
@@ -145,8 +152,11 @@ impl<T> Sender<T> {
     }
 
     fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
+        let can_wait = (state.can_wait)(&item);
         state.waiting.push_back(item);
-        self.wake_receiver(state);
+        if !can_wait || state.waiting.len() >= MAX_UNNOTICED.min(self.0.max) {
+            self.wake_receiver(state);
+        }
     }
 
     fn wake_receiver(&self, mut state: MutexGuard<'_, State<T>>) {
@@ -164,6 +174,8 @@ impl<T> Sender<T> {
 pub(crate) struct Receiver<T> {
     shared: Arc<Shared<T>>,
     buffered: VecDeque<T>,
+    /// Applies from the next wait.
+    pub can_wait: CanWait<T>,
 }
 
 impl<T> Drop for Receiver<T> {
@@ -198,7 +210,7 @@ impl<T> Receiver<T> {
             if item.is_some() || !state.has_senders {
                 return Poll::Ready(item);
             }
-            state.receiver_task = Some(cx.waker().clone());
+            (state.receiver_task, state.can_wait) = (Some(cx.waker().clone()), self.can_wait);
             Poll::Pending
         });
         match deadline {
@@ -214,7 +226,7 @@ impl<T> Receiver<T> {
         let shared = self.shared.clone();
         let mut state = shared.state();
         while state.waiting.is_empty() && state.urgent.is_empty() && state.has_senders {
-            state.receiver_parked = true;
+            (state.receiver_parked, state.can_wait) = (true, self.can_wait);
             let remaining =
                 deadline.map(|deadline| deadline.saturating_duration_since(Instant::now()));
             state = match remaining {
@@ -249,6 +261,8 @@ impl<T> Receiver<T> {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
 
     #[test]
@@ -262,7 +276,26 @@ mod tests {
         let received: Vec<i32> = std::iter::from_fn(|| receiver.wait(None)).collect();
         assert_eq!(received, [8, 9, 2, 3, 4]);
     }
-    use std::time::Duration;
+
+    #[test]
+    fn items_that_can_wait_share_the_next_wake_up() {
+        let (sender, mut receiver) = queue::<i32>(3);
+        receiver.can_wait = |&item| item == 0;
+        let thread = std::thread::spawn(move || std::iter::from_fn(|| receiver.wait(None)).count());
+        // The second sequence fills the queue.
+        for (last, quiet) in [(1, 1), (0, 2)] {
+            while !sender.0.state().receiver_parked {
+                std::thread::yield_now();
+            }
+            (0..quiet).for_each(|_| sender.send(0).unwrap());
+            assert!(sender.0.state().receiver_parked);
+            sender.send(last).unwrap();
+            let state = sender.0.state();
+            assert!(!state.receiver_parked || state.waiting.is_empty());
+        }
+        drop(sender);
+        assert_eq!(thread.join().unwrap(), 5);
+    }
 
     #[test]
     fn per_sender_order_is_preserved_under_contention() {

@@ -9,6 +9,8 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 /// A file that was written this recently is not checked for other writers before a write.
 const BUSY_NS: u64 = 10_000_000;
+/// The last page of a file that was written this recently is assumed to be cached.
+const RESIDENT_NS: u64 = 250_000_000;
 
 pub(crate) struct CacheTracker {
     epoch: AtomicU64,
@@ -48,9 +50,15 @@ impl CacheTracker {
         misses
     }
 
-    pub fn write<T>(&self, file: &File, write: impl FnOnce() -> T) -> T {
-        if unix_ns(SystemTime::now()).saturating_sub(self.written_ns.load(SeqCst)) > BUSY_NS {
+    pub fn write<T>(&self, file: &File, position: u64, write: impl FnOnce() -> T) -> T {
+        let idle_ns = unix_ns(SystemTime::now()).saturating_sub(self.written_ns.load(SeqCst));
+        if idle_ns > BUSY_NS {
             self.detect_other_writers(file);
+        }
+        if idle_ns > RESIDENT_NS {
+            // The kernel reloads an evicted page before it changes a part of it.
+            let head_bytes = position % rustix::param::page_size() as u64;
+            self.before_read(file, position - head_bytes, head_bytes);
         }
         self.written_ns.store(u64::MAX, SeqCst);
         let result = write();
@@ -102,7 +110,7 @@ mod tests {
     use crate::{Disk, OpenMode, RealDisk};
 
     #[test]
-    fn a_read_of_uncached_pages_and_another_writer_each_start_an_epoch() {
+    fn loading_uncached_pages_and_another_writer_each_start_an_epoch() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
         let file = RealDisk.open(&path, OpenMode::Create).unwrap();
@@ -114,9 +122,12 @@ mod tests {
         assert_eq!(file.cache_epoch(), 0);
         file.read_vec_at(1, 0).unwrap();
         assert_eq!(file.cache_epoch(), 1);
+        std::thread::sleep(Duration::from_nanos(RESIDENT_NS + 1));
+        file.write_all_at(&[7], (48 << 20) + 1).unwrap();
+        assert_eq!(file.cache_epoch(), 2);
         let later = SystemTime::now() + Duration::from_secs(1);
         File::open(&path).unwrap().set_modified(later).unwrap();
         assert!(file.is_cached(written));
-        assert_eq!(file.cache_epoch(), 2);
+        assert_eq!(file.cache_epoch(), 3);
     }
 }

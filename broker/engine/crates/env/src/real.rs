@@ -233,7 +233,7 @@ impl DiskFile for RealFile {
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.cache.invalidate();
-        self.cache.write(&self.file, || self.file.set_len(len))
+        self.cache.write(&self.file, 0, || self.file.set_len(len))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
@@ -269,13 +269,15 @@ impl DiskFile for RealFile {
     }
 
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
-        self.cache.write(&self.file, || self.file.write_all_at(data, position))
+        self.cache.write(&self.file, position, || self.file.write_all_at(data, position))
     }
 
     fn write_vectored_all_at(&self, parts: &[Bytes], position: u64) -> io::Result<()> {
         let mut position = position;
         for parts in parts.chunks(MAX_PARTS) {
-            position = self.cache.write(&self.file, || write_parts(&self.file, parts, position))?;
+            position = self
+                .cache
+                .write(&self.file, position, || write_parts(&self.file, parts, position))?;
         }
         Ok(())
     }

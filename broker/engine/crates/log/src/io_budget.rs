@@ -1,9 +1,9 @@
 //! A node's disk bandwidth for catch-up, compaction, repair and scrubbing.
 //!
 //! The rate grows while it is used, and shrinks when producers wait for a slow journal round. It
-//! never falls below a minimum plus the producers' own rate, so that a backlog keeps shrinking.
+//! never falls below a minimum plus the rate of new records, so that a backlog keeps shrinking.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -15,6 +15,8 @@ const SLOW_ROUND_MS: i64 = 50;
 const PERIOD_MS: i64 = 100;
 /// The rate grows cautiously for this long after a slow round, and is forgotten if unused as long.
 const MEMORY_MS: i64 = 5_000;
+/// Earned bytes beyond this are lost.
+const MAX_SAVED_BYTES: u64 = 64 << 20;
 /// Blocking jobs pause after this much I/O.
 const STEP_BYTES: u64 = 1 << 20;
 
@@ -23,7 +25,7 @@ const STEP_BYTES: u64 = 1 << 20;
 pub struct IoBudget {
     min_bytes_per_ms: f64,
     scrub_bytes_per_second: u64,
-    produced_bytes: AtomicU64,
+    earned_bytes: AtomicU64,
     state: Mutex<State>,
 }
 
@@ -34,6 +36,7 @@ struct State {
     paid_at_ms: f64,
     period_start_ms: i64,
     period_bytes: u64,
+    saved_bytes: u64,
     slowed_at_ms: Option<i64>,
     next_scrub_ms: i64,
     total_bytes: u64,
@@ -53,7 +56,7 @@ impl IoBudget {
     pub fn new(min_bytes_per_second: u64, scrub_bytes_per_second: u64) -> IoBudget {
         let min_bytes_per_ms = min_bytes_per_second.max(1) as f64 / 1e3;
         let state = Mutex::new(State { bytes_per_ms: min_bytes_per_ms, ..State::default() });
-        IoBudget { min_bytes_per_ms, scrub_bytes_per_second, produced_bytes: 0.into(), state }
+        IoBudget { min_bytes_per_ms, scrub_bytes_per_second, earned_bytes: 0.into(), state }
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -73,19 +76,25 @@ impl IoBudget {
             }
             (state.period_start_ms, state.period_bytes) = (now_ms, 0);
         }
-        state.period_bytes += bytes;
+        let earned_bytes = self.earned_bytes.swap(0, Ordering::Relaxed);
+        let saved_bytes = state.saved_bytes.saturating_add(earned_bytes).min(MAX_SAVED_BYTES);
+        let unpaid_bytes = bytes.saturating_sub(saved_bytes);
+        state.saved_bytes = saved_bytes.saturating_sub(bytes);
+        state.period_bytes += unpaid_bytes;
         state.total_bytes += bytes;
-        let earned_ms = self.produced_bytes.swap(0, Ordering::Relaxed) as f64 / state.bytes_per_ms;
-        // What producers earn beyond one period is lost, like unused time.
-        let oldest_ms = (now_ms - PERIOD_MS) as f64;
-        let cost_ms = bytes as f64 / state.bytes_per_ms;
-        state.paid_at_ms = (state.paid_at_ms.max(oldest_ms) + cost_ms - earned_ms).max(oldest_ms);
+        let cost_ms = unpaid_bytes as f64 / state.bytes_per_ms;
+        state.paid_at_ms = state.paid_at_ms.max((now_ms - PERIOD_MS) as f64) + cost_ms;
         state.paid_at_ms as i64
     }
 
-    /// Records a journal round that stored `produced_bytes` for the node's own producers.
+    /// Allows as much more background I/O as producers have added to this node's partitions.
+    pub fn earn(&self, bytes: u64) {
+        self.earned_bytes.fetch_add(bytes.min(MAX_SAVED_BYTES), Ordering::Relaxed);
+    }
+
+    /// Records a journal round with `produced_bytes` that producers wait for, here or at a leader.
     pub fn record_round(&self, produced_bytes: u64, started_ms: i64, now_ms: i64) {
-        self.produced_bytes.fetch_add(produced_bytes, Ordering::Relaxed);
+        self.earn(produced_bytes);
         if produced_bytes == 0 || now_ms - started_ms <= SLOW_ROUND_MS {
             return;
         }
@@ -122,17 +131,22 @@ pub(crate) struct Pacer {
     pub(crate) budget: Arc<IoBudget>,
     env: Env,
     unpaid_bytes: Arc<AtomicU64>,
+    /// Set while a repair waits for the running job, which is then exempt from the budget.
+    pub(crate) is_urgent: Arc<AtomicBool>,
 }
 
 impl Pacer {
     pub(crate) fn new(env: &Env) -> Pacer {
-        Pacer { budget: Arc::default(), env: env.clone(), unpaid_bytes: Arc::default() }
+        let (budget, unpaid_bytes, is_urgent) = Default::default();
+        Pacer { budget, env: env.clone(), unpaid_bytes, is_urgent }
     }
 
     /// Counts bytes that were read or written, and sleeps until the budget allows more.
     pub(crate) fn pace(&self, bytes: usize) {
         let bytes = bytes as u64;
-        if self.unpaid_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < STEP_BYTES {
+        if self.is_urgent.load(Ordering::Relaxed)
+            || self.unpaid_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < STEP_BYTES
+        {
             return;
         }
         let now_ms = self.env.clock.moment().monotonic_ms;
@@ -171,6 +185,18 @@ mod tests {
         assert!((45..60).contains(&slowed), "{slowed} is not the minimum plus the produced rate");
         rate(&budget, 40_000, 20, 5);
         assert!(rate(&budget, 50_000, 20, 5) > 700, "the rate recovers");
+    }
+
+    #[test]
+    fn work_in_bursts_keeps_up_with_producers_on_a_slow_disk() {
+        let (budget, mut due_ms) = (IoBudget::new(30 * MB, 0), 0);
+        for now_ms in (0..10_000).step_by(10) {
+            budget.record_round(2 * MB, now_ms - 60, now_ms);
+            if due_ms <= now_ms {
+                (0..8).for_each(|_| due_ms = budget.charge(MB, now_ms));
+            }
+        }
+        assert!((2_200..2_400).contains(&(budget.total_bytes() / MB)), "{budget:?}");
     }
 
     #[test]

@@ -124,9 +124,13 @@ impl LogReader {
         self.suspect.store(true, Ordering::Release);
     }
 
+    pub(crate) fn has_suspect(&self) -> bool {
+        self.suspect.load(Ordering::Relaxed)
+    }
+
     /// Whether a segment was flagged since the last call.
     pub(crate) fn take_suspect(&self) -> bool {
-        self.suspect.load(Ordering::Relaxed) && self.suspect.swap(false, Ordering::AcqRel)
+        self.has_suspect() && self.suspect.swap(false, Ordering::AcqRel)
     }
 
     /// Reads take no lock, so a truncation can shorten or overwrite the file under them. A read
@@ -337,10 +341,13 @@ impl LogReader {
     ) -> Option<FileRange> {
         let segment = self.with(|s| {
             let is_stored = (s.start.offset..s.end_offset).contains(&offsets.start);
-            // Copying small batches from the tail cache costs less than finding them in the file.
+            // Copying small or few batches from the tail cache costs less than checking the file.
             let first = s.tail.partition_point(|t| t.header.next_offset() <= offsets.start);
-            let is_cheap =
-                |t: &TailBatch| t.header.base_offset <= offsets.start && t.batch.len() < min_bytes;
+            let is_cheap = |t: &TailBatch| {
+                let estimated_bytes = t.batch.len().saturating_mul(s.tail.len() - first);
+                let is_small = t.batch.len() < min_bytes || estimated_bytes / 8 < min_bytes;
+                t.header.base_offset <= offsets.start && is_small
+            };
             if s.tail.get(first).is_some_and(is_cheap) {
                 return None;
             }

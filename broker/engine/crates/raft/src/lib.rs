@@ -3,15 +3,12 @@
 //! [`RaftGroup`] performs no I/O and has no clock. The owning shard ticks it, persists its writes
 //! and delivers its messages, following the contract in README.md.
 
-mod cached;
 mod codec;
 mod conflict;
 mod entry;
 mod group;
 mod logger;
-mod lost;
 mod message;
-mod replicate;
 mod source;
 #[cfg(test)]
 mod tests;
@@ -19,13 +16,13 @@ mod timeout;
 
 pub use codec::{decode_message, encode_message, DecodeError, FrameDecoder, FrameWriter};
 pub use entry::{Membership, Payload};
+pub use group::lost::LostLog;
+pub use group::replicate::{AppendSink, ReadRequest, Traffic};
 pub use group::{
     Committed, GroupConfig, GroupReady, InstallSnapshot, PeerStatus, PersistedState, ProposeError,
     RaftError, RaftGroup, Role, Status, Token,
 };
-pub use lost::LostLog;
 pub use message::{Body, RaftEntry, RaftMessage};
-pub use replicate::{AppendSink, ReadRequest, Traffic};
 pub use source::{ConfState, EntrySource, Snapshot, SourceError};
 pub use timeout::election_timeout_ticks;
 

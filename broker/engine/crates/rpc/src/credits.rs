@@ -17,9 +17,9 @@ use crate::window::INITIAL_BYTES;
 use crate::Channel;
 
 /// Both sides of a data connection write at least this often.
-pub(crate) const KEEPALIVE: Duration = Duration::from_secs(1);
+pub(crate) const KEEPALIVE: Duration = Duration::from_millis(500);
 /// The receiver closes a connection after this many silent intervals, which frees its share.
-const MAX_SILENT_INTERVALS: u32 = 30;
+const MAX_SILENT_INTERVALS: u32 = 60;
 /// Enough for 1 GB/s at 30 ms.
 pub(crate) const MAX_WINDOW_BYTES: usize = 32 << 20;
 

@@ -115,7 +115,7 @@ pub(crate) struct FrameBatch {
 }
 
 impl FrameBatch {
-    /// Adds a frame made of `parts` and returns its size. An oversized one fails with `InvalidData`.
+    /// Adds a frame of `parts` and returns its size. An oversized one fails with `InvalidData`.
     pub fn push(&mut self, kind: u8, parts: &[Bytes]) -> io::Result<usize> {
         let len = 1 + parts.iter().map(Bytes::len).sum::<usize>();
         if len > MAX_FRAME_BYTES {

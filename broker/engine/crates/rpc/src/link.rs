@@ -27,7 +27,7 @@ const REJECTION_GRACE: Duration = Duration::from_secs(10);
 const INITIAL_BACKOFF: Duration = Duration::from_millis(50);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
 /// A data connection fails if the receiver reports no progress for this long.
-const GRANT_TIMEOUT: Duration = Duration::from_secs(5);
+const GRANT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The node's interface to its links.
 pub trait LinkHost: Send + Sync + 'static {

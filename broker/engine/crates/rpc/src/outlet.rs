@@ -162,7 +162,8 @@ impl Outlet {
                 biased;
                 () = self.wakeup.notified() => {}
                 _ = keepalive.tick(), if self.channel != Channel::Control => {
-                    self.send(Frame { kind: kind::RAFT, parts: Vec::new(), charge: Charge::default() });
+                    let (parts, charge) = Default::default();
+                    self.send(Frame { kind: kind::RAFT, parts, charge });
                 }
             }
         }

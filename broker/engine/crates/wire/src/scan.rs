@@ -84,6 +84,7 @@ impl<'a> Scan<'a> {
         Ok(byte)
     }
 
+    #[cold]
     fn eof_error(&self) -> DecodeError {
         match self.source.exceeds_limit() {
             true => DecodeError::TooLarge { budget_bytes: BODY_MAX_BYTES },
@@ -92,7 +93,22 @@ impl<'a> Scan<'a> {
     }
 
     /// Reads a zigzag varint and returns it with its encoded size.
+    #[inline(always)]
     fn read_zigzag(&mut self) -> Result<(i64, usize)> {
+        let buffered = match &self.source {
+            Source::Uncompressed(data) => *data,
+            Source::Compressed(stream) => stream.buffer(),
+        };
+        let (value, bytes) = match *buffered {
+            [low @ 0..0x80, ..] => (i64::from(low), 1),
+            [low, high @ 0..0x80, ..] => (i64::from(low & 0x7f) | i64::from(high) << 7, 2),
+            _ => return self.read_zigzag_bytewise(),
+        };
+        self.source.consume(bytes);
+        Ok((value >> 1 ^ -(value & 1), bytes))
+    }
+
+    fn read_zigzag_bytewise(&mut self) -> Result<(i64, usize)> {
         let mut value = 0u64;
         for index in 0..10 {
             let byte = self.byte()?;

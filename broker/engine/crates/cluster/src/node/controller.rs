@@ -28,6 +28,9 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 /// How long to wait for an in-flight response after the controller has changed.
 const LATE_RESPONSE_GRACE: Duration = Duration::from_millis(500);
 
+/// Older nodes ignore [`NEXT_GROUP_HEADER`], and would assign other group IDs.
+const NEXT_GROUP_LEVEL: i32 = 4;
+
 enum AttemptError {
     /// The command was not executed, so it is safe to retry.
     Retry,
@@ -122,7 +125,9 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
     let now_ms = inner.env.clock.now_ms();
     let next_group = next_group(inner).to_be_bytes();
     let headers = [(NEXT_GROUP_HEADER, Some(&next_group[..]))];
-    builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), &headers);
+    let is_supported = inner.view.image().feature_level() >= NEXT_GROUP_LEVEL;
+    let headers = if is_supported { &headers[..] } else { &[] };
+    builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), headers);
     let batch = builder.build().map_err(|error| {
         tracing::error!(%error, "cannot encode a controller command");
         AttemptError::Final(ControllerError::TimedOut)

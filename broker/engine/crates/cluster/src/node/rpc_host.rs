@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_log::LostEntries;
-use headrace_raft::{decode_message, DecodeError, FrameDecoder};
+use headrace_raft::{decode_message, Body, DecodeError, FrameDecoder};
 use headrace_rpc::credits::Credit;
 use headrace_rpc::frame::kind;
 use headrace_rpc::hello::{Hello, Purpose};
@@ -146,7 +146,7 @@ impl Inner {
         }
     }
 
-    /// Passes a frame's messages to their shards, whose queues count it as `bytes`.
+    /// Passes a frame's messages to their shards, whose queues count its appends as `bytes`.
     fn raft(
         &self,
         from: NodeId,
@@ -162,8 +162,13 @@ impl Inner {
         }
         let credit = credit.map(Arc::new);
         for (shard, messages) in shards.iter().zip(parts).filter(|(_, part)| !part.is_empty()) {
+            let has_appends = messages.iter().any(|(_, m)| matches!(m.body, Body::Append { .. }));
+            let (bytes, credit) = (if has_appends { bytes } else { 0 }, credit.clone());
             // Waiting for one shard would delay all others. Raft retransmits.
-            let _ = shard.try_send(Input::Peer { from, messages, bytes, credit: credit.clone() });
+            if shard.try_send(Input::Peer { from, messages, bytes, credit }).is_err() {
+                self.metrics.rpc.dropped_frames.inc();
+                self.metrics.rpc.dropped_bytes.inc_by(bytes as u64);
+            }
         }
         Ok(())
     }

@@ -272,6 +272,7 @@ impl Driver {
         let mut has_more_work = false;
         let mut clock = FollowingClock::new(self.env.clock.moment());
         loop {
+            self.receiver.set_can_wait(self.shard.can_wait());
             let first = match has_more_work {
                 true => self.receiver.try_recv(),
                 false => self.receiver.recv(&self.env.threads, next_tick).await,

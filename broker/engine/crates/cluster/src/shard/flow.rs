@@ -8,11 +8,13 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 
 use headrace_log::LogReader;
-use headrace_raft::{AppendSink, PeerId, RaftGroup, RaftMessage, ReadRequest, Traffic};
+use headrace_raft::{
+    AppendSink, Body, Payload, PeerId, RaftGroup, RaftMessage, ReadRequest, Traffic,
+};
 use headrace_rpc::credits::Credit;
 use headrace_rpc::Channel;
 
-use super::outbox::{Outbox, Read, RouteId};
+use super::outbox::{CatchUpJob, Outbox, Read, RouteId};
 use super::replica::Replica;
 use super::throttle::ReplicaThrottle;
 use super::Shard;
@@ -21,20 +23,6 @@ use crate::partition::in_sync::{node_of, IsrTracker};
 
 /// Bounds how long a job's first follower waits.
 const MAX_READS: usize = 8;
-
-/// Reads entries for followers. [`CatchUpJob::run`] blocks and may run on any thread.
-#[derive(Debug)]
-pub struct CatchUpJob(Vec<Read>);
-
-impl CatchUpJob {
-    pub fn run(&mut self) {
-        for Read { log, request, entries, .. } in &mut self.0 {
-            // A failed read flags the segment for repair, and the follower asks again later.
-            let read = log.entries(request.indexes.start, request.indexes.end, request.max_bytes);
-            *entries = read.unwrap_or_default();
-        }
-    }
-}
 
 /// What a journal round stores.
 #[derive(Default)]
@@ -103,6 +91,20 @@ impl Replica {
         (&mut self.raft, Sink { group, log, throttle, outbox, now_ms })
     }
 
+    /// Estimates the bytes that the leader has committed since its previous catch-up append.
+    pub(super) fn leader_growth_bytes(&mut self, channel: Channel, body: &Body) -> u64 {
+        let Body::Append { commit, entries, .. } = body else { return 0 };
+        let latest = (channel == Channel::CatchUp).then_some(*commit);
+        let previous = std::mem::replace(&mut self.catch_up_commit, latest);
+        let Some((previous, latest)) = previous.zip(latest) else { return 0 };
+        let sizes = entries.iter().map(|entry| match &entry.payload {
+            Payload::Batch(batch) => batch.len(),
+            _ => 0,
+        });
+        let bytes: usize = sizes.sum();
+        latest.saturating_sub(previous).saturating_mul((bytes / entries.len().max(1)) as u64)
+    }
+
     /// Sends a leader's followers what they lack and have credit for.
     pub(super) fn replicate(&mut self, outbox: &mut Outbox, now_ms: i64) {
         if !self.waits_for_files {
@@ -167,7 +169,9 @@ impl Shard {
     pub(super) fn account_round_end(&mut self) {
         let RoundLoad { credits, produced_bytes } = std::mem::take(&mut self.flow.syncing);
         let (started_ms, now_ms) = (self.flow.round_started_ms, self.now.monotonic_ms);
-        self.config.io.record_round(produced_bytes, started_ms, now_ms);
+        let live = credits.iter().filter(|credit| credit.channel() == Channel::Live);
+        let replicated_bytes: usize = live.map(|credit| credit.bytes()).sum();
+        self.config.io.record_round(produced_bytes + replicated_bytes as u64, started_ms, now_ms);
         // The last shard that holds a frame's credit returns it.
         let credits = credits.into_iter().filter_map(Arc::into_inner);
         self.flow.paced.extend(credits.filter(|credit| credit.channel() == Channel::CatchUp));

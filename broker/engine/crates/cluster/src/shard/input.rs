@@ -14,15 +14,15 @@ use headrace_rpc::credits::Credit;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
-use super::flow::CatchUpJob;
 use super::machine::StateMachine;
+use super::outbox::CatchUpJob;
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
 use crate::policy::{ForElection, LogPosition};
-use crate::queue::{queue, Receiver, Sender, TrySendError};
+use crate::queue::{queue, CanWait, Receiver, Sender, TrySendError};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
 const MAX_QUEUED: usize = 8 * 1024;
@@ -332,6 +332,10 @@ impl std::task::Wake for ShardSender {
 }
 
 impl ShardReceiver {
+    pub(crate) fn set_can_wait(&mut self, can_wait: CanWait<Input>) {
+        self.queue.can_wait = can_wait;
+    }
+
     /// Returns the next input, or `None` at `deadline`.
     pub async fn recv(&mut self, threads: &Threads, deadline: Instant) -> Option<Input> {
         let input = self.queue.recv(threads, Some(deadline)).await?;

@@ -112,6 +112,7 @@ impl Shard {
         let groups: Vec<ReplicaGroupId> = std::mem::take(&mut self.staged).into_iter().collect();
         for group in &groups {
             if let Some(replica) = self.replicas.get_mut(group) {
+                self.wake.observe(&replica.settings.config);
                 for unsynced in replica.unsynced.iter_mut().filter(|u| u.round == 0) {
                     unsynced.round = seq;
                 }

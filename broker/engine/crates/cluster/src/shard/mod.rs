@@ -32,6 +32,7 @@ mod space;
 mod startup;
 mod state;
 mod throttle;
+mod wake;
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -51,12 +52,12 @@ use headrace_rpc::credits::Credit;
 use headrace_rpc::window::{Window, Windows};
 use headrace_wire::batch::BatchHeader;
 
-pub use flow::CatchUpJob;
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{
     shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender,
 };
 pub use machine::StateMachine;
+pub use outbox::CatchUpJob;
 pub use outbox::Frame;
 pub(crate) use state::GroupState;
 pub use state::StatesFile;
@@ -232,6 +233,7 @@ pub struct Shard {
     next_states_ms: i64,
     saving_states: bool,
     flow: flow::Flow,
+    wake: wake::WakePolicy,
     /// Inputs that wait for their group's file tasks.
     deferred: Vec<Input>,
     /// A compaction job waiting to be dispatched.
@@ -376,6 +378,7 @@ impl Shard {
             let _ = reply.send(Err(PartitionError::NotLeader { leader }));
             return;
         }
+        self.wake.replicates |= replica.raft.peers().nth(1).is_some();
         let is_marker = BatchHeader::parse(&batch).is_ok_and(|header| header.is_control());
         // Stays zero for rejected and duplicate batches.
         let mut appended = 0;
@@ -415,6 +418,7 @@ impl Shard {
             return;
         }
         let (peer, now_ms) = (peer_of(from), self.now.monotonic_ms);
+        let mut growth_bytes = 0u64;
         for (group, message) in messages {
             if !self.has_space_for(group, &message.body) || self.restarts_copy(group, &message) {
                 continue;
@@ -434,13 +438,20 @@ impl Shard {
                 if let Some(in_sync) = &mut replica.in_sync {
                     in_sync.record_contact(peer, now_ms);
                 }
-                match credit {
-                    Some(_) => replica.raft.step_unordered(peer, message),
+                match &credit {
+                    Some(credit) => {
+                        let grown = replica.leader_growth_bytes(credit.channel(), &message.body);
+                        growth_bytes = growth_bytes.saturating_add(grown);
+                        replica.raft.step_unordered(peer, message);
+                    }
                     None => replica.raft.step(peer, message),
                 }
                 Ok(())
             });
             self.dirty.insert(group);
+        }
+        if growth_bytes > 0 {
+            self.config.io.earn(growth_bytes);
         }
         self.flow.staged.credits.extend(credit);
     }
@@ -571,6 +582,11 @@ impl Shard {
     pub fn has_work_in_flight(&self) -> bool {
         let store = self.store.borrow();
         self.in_flight.is_some() || store.checkpoint_in_flight() || store.file_job_in_flight()
+    }
+
+    /// Selects the inputs that may stay queued until the next input that must not.
+    pub(crate) fn can_wait(&self) -> crate::queue::CanWait<Input> {
+        self.wake.can_wait(self.in_flight.is_some())
     }
 
     /// Returns the active groups.

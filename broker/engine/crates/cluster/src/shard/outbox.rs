@@ -40,6 +40,20 @@ pub(super) struct Read {
     _reservation: Charge,
 }
 
+/// Reads entries for followers. [`CatchUpJob::run`] blocks and may run on any thread.
+#[derive(Debug)]
+pub struct CatchUpJob(pub(super) Vec<Read>);
+
+impl CatchUpJob {
+    pub fn run(&mut self) {
+        for Read { log, request, entries, .. } in &mut self.0 {
+            // A failed read flags the segment for repair, and the follower asks again later.
+            let read = log.entries(request.indexes.start, request.indexes.end, request.max_bytes);
+            *entries = read.unwrap_or_default();
+        }
+    }
+}
+
 /// One channel to one peer.
 #[derive(Default)]
 struct Route {

@@ -179,6 +179,8 @@ pub(crate) struct Replica {
     pub active_ms: i64,
     /// The term and commit index at which the leader quiesced.
     pub quiesce_offer: Option<(u64, u64)>,
+    /// The leader's commit index in its latest append, if that was catch-up traffic.
+    pub catch_up_commit: Option<u64>,
     pub positions: Positions,
     /// The deadline for campaigning without waiting for an election timeout.
     pub eager_until_ms: i64,

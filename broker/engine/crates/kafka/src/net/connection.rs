@@ -136,7 +136,9 @@ impl<S: Service> Connection<S> {
     async fn run(&mut self, stream: &mut Stream, mut stop: watch::Receiver<bool>) -> CloseReason {
         let interval = WATCHDOG_INTERVAL.min(self.limits.stall / 2).max(Duration::from_millis(1));
         let watchdog = tokio::time::sleep(interval);
-        tokio::pin!(watchdog);
+        // All connections share this channel, so each registers with it only once.
+        let stopped = async { drop(stop.wait_for(|&stop| stop).await) };
+        tokio::pin!(watchdog, stopped);
         let mut was_reading = true;
         loop {
             if !self.is_authenticated && self.service.is_authenticated(&self.session) {
@@ -160,7 +162,7 @@ impl<S: Service> Connection<S> {
                 biased;
                 reply = self.in_flight.next(), if !self.in_flight.is_empty() => Event::Reply(reply),
                 frame = self.frames.next(stream), if can_read => Event::Frame(frame),
-                _ = stop.wait_for(|&stop| stop), if !draining => Event::Stop,
+                () = &mut stopped, if !draining => Event::Stop,
                 () = sleep_until(paused), if paused.is_some() => continue,
                 () = &mut watchdog => Event::Watchdog,
             };

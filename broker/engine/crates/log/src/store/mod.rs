@@ -497,7 +497,8 @@ impl Store {
     fn bypass_journal(&mut self, staged: &mut Vec<(LogId, Change)>) -> Prerequisites {
         let mut first = Prerequisites::default();
         let min_bytes = self.config.write_once_bytes.max(self.sync_cost.bytes());
-        if self.round_bytes < min_bytes {
+        // Two syncs in series delay a small round more than a second write does.
+        if self.round_bytes < min_bytes.max(self.sync_cost.bytes().saturating_mul(4)) {
             return first;
         }
         let mut runs: BTreeMap<LogId, u64> = BTreeMap::new();

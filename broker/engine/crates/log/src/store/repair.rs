@@ -281,6 +281,8 @@ impl Store {
     /// Returns a job for a flagged segment or the next one due for scrubbing. Only one job runs at
     /// a time. `now_ms` is monotonic.
     pub fn take_repair(&mut self, now_ms: i64) -> Option<RepairJob> {
+        let is_delayed = self.cleaning && self.logs.values().any(|log| log.has_suspect());
+        self.pacer.is_urgent.store(is_delayed, Ordering::Relaxed);
         if self.repairs.busy || self.cleaning || self.is_poisoned() {
             return None;
         }

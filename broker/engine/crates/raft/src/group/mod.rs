@@ -5,6 +5,10 @@
 //! [`RaftGroup::staged`]. After the sync it calls [`RaftGroup::persisted`] and sends
 //! `messages_after_persist`. README.md has the full contract.
 
+mod cached;
+pub(crate) mod lost;
+pub(crate) mod replicate;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -13,11 +17,11 @@ use headrace_log::{HardState, LogEntry};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
 
-use crate::cached::{Ballots, CachedIndexes, Doubt};
+use self::cached::{Ballots, CachedIndexes, Doubt};
+use self::lost::{LogRecovery, LostLog};
+use self::replicate::Pipeline;
 use crate::entry::{Membership, Payload};
-use crate::lost::{LogRecovery, LostLog};
 use crate::message::{Body, RaftMessage};
-use crate::replicate::Pipeline;
 use crate::source::{Adapter, ConfState, EntrySource, SourceError};
 use crate::{logger, timeout, PeerId};
 
