@@ -13,7 +13,7 @@ import loads
 from machine import client_cpu_seconds, from_page_cache
 from raw import LARGE_BATCH, SMALL_BATCH, RawPlan, Results, volume, wait_for_leaders
 from systems import Side, running, running_kafka
-from workloads import WARM_JIT_FRACTION, Metrics, Plan, Run
+from workloads import WARM_JIT_FRACTION, Metrics, Plan, Run, consume
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -84,6 +84,20 @@ def three_nodes(plan: RawPlan) -> Results:
     return compare(plan, plan.sides, 3, produce)
 
 
+def consumers(plan: RawPlan) -> Results:
+    """Measure the Java and librdkafka consumers on one node that the raw client has warmed up."""
+    sides = [side for side in plan.sides if side.name != "kafka_fsync"]
+    return compare(plan, sides, 1, consume_with_libraries, warm_up=produce_and_fetch)
+
+
+def consume_with_libraries(current: Round) -> None:
+    cluster = current.run.cluster
+    jit, cpu = cluster.jit_seconds(), cluster.cpu_seconds()
+    current.metrics = consume(current.run, int(current.megabytes * 1e6))
+    current.jit_seconds = cluster.jit_seconds() - jit
+    current.cpu_seconds = cluster.cpu_seconds() - cpu
+
+
 def produce(current: Round) -> None:
     large = volume(current.megabytes, LARGE_BATCH, PARTITIONS)
     topic = current.topic("large")
@@ -112,7 +126,13 @@ def produce_and_fetch(current: Round) -> None:
         current.measure("fetch old 1 KB", small_topic, readers=1, replays=10, **small)
 
 
-def compare(plan: RawPlan, sides: list[Side], nodes: int, workload: Workload) -> Results:
+def compare(
+    plan: RawPlan,
+    sides: list[Side],
+    nodes: int,
+    workload: Workload,
+    warm_up: Workload | None = None,
+) -> Results:
     """Warm up each system, then alternate between the sides."""
     runs: list[Run] = []
     jit_percent: dict[str, list[float]] = {side.name: [] for side in sides}
@@ -126,9 +146,9 @@ def compare(plan: RawPlan, sides: list[Side], nodes: int, workload: Workload) ->
             )
             system_runs = [Run(cluster, side, Plan()) for side in sides if side.system == system]
             if system == "kafka":
-                warm_up_kafka(plan, system_runs, workload)
+                warm_up_kafka(plan, system_runs, warm_up or workload)
             else:
-                run_round(system_runs[0], workload, plan.megabytes / 4)
+                run_round(system_runs[0], warm_up or workload, plan.megabytes / 4)
             runs += system_runs
         for repetition in range(plan.repeat):
             for run in reversed(runs) if repetition % 2 else runs:

@@ -63,6 +63,7 @@ REPLICAS = 3
 RAW = {
     "one_node": broker_cost.one_node,
     "three_nodes": broker_cost.three_nodes,
+    "consumers": broker_cost.consumers,
     "follower": recovery.follower,
     "segments": recovery.segments,
 }

@@ -158,10 +158,10 @@ def one_producer(run: Run) -> Metrics:
     return metrics
 
 
-def consume(run: Run) -> Metrics:
+def consume(run: Run, total_bytes: int = CONSUMED_BYTES) -> Metrics:
     """Measure both consumers' throughput and CPU time, from the page cache and from disk."""
     topic, size = run.topic("n", 12), run.plan.record_bytes
-    records = CONSUMED_BYTES // size
+    records = total_bytes // size
     run.write(topic, records=records, seconds=600, warm_seconds=0)
     # Writeback would compete with the first consumer.
     os.sync()
@@ -177,10 +177,10 @@ def consume(run: Run) -> Metrics:
                 if source == "disk":
                     evict_page_cache(data_dirs)
                 else:
-                    stack.enter_context(from_page_cache(data_dirs, pids, CONSUMED_BYTES))
+                    stack.enter_context(from_page_cache(data_dirs, pids, total_bytes))
                 usage = stack.enter_context(run.cluster.sampled())
                 metrics[f"{name} {source} mb_s"] = read()
-            gigabytes = CONSUMED_BYTES / 1e9
+            gigabytes = total_bytes / 1e9
             metrics[f"{name} {source} client cpu_s_per_gb"] = usage["client_cpu_s"] / gigabytes
             metrics[f"{name} {source} cpu_s_per_gb"] = usage["cpu_s"] / gigabytes
     return metrics
