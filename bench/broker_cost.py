@@ -146,9 +146,10 @@ def compare(
             )
             system_runs = [Run(cluster, side, Plan()) for side in sides if side.system == system]
             if system == "kafka":
-                warm_up_kafka(plan, system_runs, warm_up or workload)
+                for rehearsal in filter(None, (warm_up, workload)):
+                    warm_up_kafka(plan, system_runs, rehearsal)
             else:
-                run_round(system_runs[0], warm_up or workload, plan.megabytes / 4)
+                run_round(system_runs[0], workload, plan.megabytes / 4)
             runs += system_runs
         for repetition in range(plan.repeat):
             for run in reversed(runs) if repetition % 2 else runs:
