@@ -197,9 +197,9 @@ impl LogReader {
     }
 
     /// The offset after the batch at `index`, for `first_index() - 1 ..= last_index()`; clamped
-    /// to what the log holds.
+    /// to what the log holds. An unreadable batch gives the log start, so use this only where a
+    /// lower bound is safe.
     pub fn end_offset_at(&self, index: u64) -> i64 {
-        // Fall back to the start, which is safe. Reading the batch will report the error.
         self.try_end_offset_at(index).unwrap_or_else(|| self.start_offset())
     }
 

@@ -68,6 +68,26 @@ impl RaftGroup {
         Ok(self.to_store(self.raw.raft.raft_log.unstable_entries()[..1].to_vec(), None)?.pop())
     }
 
+    /// Whether the offset of the next ready's entries is unknown because the entry before them is
+    /// unreadable. If not, [`RaftGroup::conflict`] and [`RaftGroup::ready`] need no further read.
+    pub fn is_blocked(&self) -> bool {
+        let first = self.raw.raft.raft_log.unstable_entries().first();
+        first.is_some_and(|first| self.end_offset_at(first.index - 1).is_none())
+    }
+
+    /// Reads an end offset once and remembers it, because a second read could fail.
+    pub(crate) fn end_offset_at(&self, index: u64) -> Option<i64> {
+        let source = &self.raw.store().source;
+        if index >= source.last_index() {
+            return source.end_offset_at(index);
+        }
+        let term = source.term(index)?;
+        let known = self.before_conflict.get().filter(|known| (known.0, known.1) == (index, term));
+        let offset = known.map(|known| known.2).or_else(|| source.end_offset_at(index))?;
+        self.before_conflict.set(Some((index, term, offset)));
+        Some(offset)
+    }
+
     /// Returns the index of [`RaftGroup::conflict`] without reading the entry before it.
     pub fn conflict_index(&self) -> Option<u64> {
         let first = self.raw.raft.raft_log.unstable_entries().first()?;

@@ -102,8 +102,9 @@ pub trait EntrySource {
         true
     }
 
-    /// Returns a batch's end offset. Must be defined for `first_index - 1 ..= last_index`.
-    fn end_offset_at(&self, index: u64) -> i64;
+    /// Returns a batch's end offset. `None` means that the batch is unreadable, which is not
+    /// allowed for `last_index`.
+    fn end_offset_at(&self, index: u64) -> Option<i64>;
     /// Builds a snapshot of the state just before `first_index`. Failures are retried later.
     /// `members` are those as of the last applied entry.
     fn snapshot(&self, members: &ConfState) -> Result<Snapshot, SourceError>;

@@ -34,8 +34,8 @@ impl EntrySource for MemoryLog {
         Ok(self.0.borrow()[low as usize - 1..high as usize - 1].to_vec())
     }
 
-    fn end_offset_at(&self, _: u64) -> i64 {
-        0
+    fn end_offset_at(&self, index: u64) -> Option<i64> {
+        (index == self.last_index() || !self.1.get()).then_some(0)
     }
 
     fn snapshot(&self, _: &ConfState) -> Result<Snapshot, SourceError> {
@@ -148,4 +148,26 @@ fn an_append_that_the_reset_has_overtaken_does_not_end_recovery() {
     assert!(is_lost_after_sync(&mut group));
     group.step(2, append(1));
     assert!(!is_lost_after_sync(&mut group));
+}
+
+#[test]
+fn read_errors_block_a_truncation_only_before_it_starts() {
+    let log = MemoryLog::default();
+    let mut group = open(&log, HardState::default(), vec![1, 2, 3], None);
+    let append = |term: u64, index: u64| {
+        let entries = vec![RaftEntry { term, payload: Payload::Empty }; 3];
+        RaftMessage { term, body: Body::Append { index, log_term: index, commit: 0, entries } }
+    };
+    group.step(2, append(1, 0));
+    let token = stage(&mut group, &log).expect("entries");
+    group.persisted(token);
+    group.step(3, append(2, 1));
+    for (reads_fail, is_blocked) in [(true, true), (false, false), (true, false)] {
+        log.1.set(reads_fail);
+        assert_eq!(group.is_blocked(), is_blocked);
+    }
+    let replacement = group.conflict().expect("the offset is known").expect("a conflict");
+    log.0.borrow_mut().splice(1.., [replacement]);
+    assert!(!group.is_blocked());
+    assert_eq!(group.ready().expect("the offset is known").expect("entries").entries.len(), 3);
 }

@@ -167,10 +167,7 @@ fn process(
 ) -> Result<Processed, String> {
     let was_leader = replica.leader.is_some();
     propose(replica);
-    // An entry that replaces another one starts at the offset where the previous entry ends.
-    let conflict = replica.raft.conflict_index().filter(|_| !replica.waits_for_files);
-    let is_blocked =
-        conflict.is_some_and(|index| replica.log.try_end_offset_at(index - 1).is_none());
+    let is_blocked = !replica.waits_for_files && replica.raft.is_blocked();
     let waits = |replica: &Replica| is_blocked || replica.waits_for_files;
     if !is_blocked {
         replica.prepare_log(&mut store.borrow_mut())?;

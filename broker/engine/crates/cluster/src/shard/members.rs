@@ -102,7 +102,8 @@ impl Shard {
             let goal = replica.settings.goal.as_ref().map_or(0, |goal| goal.version);
             match step {
                 Step::Change(change) => match self.prevent_replay(group) {
-                    Ok(()) => self.propose_membership(group, change, NO_GOAL),
+                    Ok(true) => self.propose_membership(group, change, NO_GOAL),
+                    Ok(false) => {}
                     Err(reason) => return self.poison(reason),
                 },
                 Step::Finalize => {
@@ -115,14 +116,16 @@ impl Shard {
 
     /// Starts a log with fillers after its first entry, so that new replicas get a snapshot. They
     /// would otherwise miss the membership changes and transaction markers that were lost.
-    fn prevent_replay(&mut self, group: ReplicaGroupId) -> Result<(), String> {
-        let Some(replica) = self.replicas.get(&group) else { return Ok(()) };
+    /// Returns false if a read error requires another attempt.
+    fn prevent_replay(&mut self, group: ReplicaGroupId) -> Result<bool, String> {
+        let Some(replica) = self.replicas.get(&group) else { return Ok(true) };
         let is_needed = replica.machine.is_none()
             && replica.log.start().index == 0
             && self.store.borrow().was_salvaged(group);
-        match is_needed && replica.log.end_offset_at(1) == 0 {
-            true => self.trim_log(group, 1, 0),
-            false => Ok(()),
+        match is_needed.then(|| replica.log.try_end_offset_at(1)) {
+            Some(Some(0)) => self.trim_log(group, 1, 0).map(|()| true),
+            Some(None) => Ok(false),
+            _ => Ok(true),
         }
     }
 

@@ -60,8 +60,8 @@ impl EntrySource for LogSource {
         self.log.is_cached(index)
     }
 
-    fn end_offset_at(&self, index: u64) -> i64 {
-        self.log.end_offset_at(index)
+    fn end_offset_at(&self, index: u64) -> Option<i64> {
+        self.log.try_end_offset_at(index)
     }
 
     fn snapshot(&self, members: &ConfState) -> Result<Snapshot, SourceError> {

@@ -9,6 +9,7 @@ mod cached;
 pub(crate) mod lost;
 pub(crate) mod replicate;
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -179,6 +180,8 @@ pub struct RaftGroup {
     snapshot_ticks: BTreeMap<PeerId, usize>,
     /// Set when committed entries are unreadable. Applying is retried on the next tick.
     paused: bool,
+    /// The index, term and end offset of the entry before the latest conflict.
+    pub(crate) before_conflict: Cell<Option<(u64, u64, i64)>>,
 }
 
 impl std::fmt::Debug for RaftGroup {
@@ -238,6 +241,7 @@ impl RaftGroup {
             pipelines: BTreeMap::new(),
             snapshot_ticks: BTreeMap::new(),
             paused: false,
+            before_conflict: Cell::new(None),
         })
     }
 
@@ -603,7 +607,9 @@ impl RaftGroup {
         let mut offset = match snapshot {
             // `step` drops appends while a snapshot is pending.
             Some(_) => return Err(SourceError::corrupt("unexpected entries with a snapshot")),
-            None => self.raw.store().source.end_offset_at(first.index - 1),
+            None => (self.end_offset_at(first.index - 1)).ok_or_else(|| {
+                SourceError::Failed("the entry before a conflict is unreadable".into())
+            })?,
         };
         let mut stored = Vec::with_capacity(entries.len());
         for entry in entries {
