@@ -2,6 +2,7 @@
 
 import logging
 import os
+import time
 from collections.abc import Callable
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar
@@ -25,6 +26,16 @@ if TYPE_CHECKING:
     from confluent_kafka.admin import AdminClient
 
 T = TypeVar("T")
+
+# librdkafka reports a partition without a leader as unknown.
+LEADERLESS = {
+    "_UNKNOWN_PARTITION",
+    "LEADER_NOT_AVAILABLE",
+    "NOT_LEADER_FOR_PARTITION",
+    "OFFSET_NOT_AVAILABLE",
+    "UNKNOWN_TOPIC_OR_PART",
+}
+LEADER_RETRY_S = 0.2
 
 
 def broker_list(brokers: str | None) -> str:
@@ -147,6 +158,24 @@ class Session:
         if (error := metadata.topics[topic].error) is not None:
             self.fail(error, topic)
         return dict(metadata.topics[topic].partitions)
+
+    def watermarks(self, consumer: Any, topic: str, number: int) -> tuple[int, int]:
+        """Return an existing partition's start and end offsets, once it has a leader."""
+        from confluent_kafka import KafkaException, TopicPartition
+
+        partition, deadline = TopicPartition(topic, number), time.monotonic() + self.timeout_s
+        while (remaining_s := deadline - time.monotonic()) > 0:
+            try:
+                low, high = consumer.get_watermark_offsets(partition, timeout=max(remaining_s, 1))
+            except KafkaException as error:
+                if error.args[0].name() not in LEADERLESS:
+                    self.fail(error.args[0], topic)
+            else:
+                return low, high
+            time.sleep(LEADER_RETRY_S)
+            # This refreshes the client's cached leaders.
+            self.topic_partitions(consumer, topic)
+        raise CliError(f"{topic}/{number} has no leader; check: headrace cluster health", FAILED)
 
     def producer(self, **conf: Any) -> "Producer":
         from confluent_kafka import Producer

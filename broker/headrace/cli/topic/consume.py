@@ -121,18 +121,13 @@ def _assign(
     assignment: list[TopicPartition] = []
     end_offsets: dict[tuple[str, int], int] = {}
     past_end: list[str] = []
-    deadline = time.monotonic() + session.timeout_s
     for topic in topics:
         metadata = session.topic_partitions(consumer, topic)
         missing = [number for number in partitions if number not in metadata]
         if missing:
             raise CliError(f"{topic} has no partition {missing[0]}", REJECTED)
         for number in partitions or sorted(metadata):
-            remaining_s = max(0.1, deadline - time.monotonic())
-            partition = TopicPartition(topic, number)
-            low, high = session.call(
-                partial(consumer.get_watermark_offsets, partition, timeout=remaining_s), topic
-            )
+            low, high = session.watermarks(consumer, topic, number)
             start = _start_offset(offset, low, high)
             if offset.isdecimal() and int(offset) > high:
                 past_end.append(f"{topic}/{number}")

@@ -3,7 +3,6 @@
 import json
 import time
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -23,10 +22,7 @@ def last_records(brokers: str | None, topic: str, count: int, timeout_s: float) 
         end_offsets: dict[int, int] = {}
         assignment = []
         for number in session.topic_partitions(consumer, topic):
-            partition = TopicPartition(topic, number)
-            low, high = session.call(
-                partial(consumer.get_watermark_offsets, partition, timeout=timeout_s), topic
-            )
+            low, high = session.watermarks(consumer, topic, number)
             if high > low:
                 end_offsets[number] = high
                 assignment.append(TopicPartition(topic, number, max(low, high - count)))

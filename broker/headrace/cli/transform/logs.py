@@ -29,9 +29,7 @@ def read_lines(
             # The topic does not exist until a transform logs something.
             return
         partition = TopicPartition(LOGS_TOPIC, 0)
-        low, high = session.call(
-            partial(consumer.get_watermark_offsets, partition, timeout=timeout_s)
-        )
+        low, high = session.watermarks(consumer, LOGS_TOPIC, 0)
         consumer.assign([TopicPartition(LOGS_TOPIC, 0, max(low, high - MAX_SCANNED_RECORDS))])
         newest: deque[dict[str, Any]] = deque(maxlen=last)
         deadline = time.monotonic() + timeout_s
