@@ -286,14 +286,15 @@ impl Store {
                     && body.next_offset > segment.header.base_offset;
                 (within, dirty)
             });
-            let past_min_lag = || segment.newest_ms() < now_ms.saturating_sub(config.min_lag_ms);
+            let past_min_lag =
+                || segment.newest_ms(now_ms) < now_ms.saturating_sub(config.min_lag_ms);
             if !within || (config.min_lag_ms > 0 && !past_min_lag()) {
                 break;
             }
             total += segment.len();
             dirty += if is_dirty { segment.len() } else { 0 };
             let past_max_lag =
-                || now_ms.saturating_sub(segment.first_timestamp_ms()) >= config.max_lag_ms;
+                || now_ms.saturating_sub(segment.first_timestamp_ms(now_ms)) >= config.max_lag_ms;
             overdue = overdue || is_dirty && past_max_lag();
             pending.push_back((segment.clone(), segment.generation()));
         }

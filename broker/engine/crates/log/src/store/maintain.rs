@@ -56,21 +56,39 @@ impl Store {
     }
 }
 
-/// Age is based on record timestamps, falling back to file times as in Apache Kafka. If neither is
-/// available, the segment is treated as new.
+/// How far a timestamp may be ahead and still date its segment: the default of
+/// `message.timestamp.after.max.ms`. A later one would block retention and compaction.
+const MAX_AHEAD_MS: i64 = 3_600_000;
+
+fn is_plausible(timestamp_ms: i64, now_ms: i64) -> bool {
+    timestamp_ms != NO_TIMESTAMP_MS && timestamp_ms <= now_ms.saturating_add(MAX_AHEAD_MS)
+}
+
+/// Age is based on record timestamps, falling back to file times. If neither is available, the
+/// segment is treated as new.
 impl Segment {
-    pub(crate) fn newest_ms(&self) -> i64 {
+    pub(crate) fn newest_ms(&self, now_ms: i64) -> i64 {
         match self.with(|body| body.max_timestamp_ms) {
-            NO_TIMESTAMP_MS => self.file.times().map_or(i64::MAX, |times| times.modified_ms),
-            newest => newest,
+            newest if is_plausible(newest, now_ms) => newest,
+            _ => self.file.times().map_or(i64::MAX, |times| times.modified_ms),
         }
     }
 
-    pub(crate) fn first_timestamp_ms(&self) -> i64 {
+    pub(crate) fn first_timestamp_ms(&self, now_ms: i64) -> i64 {
         match self.with(|body| body.first_timestamp_ms) {
-            NO_TIMESTAMP_MS => self.file.times().map_or(i64::MAX, |times| times.created_ms),
-            first => first,
+            first if is_plausible(first, now_ms) => first,
+            _ => self.file.times().map_or(i64::MAX, |times| times.created_ms),
         }
+    }
+
+    /// Whether the first record is `age_ms` old. Records can be that old on arrival, so either the
+    /// file must be too, or its timestamps must span that long, which is Apache Kafka's rule.
+    fn has_aged(&self, age_ms: i64, now_ms: i64) -> bool {
+        let first_ms = self.first_timestamp_ms(now_ms);
+        let is_new = |created_ms: i64| now_ms.abs_diff(created_ms) < age_ms.unsigned_abs();
+        now_ms.saturating_sub(first_ms) >= age_ms
+            && (self.newest_ms(now_ms).saturating_sub(first_ms) >= age_ms
+                || !self.file.times().is_ok_and(|times| is_new(times.created_ms)))
     }
 }
 
@@ -102,7 +120,7 @@ impl Log {
             let closed = position + 1 < segments.len();
             let too_large = closed && keep_bytes.is_some_and(|keep| size_bytes - len >= keep);
             let too_old =
-                || now_ms.is_some_and(|now| now.saturating_sub(segment.newest_ms()) > keep_ms);
+                || now_ms.is_some_and(|now| now.saturating_sub(segment.newest_ms(now)) > keep_ms);
             if next_offset > check.upto_offset || !(too_large || too_old()) {
                 break;
             }
@@ -113,7 +131,7 @@ impl Log {
     }
 
     /// Whether the active segment is too old or fully deleted. A long `segment.ms` applies only
-    /// with `by_age`, so that producing old timestamps does not roll a segment on every check.
+    /// with `by_age`.
     fn should_roll(&self, now_ms: i64, removable: &Removable) -> bool {
         let Some(active) = self.with(|state| state.segments.last().cloned()) else {
             return false;
@@ -124,7 +142,7 @@ impl Log {
         }
         let segment_ms = self.config.segment_ms;
         let check_age = removable.by_age || segment_ms < SHORT_AGE_MS;
-        let aged = || check_age && now_ms.saturating_sub(active.first_timestamp_ms()) >= segment_ms;
+        let aged = || check_age && active.has_aged(segment_ms, now_ms);
         next_offset <= removable.deleted_before || aged()
     }
 

@@ -326,6 +326,39 @@ fn old_timestamps_roll_segments_only_on_age_checks() {
     assert!(files(&fixture) > before, "closed by segment.ms");
 }
 
+/// Writes a record each minute for an hour. Returns the log start offset and the segment count.
+fn write_for_an_hour(config: LogConfig, ahead_ms: impl Fn(u64) -> i64) -> (i64, usize) {
+    let Fixture { sim, mut store, .. } = fixture(&[], 0, 1 << 20);
+    store.set_config(LOG, config);
+    for index in 1..=60 {
+        let batch = data(index as i64 - 1, 1, 1, sim.env.clock.now_ms() + ahead_ms(index));
+        store.stage(LOG, vec![LogEntry { index, term: 1, batch }], None).unwrap();
+        let round = store.take_round().unwrap().unwrap();
+        round.write_and_sync().unwrap();
+        store.round_done(round.seq());
+        sim.clock.advance_ms(60_000);
+        retain(&mut store, sim.env.clock.now_ms(), u64::MAX, true);
+        store.run_file_tasks().unwrap();
+    }
+    let files = sim.disk.list(Path::new("/d/shard-0/groups/0000000000000009")).unwrap();
+    let segments = files.iter().filter(|name| name.ends_with(".log")).count();
+    (store.log(LOG).unwrap().start_offset(), segments)
+}
+
+#[test]
+fn distant_timestamps_change_neither_rolling_nor_retention() {
+    const MONTH_MS: i64 = 30 * 86_400_000;
+    let config =
+        |retention_ms| LogConfig { segment_ms: 590_000, retention_ms, ..LogConfig::default() };
+    for ahead_ms in [0, -MONTH_MS, MONTH_MS] {
+        assert_eq!(write_for_an_hour(config(-1), |_| ahead_ms), (0, 7), "{ahead_ms}");
+    }
+    for outlier in [0, 1, 5] {
+        let ahead_ms = |index| if index == outlier { MONTH_MS } else { 0 };
+        assert_eq!(write_for_an_hour(config(1_500_000), ahead_ms).0, 30, "{outlier}");
+    }
+}
+
 /// File times replace missing record timestamps, as in Apache Kafka.
 #[test]
 fn records_without_timestamps_are_as_old_as_their_file() {
