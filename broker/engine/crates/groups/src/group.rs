@@ -180,13 +180,21 @@ impl Group {
     }
 
     /// Returns whether these protocols are compatible with the current members.
-    pub(crate) fn supports(&self, protocol_type: &str, protocols: &[(String, Bytes)]) -> bool {
+    /// The member `replaced` is the joiner's former self, so its protocols do not matter.
+    pub(crate) fn supports(
+        &self,
+        protocol_type: &str,
+        protocols: &[(String, Bytes)],
+        replaced: Option<&String>,
+    ) -> bool {
         if self.members.is_empty() {
             return !protocol_type.is_empty() && !protocols.is_empty();
         }
-        let common = self.common_protocols();
-        self.protocol_type.as_deref() == Some(protocol_type)
-            && protocols.iter().any(|(name, _)| common.contains(&name.as_str()))
+        let is_common = |(name, _): &(String, Bytes)| {
+            let mut others = self.members.values().filter(|member| Some(&member.id) != replaced);
+            others.all(|member| member.protocols.iter().any(|(other, _)| other == name))
+        };
+        self.protocol_type.as_deref() == Some(protocol_type) && protocols.iter().any(is_common)
     }
 
     /// Returns the protocols that every member supports.

@@ -61,7 +61,13 @@ impl LeaderPartition {
         limits: AcquireLimits,
         now_ms: i64,
     ) -> Vec<AcquiredRecords> {
-        lock(&self.window).acquire(member, read, batches, limits, now_ms)
+        let mut window = lock(&self.window);
+        let acquired = window.acquire(member, read, batches, limits, now_ms);
+        // The range held no records, so waiting fetches continue after it at once.
+        if acquired.is_empty() && window.next_fetch().is_some_and(|next| next > read.0) {
+            self.changed.send_replace(());
+        }
+        acquired
     }
 
     fn has_dead_letters(&self) -> bool {

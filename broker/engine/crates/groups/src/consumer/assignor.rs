@@ -51,13 +51,18 @@ fn subscribers<'a>(candidates: &'a MemberSpecs) -> BTreeMap<Uuid, Vec<&'a str>> 
 /// topics go to the same member.
 fn range(candidates: &MemberSpecs, counts: &PartitionCounts) -> BTreeMap<String, Partitions> {
     let mut targets: BTreeMap<String, Partitions> = BTreeMap::new();
-    for (topic, members) in subscribers(candidates) {
+    // Topics with the same size and subscribers follow the first of them, whatever they had before.
+    let mut models: BTreeMap<(usize, Vec<&str>), Uuid> = BTreeMap::new();
+    let mut topics = Vec::from_iter(subscribers(candidates));
+    topics.sort_by_cached_key(|(id, _)| !candidates.values().any(|c| c.previous.contains_key(id)));
+    for (topic, members) in topics {
         let count = counts.get(&topic).copied().unwrap_or(0).max(0).unsigned_abs() as usize;
+        let model = *models.entry((count, members.clone())).or_insert(topic);
         let (quota, mut extra) = (count / members.len(), count % members.len());
         let mut unassigned: BTreeSet<i32> = (0..).take(count).collect();
         let mut unfilled = Vec::new();
         for member in members {
-            let previous = candidates.get(member).and_then(|c| c.previous.get(&topic));
+            let previous = candidates.get(member).and_then(|c| c.previous.get(&model));
             let mut kept: BTreeSet<i32> = previous
                 .into_iter()
                 .flatten()

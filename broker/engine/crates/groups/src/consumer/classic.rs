@@ -1,6 +1,7 @@
 //! Classic-protocol members of a consumer group. They use their member epoch as the generation,
 //! rebalance individually, and get their partitions from the server-side assignor.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -34,6 +35,19 @@ pub(crate) fn decode_subscription(
     protocols: &[(String, Bytes)],
 ) -> Option<(i16, ConsumerProtocolSubscription)> {
     decode_embedded(&protocols.first()?.1)
+}
+
+/// Returns whether two subscriptions for `protocol` call for the same assignment. What a consumer
+/// owned differs after every restart. Sticky assignors and Kafka Streams put that in the user data.
+pub(crate) fn asks_for_same(protocol: &str, before: &[u8], after: &[u8]) -> bool {
+    let carries_state = protocol.to_ascii_lowercase().contains("sticky") || protocol == "stream";
+    let inputs = |metadata| {
+        let (_, subscription) = decode_embedded::<ConsumerProtocolSubscription>(metadata)?;
+        let topics: BTreeSet<String> = subscription.topics.iter().map(Str::to_string).collect();
+        let user_data = subscription.user_data.filter(|_| !carries_state).unwrap_or_default();
+        Some((topics, subscription.rack_id.unwrap_or_default(), user_data))
+    };
+    inputs(before).is_some_and(|before| Some(before) == inputs(after))
 }
 
 /// Decodes an assignment made by a classic group leader.
@@ -154,8 +168,10 @@ impl ConsumerGroup {
             true => format!("{}-{}", instance.unwrap_or(&caller.client_id), caller.uuid),
             false => request.member_id.to_string(),
         };
-        self.check_capacity(ctx, &request.member_id).map_err(|r| (r.0, String::new()))?;
-        let supported = self.state.supports(&request.protocol_type, &protocols, &id);
+        self.check_capacity(ctx, &request.member_id, instance).map_err(|r| (r.0, String::new()))?;
+        let predecessor = instance.and_then(|instance| self.state.static_member(instance));
+        let replaced = predecessor.as_ref().map_or(&id, |(id, _)| id);
+        let supported = self.state.supports(&request.protocol_type, &protocols, replaced);
         let Some((_, requested)) = decode_subscription(&protocols).filter(|_| supported) else {
             return Err(reject(ErrorCode::InconsistentGroupProtocol));
         };
@@ -167,8 +183,8 @@ impl ConsumerGroup {
         let subscription = &mut member.profile;
         subscription.instance_id =
             instance.map(str::to_owned).or_else(|| subscription.instance_id.take());
-        subscription.rack_id =
-            requested.rack_id.as_ref().map(Str::to_string).or_else(|| subscription.rack_id.take());
+        subscription.rack_id = requested.rack_id.as_ref().map(Str::to_string);
+        subscription.assignor = None;
         subscription.rebalance_timeout_ms = request.rebalance_timeout_ms;
         subscription.topics = requested.topics.iter().map(Str::to_string).collect();
         subscription.regex = String::new();
@@ -176,7 +192,7 @@ impl ConsumerGroup {
         subscription.client_host.clone_from(&caller.client_host);
         let session_timeout_ms = request.session_timeout_ms;
         subscription.classic = Some(ClassicMetadata { session_timeout_ms, protocols });
-        let resubscribed = !previous.profile.has_same_topics(&member.profile);
+        let resubscribed = member.profile.needs_assignment(&previous.profile);
         self.put(&id, member);
         let owned = requested.owned_partitions.iter().filter_map(|topic| {
             let topic_metadata = ctx.topics.find(&topic.topic)?;

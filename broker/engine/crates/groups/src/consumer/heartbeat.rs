@@ -106,7 +106,7 @@ impl ConsumerGroup {
             true => caller.uuid.to_string(),
             false => request.member_id.to_string(),
         };
-        self.check_capacity(ctx, &request.member_id)?;
+        self.check_capacity(ctx, &request.member_id, request.instance_id.as_deref())?;
         let previous = match request.instance_id.as_deref() {
             None => self.dynamic_member(ctx, &id, request.member_epoch, owned.as_ref())?,
             Some(instance) => {
@@ -115,7 +115,7 @@ impl ConsumerGroup {
         };
         let mut member = previous.clone();
         subscribe(&mut member, caller, request)?;
-        let resubscribed = !previous.profile.has_same_topics(&member.profile);
+        let resubscribed = member.profile.needs_assignment(&previous.profile);
         self.put(&id, member);
         let filter_changed = self.update_filter(&id, caller.topic_filter.clone());
         self.update_assignment(ctx, &id, owned.as_ref(), resubscribed || filter_changed);
@@ -167,10 +167,17 @@ impl ConsumerGroup {
         }
     }
 
-    pub(super) fn check_capacity(&self, ctx: GroupContext, id: &str) -> Result<(), Rejection> {
+    /// A returning static member is always admitted.
+    pub(super) fn check_capacity(
+        &self,
+        ctx: GroupContext,
+        id: &str,
+        instance: Option<&str>,
+    ) -> Result<(), Rejection> {
         let limit = ctx.config.consumer.max_size;
         let members = &self.state.members;
-        if members.len() < limit || (!id.is_empty() && members.contains_key(id)) {
+        let is_returning = || instance.is_some_and(|id| self.state.static_member(id).is_some());
+        if members.len() < limit || members.contains_key(id) || is_returning() {
             return Ok(());
         }
         Err(Rejection::group_full(CONSUMER, limit))
@@ -301,6 +308,10 @@ fn subscribe(
     request: &ConsumerGroupHeartbeatRequest,
 ) -> Result<(), Rejection> {
     let subscription = &mut member.profile;
+    // In a join, a null field is unset. Otherwise, it is unchanged.
+    if request.member_epoch == 0 && request.instance_id.is_some() {
+        *subscription = Default::default();
+    }
     let text = |text: &Option<Str>| text.as_ref().map(Str::to_string);
     subscription.instance_id =
         text(&request.instance_id).or_else(|| subscription.instance_id.take());

@@ -47,8 +47,10 @@ impl Subscription {
         self.classic.as_ref()?.protocols.first()
     }
 
-    pub(crate) fn has_same_topics(&self, other: &Subscription) -> bool {
-        self.topics == other.topics && self.regex == other.regex
+    /// Returns whether an input of the assignors has changed. They do not use racks.
+    pub(crate) fn needs_assignment(&self, previous: &Subscription) -> bool {
+        (&self.topics, &self.regex, &self.assignor)
+            != (&previous.topics, &previous.regex, &previous.assignor)
     }
 }
 

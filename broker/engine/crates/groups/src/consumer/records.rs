@@ -67,7 +67,8 @@ pub(super) fn changes(group: &str, previous: &ConsumerState, next: &ConsumerStat
     for (id, target) in changed(&previous.targets, &next.targets) {
         records.push(put(key(TARGET, &[group, id]), &encode_target(target)));
     }
-    if exists && previous.target_epoch != next.target_epoch {
+    if exists && (previous.target_epoch, previous.target_ms) != (next.target_epoch, next.target_ms)
+    {
         let value = ConsumerGroupTargetAssignmentMetadataValue {
             assignment_epoch: next.target_epoch,
             assignment_timestamp: next.target_ms,

@@ -86,7 +86,7 @@ impl Coordinator {
             self.context.reply_all(responses, Ok(()));
             return self.drop_if_pristine(id);
         }
-        let mut records = hosted.begin_write(id, Arc::default());
+        let mut records = hosted.begin_write(id, Arc::default(), now_ms);
         let group = self.group_or_create(id, now_ms);
         let rebalancing = !matches!(group.state, GroupState::Stable | GroupState::Empty);
         if group.generation > 0 {
@@ -183,7 +183,7 @@ impl Context {
         let responses = hosted.process_batch(view, requests);
         let classic = hosted.state.downgraded(view, previous.epoch);
         let Some(classic) = classic.filter(|_| !previous.has_only_classic_members()) else {
-            let records = hosted.begin_write(id, previous);
+            let records = hosted.begin_write(id, previous, now_ms);
             return self.write_batch(id, records, responses, Batch::Consumers(None));
         };
         let mut records = previous.tombstones(id);

@@ -79,11 +79,13 @@ impl Group {
     /// Retention starts at the commit or when the group became empty, whichever is later. While a
     /// group has consumers, only offsets of unsubscribed topics expire.
     fn expired(&self, now_ms: i64, retention_ms: i64) -> Vec<TopicPartition> {
-        let since_ms = match (&self.protocol_type, self.state) {
-            (_, GroupState::Dead) => return Vec::new(),
-            _ if self.consumer.is_some() || self.streams.is_some() => i64::MIN,
-            (Some(_), GroupState::Empty) => self.state_since_ms,
-            (None, _) | (Some(_), GroupState::Stable) => i64::MIN,
+        let modern_ms = (self.consumer.as_ref().map(|hosted| hosted.state.empty_since_ms()))
+            .or(self.streams.as_ref().map(|hosted| hosted.state.empty_since_ms()));
+        let since_ms = match (modern_ms, &self.protocol_type, self.state) {
+            (.., GroupState::Dead) => return Vec::new(),
+            (Some(since_ms), ..) => since_ms,
+            (_, Some(_), GroupState::Empty) => self.state_since_ms,
+            (_, None, _) | (.., GroupState::Stable) => i64::MIN,
             _ => return Vec::new(),
         };
         let mut subscribed = BTreeSet::new();

@@ -10,8 +10,11 @@ use super::completion::Completion;
 use super::{Context, Coordinator};
 use crate::api::{GroupRequestContext, Response};
 use crate::config::{Config, MAX_NAME_BYTES, NEW_MEMBER_JOIN_TIMEOUT_MS};
+use crate::consumer::classic::asks_for_same;
 use crate::group::{Group, GroupState};
-use crate::member::{copy_protocols, JoinRejection, Member, Waiter, MEMBER_ID_REQUIRED_FROM};
+use crate::member::{
+    copy_protocols, JoinRejection, Member, Waiter, CONSUMER, MEMBER_ID_REQUIRED_FROM,
+};
 use crate::responses::join_error;
 
 /// The first version in which a returning static leader can skip assignment (KIP-814).
@@ -125,7 +128,8 @@ impl Group {
             self.pending.remove(&joiner.member_id);
             return Err((ErrorCode::GroupMaxSizeReached, String::new()));
         }
-        if !self.supports(&joiner.protocol_type, &joiner.protocols) {
+        let replaced = joiner.instance_id.as_ref().and_then(|id| self.instances.get(id));
+        if !self.supports(&joiner.protocol_type, &joiner.protocols, replaced) {
             return Err((ErrorCode::InconsistentGroupProtocol, joiner.member_id));
         }
         if joiner.member_id.is_empty() {
@@ -265,13 +269,18 @@ impl Group {
             self.leader = Some(id.clone());
         }
         let waiter = joiner.waiter;
+        let protocol = self.protocol.as_deref().unwrap_or_default();
+        let (is_consumer, before) = (joiner.protocol_type == CONSUMER, member.metadata(protocol));
         joiner.update(&mut member);
+        let after = member.metadata(protocol);
+        let is_unchanged =
+            before == after || (is_consumer && asks_for_same(protocol, &before, &after));
         member.id = id.clone();
         member.synced = true;
         member.renew_session(now_ms);
         self.insert_member(member);
         self.check_all_synced();
-        if self.is(GroupState::Stable) && self.protocol == self.select_protocol() {
+        if is_unchanged && self.is(GroupState::Stable) && self.protocol == self.select_protocol() {
             let mut response = self.join_response(&id);
             let is_leader = self.is_leader(&id);
             if waiter.version >= SKIP_ASSIGNMENT_FROM {

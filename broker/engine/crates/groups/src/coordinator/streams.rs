@@ -150,7 +150,7 @@ impl Context {
     ) {
         let previous = Arc::clone(&hosted.state);
         let responses = hosted.process_batch(self.view(id, now_ms), requests);
-        let mut records = hosted.begin_write(id, previous);
+        let mut records = hosted.begin_write(id, previous, now_ms);
         if !records.is_empty() {
             records.splice(0..0, tombstones.drain(..));
         }

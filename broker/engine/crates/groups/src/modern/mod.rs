@@ -153,7 +153,15 @@ impl<P: Protocol> ModernGroup<P> {
     }
 
     /// Returns the changes since `previous`. If there are any, the caller must write them.
-    pub(crate) fn begin_write(&mut self, group: &str, previous: Arc<State<P>>) -> Vec<Record> {
+    pub(crate) fn begin_write(
+        &mut self,
+        group: &str,
+        previous: Arc<State<P>>,
+        now_ms: i64,
+    ) -> Vec<Record> {
+        if self.state.members.is_empty() && self.state.epoch > previous.epoch {
+            self.edit().target_ms = now_ms;
+        }
         let records = P::changes(group, &previous, &self.state);
         if !records.is_empty() {
             self.rollback = Some(previous);

@@ -105,7 +105,7 @@ pub(crate) struct State<P: Protocol> {
     pub(crate) metadata_hash: i64,
     /// The group epoch at which the target assignment was computed.
     pub(crate) target_epoch: i32,
-    /// When the target assignment was computed (Unix time).
+    /// When the target assignment was computed or the last member left (Unix time).
     pub(crate) target_ms: i64,
     pub(crate) members: BTreeMap<String, Arc<Member<P>>>,
     pub(crate) targets: BTreeMap<String, Arc<P::Target>>,
@@ -126,6 +126,15 @@ impl<P: Protocol> State<P> {
     /// Returns whether the target assignment is older than the group epoch.
     pub(crate) fn needs_targets(&self) -> bool {
         self.epoch > self.target_epoch
+    }
+
+    /// Returns when the last member left, or `i64::MIN` while there are members.
+    pub(crate) fn empty_since_ms(&self) -> i64 {
+        if self.members.is_empty() {
+            self.target_ms
+        } else {
+            i64::MIN
+        }
     }
 
     pub(crate) fn target(&self, id: &str) -> Arc<P::Target> {

@@ -86,8 +86,13 @@ struct Group {
     target_epoch: i32,
     members: BTreeMap<String, Member>,
     /// Every partition that was ever assigned and may therefore have share state.
-    initialized: BTreeMap<Uuid, (String, BTreeSet<i32>)>,
+    initialized: TopicPartitions,
+    /// Those that must start at offset 0 before any member learns of them.
+    initializing: TopicPartitions,
 }
+
+/// Names and partitions by topic ID.
+type TopicPartitions = BTreeMap<Uuid, (String, BTreeSet<i32>)>;
 
 /// The share groups of one partition of `__consumer_offsets`.
 #[derive(Debug, Default)]
@@ -133,14 +138,15 @@ impl ShareGroups {
             }
             PARTITION_METADATA => {
                 type Value = partition_metadata::ShareGroupStatePartitionMetadataValue;
-                let topics = match is_tombstone {
-                    true => Vec::new(),
-                    false => Value::decode(&mut value, version).ok()?.initialized_topics,
+                let value = match is_tombstone {
+                    true => Value::default(),
+                    false => Value::decode(&mut value, version).ok()?,
                 };
-                let topics = topics.into_iter().map(|t| {
+                let entry = |t: partition_metadata::TopicPartitionsInfo| {
                     (t.topic_id, (t.topic_name.to_string(), t.partitions.into_iter().collect()))
-                });
-                group.initialized = topics.collect();
+                };
+                group.initialized = value.initialized_topics.into_iter().map(entry).collect();
+                group.initializing = value.initializing_topics.into_iter().map(entry).collect();
             }
             _ => {
                 let member = key.string(false).ok()?.to_string();
@@ -264,10 +270,7 @@ impl ShareGroups {
     ///
     /// # Errors
     /// `GROUP_ID_NOT_FOUND`.
-    pub fn initialized_partitions(
-        &self,
-        id: &str,
-    ) -> Result<BTreeMap<Uuid, (String, BTreeSet<i32>)>, ErrorCode> {
+    pub fn initialized_partitions(&self, id: &str) -> Result<TopicPartitions, ErrorCode> {
         self.groups.get(id).map(|group| group.initialized.clone()).ok_or(ErrorCode::GroupIdNotFound)
     }
 
@@ -299,10 +302,30 @@ impl ShareGroups {
         records
     }
 
+    /// Returns the added partitions, and those of recreated topics, that must be started at offset
+    /// 0 before a heartbeat is answered. [`ShareGroups::mark_started`] must follow.
+    pub fn partitions_to_start(&self, id: &str) -> Vec<(Uuid, i32)> {
+        let topics = self.groups.get(id).into_iter().flat_map(|group| &group.initializing);
+        topics.flat_map(|(&topic, (_, added))| added.iter().map(move |&p| (topic, p))).collect()
+    }
+
+    pub fn mark_started(&mut self, id: &str, partitions: &[(Uuid, i32)]) -> Vec<Record> {
+        let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
+        for (topic, partition) in partitions {
+            group.initializing.entry(*topic).or_default().1.remove(partition);
+        }
+        group.initializing.retain(|_, (_, partitions)| !partitions.is_empty());
+        vec![group.partition_metadata_record(id)]
+    }
+
     /// Unregisters topics whose offsets were deleted.
     pub fn remove_topics(&mut self, id: &str, topics: &[Uuid]) -> Vec<Record> {
         let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
-        group.initialized.retain(|topic, _| !topics.contains(topic));
+        // Deleted topics of the same name would make these look recreated.
+        let removed = topics.iter().filter_map(|topic| group.initialized.get(topic));
+        let names: Vec<String> = removed.map(|(name, _)| name.clone()).collect();
+        group.initialized.retain(|_, (name, _)| !names.contains(name));
+        group.initializing.retain(|_, (name, _)| !names.contains(name));
         vec![group.partition_metadata_record(id)]
     }
 
@@ -451,14 +474,7 @@ impl Group {
         let subscriptions =
             self.members.iter().map(|(id, member)| (&**id, &member.topics)).collect();
         let mut targets = assign(&subscriptions, topics);
-        let mut has_new_partitions = false;
-        for (name, (topic, partitions)) in self.subscribed_topics(topics) {
-            let (_, initialized) =
-                self.initialized.entry(topic).or_insert_with(|| (name, BTreeSet::new()));
-            let previous = initialized.len();
-            initialized.extend(0..partitions);
-            has_new_partitions |= initialized.len() > previous;
-        }
+        let has_new_partitions = self.register_partitions(topics);
         records.extend(has_new_partitions.then(|| self.partition_metadata_record(id)));
         for (member_id, member) in &mut self.members {
             let target = targets.remove(member_id).unwrap_or_default();
@@ -474,6 +490,24 @@ impl Group {
         };
         records.push(record(key(TARGET, &[id]), &value));
         records
+    }
+
+    /// Registers the subscribed partitions, and returns whether any is new. If the group has
+    /// consumed a topic of that name, all records of a new partition were written for it.
+    fn register_partitions(&mut self, topics: TopicLookup<'_>) -> bool {
+        let known: BTreeSet<String> = self.initialized.values().map(|t| t.0.clone()).collect();
+        let mut has_new = false;
+        for (name, (topic, count)) in self.subscribed_topics(topics) {
+            let empty = || (name.clone(), BTreeSet::new());
+            let (_, initialized) = self.initialized.entry(topic).or_insert_with(empty);
+            let added: Vec<i32> = (0..count).filter(|&index| initialized.insert(index)).collect();
+            has_new |= !added.is_empty();
+            // Before the first assignment, a topic is known only from an administrator's offsets.
+            if !added.is_empty() && self.target_epoch > 0 && known.contains(&name) {
+                self.initializing.entry(topic).or_insert_with(empty).1.extend(added);
+            }
+        }
+        has_new
     }
 
     /// Returns the subscribed topics that exist.
@@ -507,15 +541,16 @@ impl Group {
     }
 
     fn partition_metadata_record(&self, id: &str) -> Record {
-        let topics = self.initialized.iter().map(|(topic, (name, partitions))| {
+        let info = |(topic, (name, partitions)): (&Uuid, &(String, BTreeSet<i32>))| {
             partition_metadata::TopicPartitionsInfo {
                 topic_id: *topic,
                 topic_name: Str::from(&**name),
                 partitions: partitions.iter().copied().collect(),
             }
-        });
+        };
         let value = partition_metadata::ShareGroupStatePartitionMetadataValue {
-            initialized_topics: topics.collect(),
+            initialized_topics: self.initialized.iter().map(info).collect(),
+            initializing_topics: self.initializing.iter().map(info).collect(),
             ..Default::default()
         };
         record(key(PARTITION_METADATA, &[id]), &value)

@@ -133,6 +133,10 @@ impl ShareStates {
         if previous.is_some_and(|state| state.state_epoch > state_epoch) {
             return Err(ErrorCode::FencedStateEpoch);
         }
+        // A reset raises the epoch. A repeated or late first initialization must not skip records.
+        if state_epoch == 0 && previous.is_some_and(|state| state.start_offset != NO_OFFSET) {
+            return Ok(Vec::new());
+        }
         let state = ShareState {
             state_epoch,
             leader_epoch: previous.map_or(0, |state| state.leader_epoch),

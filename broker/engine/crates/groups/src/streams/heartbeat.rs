@@ -147,6 +147,11 @@ impl StreamsGroup {
         let previous = self.resolve_member(ctx, id, request.member_epoch, owned.as_ref())?;
         let mut member = previous.clone();
         update(&mut member.profile, caller, request);
+        if previous.profile.endpoint.is_some()
+            && previous.profile.endpoint != member.profile.endpoint
+        {
+            self.local.endpoint_epoch = self.local.endpoint_epoch.wrapping_add(1);
+        }
         let mut statuses = Vec::new();
         let was_empty = self.state.members.is_empty();
         let changed = !self.state.members.contains_key(id)
@@ -462,6 +467,10 @@ fn update(
     request: &StreamsGroupHeartbeatRequest,
 ) {
     if let Some(instance) = &request.instance_id {
+        // In a join, a null field is unset. Otherwise, it is unchanged.
+        if request.member_epoch == 0 {
+            (profile.rack_id, profile.endpoint, profile.tags) = Default::default();
+        }
         profile.instance_id = Some(instance.to_string());
     }
     if let Some(rack) = &request.rack_id {

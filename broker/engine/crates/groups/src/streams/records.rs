@@ -59,7 +59,8 @@ pub(super) fn changes(group: &str, previous: &StreamsState, next: &StreamsState)
     for (id, target) in changed(&previous.targets, &next.targets) {
         records.push(put(key(TARGET, &[group, id]), &target.to_value()));
     }
-    if exists && previous.target_epoch != next.target_epoch {
+    if exists && (previous.target_epoch, previous.target_ms) != (next.target_epoch, next.target_ms)
+    {
         let value = StreamsGroupTargetAssignmentMetadataValue {
             assignment_epoch: next.target_epoch,
             assignment_timestamp: next.target_ms,

@@ -2,22 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::{poll_fn, Future};
+use std::ops::Range;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Poll;
 
 use bytes::Bytes;
-use headrace_access::{Operation, Resource};
+use headrace_access::{Operation, QuotaType, Resource};
 use headrace_cluster::image::Image;
 use headrace_cluster::{Isolation, PartitionHandle};
 use headrace_coordinators::share::{LeaderPartition, ShareConfig};
 use headrace_groups::share::{AcquireLimits, MemberKey, StateKey, TopicIdPartition, CLOSE, OPEN};
+use headrace_wire::batch::BatchHeader;
 use headrace_wire::messages::share_acknowledge as ack;
 use headrace_wire::messages::share_fetch as fetch;
 use headrace_wire::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
 };
-use headrace_wire::records::batches;
+use headrace_wire::records::{batches, RecordIter};
 use headrace_wire::{ErrorCode, Records, Str};
 use tokio::time::{timeout_at, Instant};
 use uuid::Uuid;
@@ -310,7 +312,7 @@ async fn fetch(
     mut deadline: Instant,
 ) -> Reply {
     let bytes = usize::try_from(request.max_bytes).unwrap_or(0);
-    let limit = bytes.min(cx.broker.config.fetch_max_bytes);
+    let limit = bytes.min(cx.broker.config.fetch_max_bytes).min(cx.burst(QuotaType::Fetch).max(1));
     loop {
         let mut waits: Vec<Wait> = Vec::with_capacity(2 * partitions.len() + 1);
         let mut ready = Vec::new();
@@ -444,19 +446,58 @@ async fn acquire_from(
                     && (txn.first_offset..=txn.last_offset).contains(&header.base_offset)
             });
         if !header.is_raft_only() && !header.is_control() && !aborted {
-            candidates.push((header.base_offset, header.last_offset(), batch));
+            candidates.push((header, batch));
         }
     }
-    let ranges: Vec<(i64, i64)> =
-        candidates.iter().map(|(first, last, _)| (*first, *last)).collect();
-    let now_ms = cx.broker.shares.now_ms();
-    let span = (from, read.next_offset);
-    let acquired = share_partition.acquire(&caller.key.member, span, &ranges, limits, now_ms);
+    let (span, window) = (from..read.next_offset, caller.config.limits.window);
+    let (ranges, end) = if candidates.iter().any(|(header, _)| is_sparse(header)) {
+        let (client, candidates) = (cx.session.peer.address.ip(), candidates.clone());
+        cx.broker.disk.run(client, move || record_ranges(&candidates, span, window)).await?
+    } else {
+        record_ranges(&candidates, span, window)?
+    };
+    let (member, now_ms) = (&caller.key.member, cx.broker.shares.now_ms());
+    let acquired = share_partition.acquire(member, (from, end), &ranges, limits, now_ms);
     let (Some(first), Some(last)) = (acquired.first(), acquired.last()) else { return Ok(None) };
     let (first, last) = (first.first_offset, last.last_offset);
-    candidates.retain(|(base, end, _)| *end >= first && *base <= last);
-    let records = candidates.into_iter().map(|(_, _, batch)| batch).collect();
+    candidates.retain(|(header, _)| header.last_offset() >= first && header.base_offset <= last);
+    let records = candidates.into_iter().map(|(_, batch)| batch).collect();
     Ok(Some(AcquiredBatches { records, acquired }))
+}
+
+/// Returns whether compaction has removed records from the batch.
+fn is_sparse(header: &BatchHeader) -> bool {
+    header.record_count <= header.last_offset_delta
+}
+
+/// Returns the offset ranges that hold records, and the offset before which the list is complete.
+///
+/// librdkafka never acknowledges an acquired range without records, which would fill the window.
+fn record_ranges(
+    batches: &[(BatchHeader, Bytes)],
+    read: Range<i64>,
+    window: usize,
+) -> Result<(Vec<(i64, i64)>, i64), ErrorCode> {
+    let mut ranges: Vec<(i64, i64)> = Vec::new();
+    for (header, batch) in batches {
+        if !is_sparse(header) {
+            ranges.push((header.base_offset, header.last_offset()));
+            continue;
+        }
+        // Records beyond the window cannot be acquired, so they are not worth decompressing.
+        let ends = ranges.first().zip(ranges.last());
+        if ends.is_some_and(|(first, last)| last.1 - first.0.max(read.start) > window as i64) {
+            return Ok((ranges, header.base_offset));
+        }
+        for record in RecordIter::new(*header, batch).map_err(|_| ErrorCode::CorruptMessage)? {
+            let offset = record.map_err(|_| ErrorCode::CorruptMessage)?.offset;
+            match ranges.last_mut() {
+                Some((_, last)) if *last + 1 == offset => *last = offset,
+                _ => ranges.extend((offset >= read.start).then_some((offset, offset))),
+            }
+        }
+    }
+    Ok((ranges, read.end))
 }
 
 impl ResponseBuilder {
@@ -470,6 +511,7 @@ impl ResponseBuilder {
             .chain(self.fetched.keys())
             .copied()
             .collect();
+        let bytes: usize = self.fetched.values().flat_map(|f| &f.records).map(Bytes::len).sum();
         let mut responses: Vec<fetch::ShareFetchableTopicResponse> = Vec::new();
         for tp in partitions {
             let (topic_id, data): (Uuid, _) = (tp.0, self.partition(cx, &image, &mut hints, tp));
@@ -481,6 +523,7 @@ impl ResponseBuilder {
         }
         let endpoints = hints.endpoints(cx).into_iter();
         ShareFetchResponse {
+            throttle_time_ms: cx.record_usage(QuotaType::Fetch, bytes as f64),
             acquisition_lock_timeout_ms: lock_ms(caller),
             responses,
             node_endpoints: endpoints

@@ -31,6 +31,8 @@ use crate::context::RequestContext;
 use crate::error::ApiError;
 
 const JOIN_EPOCH: i32 = 0;
+/// Progress is saved after this many partitions, so that it survives a request timeout.
+const PARTITIONS_PER_STEP: usize = 100;
 /// Kafka's name for the type and the protocol of share groups.
 const SHARE: &str = "share";
 
@@ -66,13 +68,42 @@ async fn heartbeat(
         client_host: caller.client_host.to_string(),
     };
     let change =
-        cx.broker.groups.change_share_group(&group, may_create, move |groups, _, now_ms| {
+        cx.broker.groups.change_share_group(&group, may_create, move |groups, id, now_ms| {
             let find = |name: &str| {
                 image.topic(name).map(|topic| (topic.id, topic.partitions.len() as i32))
             };
-            split(groups.heartbeat(now_ms, &heartbeat, &config, &find))
+            let (records, response) = split(groups.heartbeat(now_ms, &heartbeat, &config, &find));
+            (records, response.map(|response| (response, groups.partitions_to_start(id))))
         });
-    Ok(change.await.map_err(|code| explain_wrong_type(&group, code))??)
+    let (response, added) = change.await.map_err(|code| explain_wrong_type(&group, code))??;
+    if response.assignment.is_some() {
+        // The member retries, and gets the assignment again because its epoch is behind.
+        start_at_zero(cx, &group, &added)
+            .await
+            .map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+    }
+    Ok(response)
+}
+
+async fn start_at_zero(
+    cx: &RequestContext,
+    group: &Str,
+    added: &[(Uuid, i32)],
+) -> Result<(), ErrorCode> {
+    for chunk in added.chunks(PARTITIONS_PER_STEP).map(<[_]>::to_vec) {
+        for &(topic, partition) in &chunk {
+            let key = StateKey { group: group.to_string(), topic, partition };
+            match cx.broker.shares.initialize_state(&key, 0, 0).await {
+                // An administrator's offset takes precedence.
+                Ok(()) | Err(ErrorCode::FencedStateEpoch) => {}
+                Err(code) => return Err(code),
+            }
+        }
+        let mark =
+            move |groups: &mut ShareGroups, id: &str, _| (groups.mark_started(id, &chunk), ());
+        cx.broker.groups.change_share_group(group, false, mark).await?;
+    }
+    Ok(())
 }
 
 fn explain_wrong_type(id: &str, code: ErrorCode) -> ApiError {
