@@ -391,7 +391,11 @@ fn decode_share(cx: RequestContext, body: &mut Reader) -> Decoded {
 /// Apache Kafka ignores them.
 fn decode(cx: RequestContext, body: &mut Reader) -> Decoded {
     match cx.api {
-        ApiKey::Produce => raw(cx, body, handlers::produce::produce),
+        ApiKey::Produce => {
+            // Charged before the next request is read, or a whole pipeline would exceed the quota.
+            let throttle_ms = cx.record_usage(QuotaType::Produce, cx.size as f64);
+            raw(cx, body, move |cx, request| handlers::produce::produce(cx, request, throttle_ms))
+        }
         ApiKey::Fetch => raw(cx, body, handlers::fetch::fetch),
         ApiKey::ListOffsets => simple(cx, body, handlers::list_offsets::list_offsets),
         ApiKey::Metadata => discovery(cx, body, handlers::metadata::metadata),

@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_access::{Operation, QuotaType, Resource};
+use headrace_access::{Operation, Resource};
 use headrace_cluster::controller::names::{AUDIT_LOG, SCHEMAS, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::{Acks, AppendOptions, Appended, ProducerChecks, ReplicaGroupId};
@@ -67,7 +67,11 @@ struct PendingTopic<'i> {
     partitions: Vec<PendingPartition<'i>>,
 }
 
-pub(crate) async fn produce(cx: RequestContext, request: ProduceRequest) -> Reply {
+pub(crate) async fn produce(
+    cx: RequestContext,
+    request: ProduceRequest,
+    throttle_ms: i32,
+) -> Reply {
     let image = cx.image();
     let deadline = Instant::now() + request_timeout(request.timeout_ms).max(MIN_TIMEOUT);
     let acks = match request.acks {
@@ -104,7 +108,7 @@ pub(crate) async fn produce(cx: RequestContext, request: ProduceRequest) -> Repl
         append::verify(&cx, id, &mut appends, deadline).await;
     }
     let mut response = await_appends(&cx, &image, pending, deadline).await;
-    response.throttle_time_ms = cx.record_usage(QuotaType::Produce, cx.size as f64);
+    response.throttle_time_ms = throttle_ms;
     if !no_response {
         return cx.reply(&response, MemoryLease::default());
     }

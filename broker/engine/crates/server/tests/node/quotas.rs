@@ -7,7 +7,8 @@ use headrace_wire::messages::alter_client_quotas::{EntityData, EntryData, OpData
 use headrace_wire::messages::*;
 use headrace_wire::Str;
 
-use crate::harness::{batch, produce_request, Client, TestBroker};
+use crate::harness::{batch, produce_request, topic_id, Client, TestBroker};
+use crate::share;
 
 async fn set_quota(client: &mut Client, kind: &str, key: &str, value: f64) {
     let entity = EntityData { entity_type: Str::from(kind), entity_name: None };
@@ -40,6 +41,41 @@ fn producer_over_quota_is_throttled() {
         let min_delay = Duration::from_millis(throttle_ms.unsigned_abs().into()) / 2;
         assert!(started.elapsed() >= min_delay, "the connection is muted");
         assert!(other.call(9, &produce("a")).await.throttle_time_ms > 0, "the same client id");
+        broker.stop().await;
+    });
+}
+
+#[test]
+fn pipelined_requests_are_not_read_ahead_of_the_quota() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", 1, &[]).await;
+        set_quota(&mut client, "client-id", "producer_byte_rate", 100.0).await;
+        let started = Instant::now();
+        for _ in 0..20 {
+            client.send(9, &produce(&"a".repeat(300))).await;
+        }
+        for _ in 0..20 {
+            let throttle_ms = client.receive::<ProduceRequest>(9).await.1.throttle_time_ms;
+            assert!(throttle_ms < 15_000, "{throttle_ms} is more than a window and a request");
+        }
+        assert!(started.elapsed() > Duration::from_secs(50), "{:?}", started.elapsed());
+        broker.stop().await;
+    });
+}
+
+#[test]
+fn share_consumer_over_quota_is_throttled() {
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", 1, &[]).await;
+        let id = topic_id(&mut client, "t").await;
+        share::fetch(&mut client, &share::request("a", id, 0, &[])).await;
+        client.produce("t", 0, batch(&[&"a".repeat(11_000)])).await;
+        set_quota(&mut client, "user", "consumer_byte_rate", 1_000.0).await;
+        assert!(client.call(2, &share::request("a", id, 1, &[])).await.throttle_time_ms >= 1_000);
         broker.stop().await;
     });
 }
