@@ -94,3 +94,4 @@ nav:
           - decisions/0017-truncation-is-journaled-first.md
           - decisions/0018-one-damage-policy.md
           - decisions/0019-flow-control.md
+          - decisions/0020-one-placement-model.md

@@ -1,6 +1,7 @@
 """Text helpers for messages and option values."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 
 def plural(noun: str, number: int) -> str:
@@ -28,3 +29,19 @@ def describe_loss(partition: str, ranges: Sequence[Sequence[int]]) -> str:
     names = [str(start) if end - start == 1 else f"{start} to {end - 1}" for start, end in ranges]
     count = sum(end - start for start, end in ranges)
     return f"{partition} lost {counted(count, 'offset')} ({abridged(names)})"
+
+
+def describe_quorum_risk(risk: Mapping[str, Any]) -> str:
+    """Say what the failure of one rack or node would take offline."""
+    affected = ["the controller"] if risk["controller"] else []
+    if count := risk["partition_count"]:
+        topics = f" (in {', '.join(risk['topics'])})" if risk["topics"] else ""
+        affected.append(f"{count:,} {plural('partition', count)}{topics}")
+    return f"{risk['domain']} would take {' and '.join(affected)} offline"
+
+
+def quorum_remedy(risk: Mapping[str, Any]) -> str:
+    steps = ["remove controller.voter overrides"] if risk["controller"] else []
+    if risk["partition_count"]:
+        steps.append("check that the balancer is enabled and run: headrace cluster rebalance")
+    return ", ".join(steps)

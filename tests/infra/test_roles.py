@@ -381,6 +381,34 @@ def test_preflight_names_every_problem_with_its_variable(tmp_path, monkeypatch):
     assert "the clock differs" not in output
 
 
+@pytest.mark.parametrize(
+    ("racks", "warning"),
+    [
+        ("aabc", ""),
+        ("---", ""),
+        ("ab-", "headrace_rack is not set for every host"),
+        ("aab", "all hosts are in rack a or b"),
+        ("aaabc", "rack a has most of the hosts"),
+    ],
+)
+def test_preflight_warns_about_racks(tmp_path, racks, warning):
+    hosts = [
+        {"name": f"host{number}", "groups": "racked"}
+        | ({} if rack == "-" else {"headrace_rack": rack})
+        for number, rack in enumerate(racks)
+    ]
+    document = {
+        "hosts": "a",
+        "vars": {"headrace_preflight_group": "racked"},
+        "pre_tasks": [{"add_host": host} for host in hosts],
+        "roles": [{"role": "headrace_preflight"}],
+    }
+    output = " ".join(play(tmp_path, [document])[1].split())
+    assert "Verify host requirements" in output, output
+    found = re.search(r"WARNING: ((headrace_rack|all hosts|rack) [^;,]*)", output)
+    assert (found[1] if found else "") == warning
+
+
 def test_a_missing_required_variable_stops_the_play_before_its_first_task(tmp_path):
     document = [{"hosts": "d", "gather_facts": False, "roles": ["headrace_configure"]}]
     code, text = play(tmp_path, document)

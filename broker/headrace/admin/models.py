@@ -461,6 +461,24 @@ class LostOffsets(ResponseModel):
     )
 
 
+class QuorumRisk(ResponseModel):
+    """A rack or node that holds at least half of a replica group that could be spread."""
+
+    domain: str = Field(description="Such as `rack a` or `node 3`.")
+    controller: bool
+    partition_count: int
+    topics: list[str]
+
+
+class NodeHealing(ResponseModel):
+    """What happens to the replicas of a node that is down."""
+
+    node_id: int
+    state: Literal["disabled", "waiting", "paused", "rebuilding", "finished"]
+    replicas: int = Field(description="Replicas that are still assigned to the node.")
+    message: str
+
+
 class HealthOverview(ResponseModel):
     """Cluster health. Each list has at most `limit` partitions."""
 
@@ -478,6 +496,8 @@ class HealthOverview(ResponseModel):
     internal_topics_below_target: list[InternalTopicBelowTarget] = Field(
         default=[], description="A warning that does not affect `is_healthy`."
     )
+    quorum_risks: list[QuorumRisk] = Field(default=[], description="Likewise a warning.")
+    healing: list[NodeHealing] = Field(default=[], description="Empty without a controller.")
     lost_offsets: list[LostOffsets] = Field(
         default=[], description="Listed until acknowledged. Does not affect `is_healthy`."
     )

@@ -63,6 +63,9 @@ class DegradedNode(TypedDict):
 DifferenceKind: TypeAlias = Literal["records", "keys", "voters", "transactions", "producers"]
 
 
+HealingState: TypeAlias = Literal["disabled", "waiting", "paused", "rebuilding", "finished"]
+
+
 class HostPort(TypedDict):
     host: str
     port: int
@@ -95,6 +98,13 @@ class MirrorTopicView(TypedDict):
     notice: str | None
     partitions: int
     state: MirrorState
+
+
+class NodeHealing(TypedDict):
+    message: str
+    node_id: int
+    replicas: int
+    state: HealingState
 
 
 class NodeUsage(TypedDict):
@@ -141,6 +151,13 @@ class PlannedReassignment(TypedDict):
     partition: int
     replicas: list[int]
     topic: str
+
+
+class QuorumRisk(TypedDict):
+    controller: bool
+    domain: str
+    partition_count: int
+    topics: list[str]
 
 
 class Quota(TypedDict):
@@ -288,6 +305,7 @@ class Difference(TypedDict):
 class HealthOverview(TypedDict):
     all_nodes: list[int]
     controller_id: int | None
+    healing: list[NodeHealing]
     internal_topics_below_target: list[TopicBelowTarget]
     is_healthy: bool
     leaderless_count: int
@@ -298,6 +316,7 @@ class HealthOverview(TypedDict):
     nodes_out_of_service: list[DegradedNode]
     nodes_with_wrong_clock: list[int]
     partitions: int
+    quorum_risks: list[QuorumRisk]
     under_replicated_count: int
     under_replicated_partitions: list[str]
     unhealthy_reasons: list[str]

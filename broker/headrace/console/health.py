@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING
 from headrace.cluster.links import Links
 from headrace.errors import EngineError
 from headrace.transforms.status import statuses
-from headrace.words import describe_loss, plural
+from headrace.words import describe_loss, describe_quorum_risk, plural, quorum_remedy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -66,11 +66,13 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "Start the nodes that host them. If one is permanently lost, see the recovery guide.",
             "/topics?only=not_well",
         )
+    healing = {node["node_id"]: node["message"] for node in health["healing"]}
     for node in health["nodes_down"]:
+        impact = healing.get(node, "its replicas are offline until it is back")
         yield Problem(
             f"down-{node}",
             f"Node {node} is down",
-            "Its replicas are offline until it is back.",
+            f"{impact[0].upper()}{impact[1:]}.",
             "Check its log (journalctl -u headrace) and restart it. Do not stop other nodes.",
             f"/nodes/{node}",
         )
@@ -119,6 +121,16 @@ def _warnings(health: HealthOverview) -> Iterator[Problem]:
             "A node failure can make this internal topic unavailable.",
             "Replicas are added automatically. If this persists, run: headrace cluster rebalance",
             f"/topics/{topic['topic']}",
+            is_critical=False,
+        )
+    for risk in health["quorum_risks"]:
+        yield Problem(
+            f"quorum-{risk['domain']}",
+            f"A quorum depends on {risk['domain']}",
+            # The reader may not be allowed to see the topics.
+            f"Losing {describe_quorum_risk({**risk, 'topics': []})}.",
+            f"Replicas spread automatically. If this persists, {quorum_remedy(risk)}",
+            "/partitions",
             is_critical=False,
         )
     if nodes := health["nodes_with_wrong_clock"]:

@@ -30,6 +30,13 @@
       Unattended-Upgrade::Automatic-Reboot to false in /etc/apt/apt.conf.d
   when: __headrace_preflight_host.reboots_automatically
 
+- name: Warn about racks that the cluster depends on
+  ansible.builtin.debug:
+    msg: "WARNING: {{ __headrace_preflight_rack_warning | trim }}"
+  when:
+    - inventory_hostname == ansible_play_batch[0]
+    - __headrace_preflight_rack_warning | trim | length > 0
+
 - name: Verify host requirements
   ansible.builtin.assert:
     that: __headrace_preflight_checks | rejectattr('ok') | length == 0

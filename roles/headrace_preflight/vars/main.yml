@@ -24,6 +24,20 @@ __headrace_preflight_members: "{{ groups[headrace_preflight_group] | default([])
 __headrace_preflight_addresses: >-
   {{ __headrace_preflight_members | map('extract', hostvars, 'headrace_advertised_address')
      | select('defined') | list }}
+__headrace_preflight_racks: >-
+  {{ __headrace_preflight_members | map('extract', hostvars, 'headrace_rack')
+     | map('default', '') | reject('none') | map('string') | select | list }}
+__headrace_preflight_rack_warning: >-
+  {% set racks = __headrace_preflight_racks %}
+  {% set names = racks | unique(case_sensitive=true) | sort %}
+  {% if 0 < racks | length < __headrace_preflight_members | length %}
+  headrace_rack is not set for every host; each host without it counts as a rack of its own
+  {% elif racks | length > 1 and names | length < 3 %}
+  all hosts are in rack {{ names | join(' or ') }}; a cluster needs three racks to survive the loss
+  of one
+  {% else %}{% for name in names if racks.count(name) > [racks | length / 2, 1] | max %}
+  rack {{ name }} has most of the hosts, so the other racks' hosts each store more replicas
+  {% endfor %}{% endif %}
 # Without iproute2, which another check reports, Ansible gathers no addresses.
 __headrace_preflight_local: >-
   {{ ansible_facts['all_ipv4_addresses'] | default([])

@@ -21,7 +21,7 @@ from headrace.cli.options import (
     file_argument,
 )
 from headrace.cli.output import emit, emit_changes, pairs, table
-from headrace.words import describe_loss
+from headrace.words import describe_loss, describe_quorum_risk, quorum_remedy
 
 app = command_group("Inspect, configure, resize and back up the cluster.")
 WATCH_INTERVAL_S = 1.0
@@ -205,6 +205,7 @@ def _format_health(overview: dict[str, Any]) -> str:
             ("controller", overview.get("controller_id")),
             ("nodes", overview.get("all_nodes", [])),
             ("nodes down", overview.get("nodes_down", [])),
+            *((f"node {node['node_id']}", node["message"]) for node in overview.get("healing", [])),
             *(
                 (f"node {node['node_id']}", node["why"])
                 for node in overview.get("nodes_out_of_service", [])
@@ -220,6 +221,13 @@ def _format_health(overview: dict[str, Any]) -> str:
             *(
                 ("warning", BELOW_TARGET.format_map(topic))
                 for topic in overview.get("internal_topics_below_target", [])
+            ),
+            *(
+                (
+                    "warning",
+                    f"losing {describe_quorum_risk(risk)}; if this persists, {quorum_remedy(risk)}",
+                )
+                for risk in overview.get("quorum_risks", [])
             ),
             *(
                 ("data loss", describe_loss(loss["partition"], loss["ranges"]))

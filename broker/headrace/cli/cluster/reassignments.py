@@ -21,6 +21,7 @@ from headrace.cli.output import emit, escape, note, table
 from headrace.units import format_duration, format_size
 from headrace.words import counted, split_list
 
+MAX_LISTED = 10
 POLL_INTERVAL_S = 2.0
 # Stop waiting for a decommission after this long without progress.
 STALL_TIMEOUT_S = 600.0
@@ -288,15 +289,26 @@ def maintenance(
         return
     api.put(path, None)
     deadline = time.monotonic() + timeout
-    while (leader_count := api.get(f"/v1/brokers/{node_id}/restart_probe")["leaders"]) > 0:
+    while count := api.get(f"/v1/brokers/{node_id}")["maintenance_status"]["eligible"]:
         if time.monotonic() > deadline:
             raise CliError(
-                f"node {node_id} still leads {counted(leader_count, 'partition')}",
+                f"node {node_id} still leads {counted(count, 'partition')} that no in-sync replica "
+                "has taken over; check: headrace cluster health. The node stays in maintenance "
+                "mode until you run this command with --exit",
                 REJECTED,
             )
         time.sleep(POLL_INTERVAL_S / 10)
+    probe = api.get(f"/v1/brokers/{node_id}/restart_probe")
+    names = [name for name in probe["risks"]["rf1_offline"] if name.startswith("kafka/")]
     text = f"node {node_id} is in maintenance mode and leads no partitions; undo with --exit"
-    emit(fmt, {"node_id": node_id, "maintenance": True}, text)
+    if names:
+        listed = ", ".join(names[:MAX_LISTED]) + (", ..." if len(names) > MAX_LISTED else "")
+        text = (
+            f"node {node_id} is in maintenance mode; undo with --exit\n"
+            f"warning: it has the only replica of {listed}. Stopping it takes "
+            f"{counted(probe['leaders'], 'partition')} offline"
+        )
+    emit(fmt, {"node_id": node_id, "maintenance": True, "unreplicated": names}, text)
 
 
 def restart_permit(

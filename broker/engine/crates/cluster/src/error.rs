@@ -34,6 +34,9 @@ pub enum PartitionError {
     /// A gap in an idempotent producer's sequence numbers (KIP-98).
     #[error("the producer's sequence number is out of order")]
     OutOfOrderSequence,
+    /// Retriable, because the producer's first batch may still arrive.
+    #[error("the partition is empty and waits briefly for the producer's first batch")]
+    FirstBatchMissing,
     /// A newer instance of the producer has already written (KIP-98).
     #[error("the producer epoch is stale")]
     InvalidProducerEpoch,

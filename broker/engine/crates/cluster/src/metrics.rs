@@ -48,6 +48,7 @@ pub struct Metrics {
     pub(crate) leaders: Gauge,
     pub(crate) under_replicated: Gauge,
     pub(crate) losses: Gauge,
+    pub(crate) producer_states: Gauge,
     pub(crate) differing: Gauge,
     pub(crate) skewed_clocks: Gauge,
     pub(crate) leaderless: Gauge,
@@ -144,6 +145,7 @@ impl Default for Metrics {
                 "under_replicated_partitions",
                 "Under-replicated partitions led by this node",
             ),
+            producer_states: gauge(r, "producer_states", "Producers remembered by all replicas"),
             losses: gauge(
                 r,
                 "replicas_with_lost_offsets",

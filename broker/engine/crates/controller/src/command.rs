@@ -190,6 +190,8 @@ pub enum ControllerCommand {
         /// True to enter maintenance mode, false to exit.
         on: bool,
     },
+    /// Replaces the nodes that new partitions avoid for lack of disk space. Reply: `Done`.
+    SetLowOnSpace { nodes: Vec<NodeId> },
     /// Reassigns a node's replicas, then removes it from the cluster. Reply: `Done`.
     Decommission {
         node_id: NodeId,

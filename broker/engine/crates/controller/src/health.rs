@@ -6,7 +6,9 @@
 use schemars::JsonSchema;
 use serde::Serialize;
 
+use super::healing::NodeHealing;
 use super::internal_topics::{self, BelowTarget};
+use super::quorum_risks::{self, QuorumRisk};
 use crate::image::{Image, NodeId, Partition, ReplicaGroupId, Topic, CONTROLLER_GROUP};
 
 /// The display name of the controller group.
@@ -185,6 +187,10 @@ pub struct HealthOverview {
     pub under_replicated_partitions: Vec<String>,
     /// A warning that does not affect `is_healthy`.
     pub internal_topics_below_target: Vec<BelowTarget>,
+    /// Likewise a warning.
+    pub quorum_risks: Vec<QuorumRisk>,
+    /// One entry for each node that the controller considers down.
+    pub healing: Vec<NodeHealing>,
     /// Listed until acknowledged, up to the requested limit. Does not affect `is_healthy`.
     pub lost_offsets: Vec<LostOffsets>,
     /// Total partition count.
@@ -192,7 +198,7 @@ pub struct HealthOverview {
 }
 
 /// Returns the cluster's health, with at most `limit` partitions per list. The caller adds
-/// `lost_offsets`, which only the affected nodes know.
+/// `healing` and `lost_offsets`, which other nodes know.
 pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
     let image = view.image();
     let all_nodes: Vec<NodeId> = image.nodes().map(|n| n.id).collect();
@@ -240,6 +246,8 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
         under_replicated_count: under_replicated.count - usize::from(controller_lags),
         under_replicated_partitions: under_replicated.names,
         internal_topics_below_target: internal_topics::below_target(image),
+        quorum_risks: quorum_risks::find(image, &voters, limit),
+        healing: Vec::new(),
         lost_offsets: Vec::new(),
         partitions: image.groups().len(),
     }

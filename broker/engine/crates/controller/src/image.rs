@@ -16,7 +16,9 @@ use crate::links::{Link, Mirror};
 pub use crate::properties::{
     CleanupPolicy, ClusterConfig, SchemaValidation, SubjectNameStrategy, TimestampType, TopicConfig,
 };
-use crate::properties::{Layers, Overrides, CONTROLLER_VOTER, DEFAULT_REPLICATION_FACTOR, GROUP};
+use crate::properties::{
+    Layers, Overrides, CONTROLLER_VOTER, DEFAULT_REPLICATION_FACTOR, GROUP, HEALING_ENABLE,
+};
 
 /// A node's ID, which is its Kafka broker ID.
 pub type NodeId = i32;
@@ -24,6 +26,9 @@ pub type NodeId = i32;
 pub type ReplicaGroupId = u64;
 
 pub const CONTROLLER_GROUP: ReplicaGroupId = 0;
+
+/// The feature level from which clusters heal, and place by rack and disk space throughout.
+pub const HEALING_SINCE_LEVEL: i32 = 4;
 
 /// The default replication factor, given enough nodes.
 const DEFAULT_REPLICAS: i16 = 3;
@@ -239,6 +244,9 @@ pub struct Image {
     pub(crate) seed_nodes: i32,
     /// Whether the default replication factor follows the node count. Fixed at bootstrap.
     pub(crate) replicated_by_default: bool,
+    /// The default of `partition.healing.enable`. Fixed at bootstrap.
+    pub(crate) heals_by_default: bool,
+    pub(crate) low_on_space: Arc<Vec<NodeId>>,
     /// Data directory UUIDs of decommissioned nodes.
     pub(crate) decommissioned: Arc<BTreeSet<Uuid>>,
     pub(crate) permit: Option<Arc<RestartPermit>>,
@@ -288,6 +296,15 @@ impl Image {
     /// Returns the restart permit, which may have expired.
     pub fn permit(&self) -> Option<&RestartPermit> {
         self.permit.as_deref()
+    }
+
+    /// Returns the nodes that new partitions avoid for lack of disk space.
+    pub fn low_on_space(&self) -> &[NodeId] {
+        &self.low_on_space
+    }
+
+    pub fn is_healing_enabled(&self) -> bool {
+        self.cluster.overrides.get(HEALING_ENABLE).map_or(self.heals_by_default, |v| v == "true")
     }
 
     /// Returns the number of replicas assigned to a node.
@@ -379,7 +396,7 @@ impl Image {
             cluster.replicas = self.capped_factor(DEFAULT_REPLICAS);
         }
         let explicit = node.and_then(|id| self.node_configs.get(&id));
-        Layers { node: explicit.unwrap_or(cluster.node), ..cluster }
+        Layers { node: explicit.unwrap_or(cluster.node), heals: self.heals_by_default, ..cluster }
     }
 
     /// Returns a resource's overrides, if any.

@@ -8,9 +8,11 @@ pub mod balance;
 pub mod command;
 mod configs;
 pub mod error;
+pub mod healing;
 pub mod health;
 pub mod image;
 pub mod internal_topics;
+mod layout;
 mod link_changes;
 pub mod links;
 pub mod lists;
@@ -20,6 +22,7 @@ pub mod partition_map;
 mod permit;
 pub mod placement;
 pub mod properties;
+pub mod quorum_risks;
 mod reassign;
 mod schemas;
 mod sizes;
@@ -30,6 +33,7 @@ mod topics;
 
 pub use command::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ErrorCode};
+pub use layout::Domains;
 pub use nodes::FEATURE_LEVEL_MAX;
 pub use sizes::{SizeLimits, MAX_REPLICATED_BATCH_BYTES};
 pub use snapshot::SnapshotError;
@@ -144,6 +148,7 @@ impl State {
             }
             ControllerCommand::AllocateProducerIds { .. } => self.allocate_producer_ids(),
             ControllerCommand::SetMaintenance { node_id, on } => self.set_maintenance(node_id, on),
+            ControllerCommand::SetLowOnSpace { nodes } => self.set_low_on_space(nodes),
             ControllerCommand::Decommission { node_id, on } => self.decommission(node_id, on),
             ControllerCommand::TakePermit { holder, node_id, now_ms, duration_ms } => {
                 self.take_permit(holder, node_id, now_ms, duration_ms)

@@ -8,7 +8,7 @@ use super::command::{ControllerReply, NodeRegistration};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::properties::Overrides;
 use super::{internal_topics, names, State};
-use crate::image::{NodeId, NodeInfo, Topic};
+use crate::image::{NodeId, NodeInfo, Topic, HEALING_SINCE_LEVEL};
 
 type Outcome = Result<ControllerReply, ControllerError>;
 
@@ -32,6 +32,7 @@ impl State {
                 self.image.cluster_uuid = Some(uuid);
                 self.image.seed_nodes = seed_nodes.max(1);
                 self.image.replicated_by_default = replicated_by_default;
+                self.image.heals_by_default = self.image.feature_level >= HEALING_SINCE_LEVEL;
                 // Reserve IDs 0, 1, 2, … for the seeds, which may register late.
                 self.next_node = self.next_node.max(self.image.seed_nodes);
                 Ok(ControllerReply::Done)
@@ -179,6 +180,12 @@ impl State {
         }
         Arc::make_mut(&mut self.image.nodes).remove(&id);
         self.set_node_config(id, Overrides::new());
+        Ok(ControllerReply::Done)
+    }
+
+    pub(super) fn set_low_on_space(&mut self, nodes: Vec<NodeId>) -> Outcome {
+        self.check_level(HEALING_SINCE_LEVEL)?;
+        self.image.low_on_space = Arc::new(nodes);
         Ok(ControllerReply::Done)
     }
 

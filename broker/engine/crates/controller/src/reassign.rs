@@ -87,7 +87,7 @@ impl State {
             target_version: self.image.version,
             manually_assigned: current.manually_assigned || !automatic,
         };
-        self.put_partition(&topic, change.partition, next);
+        self.put_partition(topic, change.partition, next);
         Ok(())
     }
 
@@ -109,7 +109,7 @@ impl State {
                 let Partition { initial_members, target_version, manually_assigned, .. } = current;
                 let next = Partition::new(group, replicas.to_vec());
                 let next = Partition { initial_members, target_version, manually_assigned, ..next };
-                self.put_partition(&topic, index, next);
+                self.put_partition(topic, index, next);
                 Ok(ControllerReply::Done)
             }
             _ => reject(
@@ -145,12 +145,14 @@ impl State {
         ControllerReply::Done
     }
 
-    fn put_partition(&mut self, topic: &Arc<Topic>, partition: i32, next: Partition) {
-        let mut topic = (**topic).clone();
+    /// Releases `topic` first, so that a command with many changes copies it only once.
+    fn put_partition(&mut self, topic: Arc<Topic>, partition: i32, next: Partition) {
+        let name = topic.name.clone();
+        drop(topic);
+        let topic = Arc::make_mut(&mut self.image.topics).get_mut(&name).map(Arc::make_mut);
         let index = usize::try_from(partition).unwrap_or(usize::MAX);
-        if let Some(slot) = topic.partitions.get_mut(index) {
+        if let Some(slot) = topic.and_then(|topic| topic.partitions.get_mut(index)) {
             *slot = next;
         }
-        self.image.put_topic(topic);
     }
 }

@@ -56,6 +56,10 @@ struct SnapshotBody {
     cluster: Overrides,
     #[serde(default)]
     replicated_by_default: bool,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    heals_by_default: bool,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    low_on_space: Arc<Vec<NodeId>>,
     #[serde(default)]
     node_configs: Arc<BTreeMap<NodeId, Overrides>>,
     #[serde(default)]
@@ -114,6 +118,8 @@ impl State {
             topics: self.image.topics().cloned().collect(),
             cluster: self.image.cluster.overrides.clone(),
             replicated_by_default: self.image.replicated_by_default,
+            heals_by_default: self.image.heals_by_default,
+            low_on_space: self.image.low_on_space.clone(),
             node_configs: self.image.node_configs.clone(),
             group_configs: self.image.group_configs.clone(),
             client_metrics: self.image.client_metrics.clone(),
@@ -201,6 +207,8 @@ impl From<SnapshotBody> for State {
                 next_producer_id: saved.next_producer_id,
                 seed_nodes: saved.seed_nodes,
                 replicated_by_default: saved.replicated_by_default,
+                heals_by_default: saved.heals_by_default,
+                low_on_space: saved.low_on_space,
                 decommissioned: saved.left,
                 permit: saved.permit.map(Arc::new),
                 session_keys: saved.session_keys,

@@ -12,7 +12,7 @@ use super::error::{reject, ControllerError, ErrorCode};
 use super::placement::{check_replicas, Placer};
 use super::properties::{describe_topic, Layers, Overrides, Scope, TopicConfig};
 use super::{names, State};
-use crate::image::{GroupOwner, NodeId, Partition, Topic};
+use crate::image::{GroupOwner, NodeId, Partition, Topic, HEALING_SINCE_LEVEL};
 
 type Replicas = Vec<Vec<NodeId>>;
 
@@ -276,7 +276,11 @@ impl State {
             }
         };
         charge_budget(budget, added)?;
-        let factor = topic.partitions.first().map_or(1, |p| p.replicas.len());
+        let factor = topic.partitions.first().map_or(1, |p| match self.image.feature_level {
+            // Earlier releases also count the replicas that a reassignment removes.
+            ..HEALING_SINCE_LEVEL => p.replicas.len(),
+            _ => p.target().len(),
+        });
         if request.assignments.is_empty() {
             let factor = placer.check_factor(i16::try_from(factor).unwrap_or(i16::MAX))?;
             placer.begin_topic(topic.partitions.iter().map(|p| &p.replicas));

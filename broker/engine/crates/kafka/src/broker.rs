@@ -37,7 +37,7 @@ pub struct Broker {
     pub(crate) groups: GroupCoordinators,
     pub(crate) shares: Arc<ShareService>,
     pub(crate) transactions: TransactionCoordinators,
-    pub(crate) producer_ids: ProducerIds,
+    pub(crate) producer_ids: Arc<ProducerIds>,
     pub(crate) telemetry: Telemetry,
     pub(crate) fetch_sessions: FetchSessions,
     pub(crate) principal_mapper: PrincipalMapper,
@@ -54,7 +54,7 @@ impl Broker {
         links: Links,
         audit: Audit,
     ) -> Broker {
-        let ServiceDeps { node, env, disk, peers, .. } = deps;
+        let ServiceDeps { node, env, disk, peers, runtime } = deps;
         let Coordinators { groups, shares, transactions } = coordinators;
         let (metrics, access) = (Metrics::new(), Arc::new(Access::new(node.clone(), audit)));
         let authenticator = Authenticator::new(
@@ -69,7 +69,7 @@ impl Broker {
             schema_checks: Arc::default(),
             activity: Arc::default(),
             response_memory: ResponseMemory::new(config.queued_max_response_bytes),
-            producer_ids: ProducerIds::default(),
+            producer_ids: ProducerIds::start(&node, &runtime),
             telemetry: Telemetry::default(),
             fetch_sessions: FetchSessions::new(config.max_fetch_sessions),
             quotas: QuotaManager::default(),

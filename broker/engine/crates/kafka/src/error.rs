@@ -41,6 +41,8 @@ pub(crate) fn partition_error(error: PartitionError) -> ApiError {
         E::NotEnoughReplicas => ErrorCode::NotEnoughReplicas.into(),
         E::NotEnoughReplicasAfterAppend => ErrorCode::NotEnoughReplicasAfterAppend.into(),
         E::TimedOut => ErrorCode::RequestTimedOut.into(),
+        // librdkafka treats a sequence error as fatal, but retries after this one.
+        E::FirstBatchMissing => ApiError::new(ErrorCode::NotEnoughReplicas, error.to_string()),
         E::OutOfOrderSequence => ErrorCode::OutOfOrderSequenceNumber.into(),
         E::InvalidProducerEpoch => ErrorCode::InvalidProducerEpoch.into(),
         E::UnknownProducer => ErrorCode::UnknownProducerId.into(),

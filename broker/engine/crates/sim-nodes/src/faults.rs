@@ -68,6 +68,10 @@ faults! {
     DamageEverywhere,
     /// Limits the bandwidth between a node and all others.
     SlowLinks,
+    /// Cuts the power or the network of every node in a rack.
+    LoseRack,
+    /// Stops a node for long enough that the others take over its replicas.
+    LongOutage,
 }
 
 impl Fault {
@@ -105,7 +109,7 @@ pub struct Faults {
     pub keeps_three_replicas: bool,
     has_replaced_disk: bool,
     /// When each node's last fault ends. A node that has lost data never counts as healthy again.
-    pub disturbed_until_ms: Vec<u64>,
+    disturbed_until_ms: Vec<u64>,
     max_interval_ms: u64,
     next_ms: u64,
     follow_up: Option<Fault>,
@@ -188,7 +192,11 @@ impl Faults {
         self.injected += 1;
         let (fault, targets_unlucky_node) = self.next_fault();
         // Long faults outlast session, request and transaction timeouts.
-        let duration_ms = if one_in(3) { between(5_000, 25_000) } else { between(100, 4_000) };
+        let duration_ms = match fault {
+            Fault::LongOutage => between(20_000, 45_000),
+            _ if one_in(3) => between(5_000, 25_000),
+            _ => between(100, 4_000),
+        };
         let end_ms = now_ms() + duration_ms;
         self.last_end_ms = self.last_end_ms.max(end_ms);
         let mut hosts = sample((0..machines.len() as Host).collect(), machines.len() as u64);
@@ -221,6 +229,7 @@ impl Faults {
                     self.repairs.push((end_ms, Repair::Bandwidth(route)));
                 }
             }
+            Fault::LoseRack => self.lose_rack(machines, network, node, end_ms),
             Fault::PowerLossEverywhere => {
                 machines.iter_mut().for_each(|machine| machine.stop(Stop::PowerLoss))
             }
@@ -229,6 +238,42 @@ impl Faults {
                     .map(|repair| (end_ms, repair)),
             ),
         }
+    }
+
+    fn lose_rack(
+        &mut self,
+        machines: &mut [Machine],
+        network: &SimNetwork,
+        node: usize,
+        end_ms: u64,
+    ) {
+        let (inside, outside): (Vec<_>, Vec<_>) =
+            (0..machines.len()).partition(|&other| machines[other].rack == machines[node].rack);
+        let loses_power = one_in(2);
+        for node in inside {
+            self.record_disturbance(Fault::LoseRack, node, end_ms);
+            if loses_power {
+                machines[node].stopped_until_ms = end_ms;
+                machines[node].stop(Stop::PowerLoss);
+                continue;
+            }
+            let hosts: Vec<Host> = [node].iter().chain(&outside).map(|&n| n as Host).collect();
+            for (from, to) in self.routes_to_cut(Fault::Isolate, &hosts) {
+                network.cut((from, to));
+                self.repairs.push((end_ms, Repair::Route(from, to)));
+            }
+        }
+    }
+
+    /// Returns since when at most one node has been unhealthy or, with `by_rack`, at most one rack.
+    pub fn majority_healthy_since_ms(&self, machines: &[Machine], by_rack: bool) -> u64 {
+        let mut until_ms = vec![0; self.disturbed_until_ms.len()];
+        for (node, &ms) in self.disturbed_until_ms.iter().enumerate() {
+            let domain = machines.get(node).filter(|_| by_rack).map_or(node, |m| m.rack);
+            until_ms[domain] = ms.max(until_ms[domain]);
+        }
+        until_ms.sort_unstable();
+        until_ms[until_ms.len() - 2]
     }
 
     /// Returns a fault, and whether it must hit the unlucky node.
@@ -242,7 +287,9 @@ impl Faults {
                 (self.follow_up, self.next_ms) = (Some(Fault::LoseJournal), now_ms() + 500);
                 (Fault::Isolate, true)
             }
-            fault @ (Fault::BitRotElsewhere | Fault::DamageFilesElsewhere) => (fault, true),
+            fault @ (Fault::BitRotElsewhere | Fault::DamageFilesElsewhere | Fault::LongOutage) => {
+                (fault, true)
+            }
             fault => (fault, fault.destroys_data()),
         }
     }
@@ -390,7 +437,11 @@ fn disturb(
             machine.disk_latency_ms.store(3_000, Ordering::Relaxed);
             return Some(Repair::DiskSpeed(node));
         }
-        Fault::Restart | Fault::Kill | Fault::LoseJournal | Fault::ReplaceDisk => {
+        Fault::Restart
+        | Fault::Kill
+        | Fault::LongOutage
+        | Fault::LoseJournal
+        | Fault::ReplaceDisk => {
             machine.stopped_until_ms = end_ms;
             machine.loses_everything |= fault == Fault::ReplaceDisk;
             machine.loses_journal |= fault == Fault::LoseJournal;

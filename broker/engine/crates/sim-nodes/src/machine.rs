@@ -68,6 +68,8 @@ struct Running {
 pub struct Machine {
     host: Host,
     config: NodeConfig,
+    /// Without racks, each host has its own number.
+    pub rack: usize,
     network: SimNetwork,
     pub sim: SimEnv,
     /// The longest time that a disk operation takes.
@@ -122,6 +124,7 @@ impl Machine {
         Machine {
             host,
             config,
+            rack: host.into(),
             network: network.clone(),
             sim: SimEnv::new(random().next_u64()),
             disk_latency_ms: Arc::new(AtomicU64::new(NORMAL_DISK_LATENCY_MS)),
@@ -137,6 +140,14 @@ impl Machine {
             has_only_replicas: false,
             lost_page_cache: false,
         }
+    }
+
+    pub fn set_rack(&mut self, rack: usize) {
+        (self.rack, self.config.rack) = (rack, Some(rack.to_string()));
+    }
+
+    pub fn set_property(&mut self, key: &str, value: u64) {
+        self.config.cluster_properties.insert(key.to_owned(), value.to_string());
     }
 
     pub fn node(&self) -> Option<&Node> {

@@ -6,6 +6,7 @@ mod faults;
 mod machine;
 mod migration;
 mod operator;
+mod placement;
 mod recorder;
 mod replicas;
 mod scatter;

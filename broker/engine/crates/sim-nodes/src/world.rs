@@ -17,12 +17,12 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::recorder::Recorder;
 use crate::second_node::SecondNode;
-use crate::{operator, replicas};
+use crate::{operator, placement, replicas};
 
 pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
 const RECOVERY_LIMIT_MS: u64 = 120_000;
-/// The longest that a partition may be unavailable while at most one node is unhealthy.
+/// The longest that a partition may be unavailable while at most one node or rack is unhealthy.
 const OUTAGE_LIMIT_MS: u64 = 15_000;
 const SHUTDOWN_LIMIT_MS: u64 = 12_000;
 const FIRST_CLIENT_HOST: Host = 100;
@@ -34,6 +34,8 @@ pub struct World {
     pub recorder: Recorder,
     clients: Process,
     step_ms: u32,
+    /// Whether a node that was down has lost all of its replicas to others.
+    has_healed: bool,
 }
 
 impl World {
@@ -48,12 +50,15 @@ impl World {
             client_hosts: Vec::new(),
             recorder,
             step_ms: pick(&[2, 3, 5]),
+            has_healed: false,
         }
     }
 
     /// Returns a description of the run, or the reason why it could not finish.
     pub fn run(&mut self) -> Result<String, String> {
+        placement::configure(&mut self.machines);
         self.wait("the cluster did not start", World::unhealthy_node)?;
+        self.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
         let hosts = 0..self.machines.len() as Host;
         let setup = self.spawn("setup", hosts.clone(), clients::admin::create_topics);
         let features = self.spawn("setup", hosts.clone(), clients::admin::prepare_features);
@@ -91,6 +96,7 @@ impl World {
             false => Some("the operator is still running".to_owned()),
         };
         self.wait("the partitions did not settle", unsettled)?;
+        self.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
         // A replica can be wrong only in memory, or only on disk.
         self.audit()?;
         faults.kill_all(&mut self.machines);
@@ -104,13 +110,15 @@ impl World {
         self.wait("the cluster did not recover", World::unhealthy_node)?;
         let actions: BTreeSet<_> = self.machines.iter().flat_map(Machine::damage_actions).collect();
         let (nodes, Faults { injected, enabled, .. }) = (self.machines.len(), faults);
-        Ok(format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}"))
+        let healed = if self.has_healed { ", healed" } else { "" };
+        Ok(format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}{healed}"))
     }
 
     /// Runs until all faults are over. Fails if a healthy majority makes no progress.
     fn inject_faults(&mut self, faults: &mut Faults, end_ms: u64) -> Result<(), String> {
         // A verification holds back tombstones, so most runs do without.
         let (mut next_check_ms, verifies) = (0, one_in(4));
+        let mut is_rack_safe = true;
         while now_ms() < end_ms || !faults.are_over() {
             if now_ms() < end_ms {
                 faults.inject(&mut self.machines, &self.network);
@@ -126,9 +134,9 @@ impl World {
             if verifies && one_in(4) && !groups.is_empty() {
                 pick(&Vec::from_iter(&self.machines)).verify(pick(&groups), false);
             }
-            let mut disturbed_ms = faults.disturbed_until_ms.clone();
-            disturbed_ms.sort_unstable();
-            let healthy_since_ms = disturbed_ms[disturbed_ms.len() - 2];
+            is_rack_safe &= placement::is_untouched(&self.machines, probe::TOPIC);
+            let healthy_since_ms = faults.majority_healthy_since_ms(&self.machines, is_rack_safe);
+            self.has_healed |= placement::has_healed(&self.machines);
             for partition in 0..probe::PARTITIONS {
                 let since_ms = self.recorder.probed_ms(partition).max(healthy_since_ms);
                 if now_ms().saturating_sub(since_ms) > OUTAGE_LIMIT_MS {

@@ -47,6 +47,8 @@ fn simulate_seeds(scenario: &[&str], divisor: u64) -> Vec<String> {
 #[test]
 fn random_faults_violate_no_guarantee() {
     let summaries = simulate_seeds(&[], 1);
+    let has_healed = summaries.iter().any(|text| text.contains(", healed"));
+    assert!(has_healed || summaries.len() < LONG_RUN_SEEDS, "no seed healed a node");
     for action in DAMAGE_ACTIONS {
         let count = summaries.iter().filter(|text| text.contains(&format!("{action:?}"))).count();
         match action {

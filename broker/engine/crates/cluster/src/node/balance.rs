@@ -1,11 +1,11 @@
-//! Runs the partition balancer on the controller leader and completes decommissions.
-//! `controller/balance.rs` plans the reassignments.
+//! Runs healing and the partition balancer on the controller leader, and completes decommissions.
+//! The controller crate plans the reassignments.
 //!
 //! Rebalancing starts only after the cluster has been healthy for a while, and never during a
 //! rolling restart. Decommissioning nodes are drained regardless. Concurrency and bandwidth
 //! (`partition.move.max.bytes.per.second`) are limited.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -13,17 +13,17 @@ use tokio::time::Instant;
 
 use super::controller;
 use super::inner::Inner;
-use crate::controller::balance::{
-    plan, plan_for, plan_internal_topics, BalanceGoal, BalanceInputs, PartitionLoad,
-};
+use super::usage::ClusterUsage;
+use super::voters::SETTLE_TIME;
+use crate::controller::balance::{self, BalanceInputs};
 use crate::controller::command::Reassignment;
-use crate::controller::lists::PartitionUsage;
+use crate::controller::healing::{self, HealingState, NodeHealing};
 use crate::controller::{internal_topics, ControllerCommand};
-use crate::image::{Image, NodeId, Partition, ReplicaGroupId};
-use crate::rpc::messages::{NodeUsage, ReplicaUsage, Request, Response};
+use crate::image::{Image, NodeId, Partition, CONTROLLER_GROUP, HEALING_SINCE_LEVEL};
+use crate::rpc::messages::{Request, Response};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// Maximum number of concurrent reassignments.
+/// Maximum number of concurrent reassignments. Healing may use one per node if that is more.
 const MAX_REASSIGNMENTS: usize = 16;
 /// How long the cluster must be healthy before rebalancing starts.
 const STABLE_PERIOD: Duration = Duration::from_secs(30);
@@ -31,116 +31,9 @@ const STABLE_PERIOD: Duration = Duration::from_secs(30);
 const DISRUPTION_GRACE: Duration = Duration::from_secs(5);
 /// Maximum age of the usage data that the balancer uses.
 const USAGE_MAX_AGE: Duration = Duration::from_secs(30);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-
-pub(super) async fn local_usage(inner: &Arc<Inner>) -> NodeUsage {
-    let (disk, dir) = (inner.env.disk.clone(), inner.config.data_dir.clone());
-    let space = inner.env.threads.spawn_blocking(move || disk.space_bytes(&dir)).await;
-    let replica = |handle: crate::shard::PartitionHandle| {
-        let offsets = handle.offsets();
-        let (group, bytes) = (handle.group(), handle.size_bytes());
-        ReplicaUsage {
-            group,
-            bytes,
-            records: offsets.log_end - offsets.log_start,
-            end: offsets.log_end,
-        }
-    };
-    let space = space.ok().and_then(Result::ok);
-    let (disk_bytes, free_bytes) = space.map_or((0, 0), |space| (space.total, space.usable));
-    NodeUsage {
-        disk_bytes,
-        free_bytes,
-        replicas: inner.replicas.handles().into_iter().map(replica).collect(),
-    }
-}
-
-/// Returns the usage of each live node, omitting nodes that do not respond.
-pub(super) async fn node_usages(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId, NodeUsage> {
-    let local_id = inner.node_id();
-    let mut requests = tokio::task::JoinSet::new();
-    for id in image.nodes().map(|node| node.id).filter(|&id| inner.is_alive(id)) {
-        let inner = inner.clone();
-        requests.spawn(async move {
-            if Some(id) == local_id {
-                return Some((id, local_usage(&inner).await));
-            }
-            match inner.request(id, &Request::Usage, REQUEST_TIMEOUT).await? {
-                Ok(Response::Usage(load)) => Some((id, *load)),
-                _ => None,
-            }
-        });
-    }
-    requests.join_all().await.into_iter().flatten().collect()
-}
-
-/// Cached disk usage and write rates for the whole cluster.
-#[derive(Clone, Debug, Default)]
-pub struct ClusterUsage {
-    refreshed_at: Option<Instant>,
-    by_group: HashMap<ReplicaGroupId, PartitionLoad>,
-    stored: HashMap<ReplicaGroupId, u64>,
-    ends: HashMap<ReplicaGroupId, i64>,
-    disks: BTreeMap<NodeId, u64>,
-    free: BTreeMap<NodeId, u64>,
-}
-
-impl ClusterUsage {
-    /// Returns a partition's usage, or zeros if no node has reported it.
-    pub fn partition_usage(&self, group: ReplicaGroupId) -> PartitionUsage {
-        let size = self.by_group.get(&group).copied().unwrap_or_default();
-        let stored_bytes = self.stored.get(&group).copied().unwrap_or_default();
-        PartitionUsage { bytes: size.bytes, stored_bytes, bytes_per_second: size.bytes_per_second }
-    }
-
-    /// Returns a node's disk capacity and free bytes, or `None` if it did not respond.
-    pub fn disk(&self, node: NodeId) -> Option<(u64, u64)> {
-        Some((*self.disks.get(&node)?, *self.free.get(&node)?))
-    }
-
-    /// Returns whether the last refresh is more recent than `max_age`.
-    pub fn is_fresh(&self, max_age: Duration) -> bool {
-        self.refreshed_at.is_some_and(|refreshed| refreshed.elapsed() < max_age)
-    }
-
-    /// Queries all nodes, unless the last refresh is more recent than `max_age`.
-    pub(super) async fn refresh(&mut self, inner: &Arc<Inner>, image: &Image, max_age: Duration) {
-        if self.is_fresh(max_age) {
-            return;
-        }
-        let elapsed_s = self.refreshed_at.map(|refreshed| refreshed.elapsed().as_secs_f64());
-        self.refreshed_at = Some(Instant::now());
-        let loads = node_usages(inner, image).await;
-        self.disks = loads.iter().map(|(&id, load)| (id, load.disk_bytes)).collect();
-        self.free = loads.iter().map(|(&id, load)| (id, load.free_bytes)).collect();
-        let mut largest: HashMap<ReplicaGroupId, ReplicaUsage> = HashMap::new();
-        self.stored.clear();
-        for replica in loads.into_values().flat_map(|load| load.replicas) {
-            *self.stored.entry(replica.group).or_default() += replica.bytes;
-            let biggest = largest.entry(replica.group).or_insert(replica);
-            if replica.bytes > biggest.bytes {
-                *biggest = replica;
-            }
-        }
-        let previous = std::mem::take(&mut self.ends);
-        self.ends = largest.iter().map(|(&group, replica)| (group, replica.end)).collect();
-        let size = |(group, replica): (ReplicaGroupId, ReplicaUsage)| {
-            // Estimate the bytes written from the average record size.
-            let record_bytes = replica.bytes as f64 / replica.records.max(1) as f64;
-            let written =
-                previous.get(&group).map_or(0, |previous| (replica.end - previous).max(0));
-            let rate = elapsed_s.map_or(0.0, |s| written as f64 * record_bytes / s.max(1.0));
-            // Smooth the rate, so that a short burst does not trigger a reassignment.
-            let rate = (rate + self.rate(group)) / 2.0;
-            (group, PartitionLoad { bytes: replica.bytes, bytes_per_second: rate as u64 })
-        };
-        self.by_group = largest.into_iter().map(size).collect();
-    }
-
-    fn rate(&self, group: ReplicaGroupId) -> f64 {
-        self.by_group.get(&group).map_or(0.0, |size| size.bytes_per_second as f64)
-    }
-}
+/// Applies instead while a node is lost or missing from the data, since disks can fill up quickly.
+const URGENT_USAGE_MAX_AGE: Duration = Duration::from_secs(3);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Tracks how long the cluster has been healthy.
 #[derive(Default)]
@@ -166,37 +59,179 @@ impl Stability {
 
 /// Runs until the node stops. Acts only on the controller leader.
 pub(crate) async fn run(inner: Arc<Inner>) {
-    let (mut usage, mut stability) = (ClusterUsage::default(), Stability::default());
+    let mut balancer: Option<Balancer> = None;
     loop {
         tokio::time::sleep(POLL_INTERVAL).await;
-        let image = inner.view.image();
-        if !inner.is_controller() || image.feature_level() < 2 {
-            (usage, stability) = (ClusterUsage::default(), Stability::default());
-            continue;
-        }
-        expire_permit(&inner, &image).await;
-        let drained = image.nodes().filter(|n| n.decommissioning && image.replica_count(n.id) == 0);
-        // The controller leader must transfer leadership before it can be removed.
-        if let Some(drained) = drained.map(|n| n.id).find(|&id| Some(id) != inner.node_id()) {
-            let command = ControllerCommand::UnregisterNode { node_id: drained };
-            match controller::request(&inner, command).await {
-                Ok(_) => tracing::info!(node = drained, "node decommissioned"),
-                Err(error) => {
-                    tracing::debug!(%error, node = drained, "cannot unregister node; retrying")
-                }
-            }
-            continue;
-        }
-        if resize_internal_topics(&inner, &image, &usage).await {
-            continue;
-        }
-        let rebalance =
-            stability.observe(is_stable(&inner, &image)) && image.cluster().partition_balancer;
-        if rebalance || image.nodes().any(|node| node.decommissioning) {
-            usage.refresh(&inner, &image, USAGE_MAX_AGE).await;
-            start_reassignments(&inner, &image, &usage, rebalance).await;
+        if inner.is_controller() && inner.view.image().feature_level() >= 2 {
+            balancer.get_or_insert_with(|| Balancer::new(&inner)).step().await;
+        } else if balancer.take().is_some() {
+            inner.health.set_healing(Vec::new());
         }
     }
+}
+
+/// Returns what the controller does about the nodes that are down, if it can be reached.
+pub(super) async fn healing_status(inner: &Inner) -> Vec<NodeHealing> {
+    let down_ms = inner.down_ms(&inner.view.image());
+    let leader = inner.leaders.get(CONTROLLER_GROUP).map(|info| info.leader);
+    let mut status = match leader.filter(|&id| !down_ms.is_empty() && inner.is_alive(id)) {
+        None => Vec::new(),
+        Some(_) if inner.is_controller() => inner.health.healing(),
+        Some(id) => match inner.request(id, &Request::Healing, STATUS_TIMEOUT).await {
+            Some(Ok(Response::Healing(status))) => status,
+            _ => Vec::new(),
+        },
+    };
+    status.retain(|node| down_ms.contains_key(&node.node_id));
+    status
+}
+
+/// The state of one term as controller leader.
+struct Balancer {
+    inner: Arc<Inner>,
+    since: Instant,
+    usage: Arc<ClusterUsage>,
+    stability: Stability,
+    /// The metadata version that needs no rebalancing with the current usage.
+    balanced_version: Option<u64>,
+}
+
+impl Balancer {
+    fn new(inner: &Arc<Inner>) -> Balancer {
+        let (usage, stability, balanced_version) = Default::default();
+        Balancer { inner: inner.clone(), since: Instant::now(), usage, stability, balanced_version }
+    }
+
+    /// Takes the most urgent step. Each plan starts from the result of the previous one.
+    async fn step(&mut self) {
+        let inner = &self.inner.clone();
+        expire_permit(inner, &inner.view.image()).await;
+        self.refresh_usage().await;
+        let image = &inner.view.image();
+        let down_ms = inner.down_ms(image);
+        let lost = healing::lost_nodes(image, &down_ms);
+        let is_stable = self.stability.observe(is_stable(inner, image, &lost));
+        if self.heal(image, &down_ms).await || unregister_drained(inner, image).await {
+            return;
+        }
+        let budget = MAX_REASSIGNMENTS.saturating_sub(copying(inner, image).count());
+        let shrinks = image.nodes().any(|node| node.decommissioning);
+        let grows = image.permit().is_none() && !internal_topics::below_target(image).is_empty();
+        // Durability depends on internal topics, so they do not need the balancer to be enabled.
+        if image.feature_level() >= internal_topics::SINCE_LEVEL && (shrinks || grows) {
+            let changes = self.plan(image, move |i| balance::plan_internal_topics(i, budget)).await;
+            if self
+                .start(image, changes, true, "changing the replication factor of internal topics")
+                .await
+            {
+                return;
+            }
+        }
+        if !shrinks && (!is_stable || self.balanced_version == Some(image.version())) {
+            return;
+        }
+        let changes = match shrinks || image.cluster().partition_balancer {
+            true => self.plan(image, move |inputs| balance::plan(inputs, budget, true)).await,
+            false => self.plan(image, move |i| balance::plan_internal_racks(i, budget)).await,
+        };
+        if !self.start(image, changes, false, "balancer started reassignments").await {
+            self.balanced_version = Some(image.version());
+        }
+    }
+
+    async fn refresh_usage(&mut self) {
+        let (inner, image) = (&self.inner, self.inner.view.image());
+        let is_urgent = image.nodes().any(|n| inner.is_alive(n.id) != self.usage.covers(n.id))
+            || inner.health.healing().iter().any(|node| node.state == HealingState::Rebuilding);
+        let max_age = if is_urgent { URGENT_USAGE_MAX_AGE } else { USAGE_MAX_AGE };
+        if self.usage.is_fresh(max_age) {
+            return;
+        }
+        Arc::make_mut(&mut self.usage).refresh(inner, &image, max_age).await;
+        self.balanced_version = None;
+        let nodes = self.usage.low_on_space.clone();
+        if image.feature_level() >= HEALING_SINCE_LEVEL && nodes != image.low_on_space() {
+            tracing::info!(?nodes, "the nodes that are low on disk space have changed");
+            // A failure is retried after the next refresh.
+            let _ = controller::request(inner, ControllerCommand::SetLowOnSpace { nodes }).await;
+        }
+    }
+
+    /// Rebuilds the replicas of lost nodes. Returns whether reassignments were started.
+    async fn heal(&self, image: &Arc<Image>, down_ms: &BTreeMap<NodeId, i64>) -> bool {
+        let inner = &self.inner;
+        let mut status = healing::assess(image, down_ms);
+        let rebuilding = status.iter().filter(|node| node.state == HealingState::Rebuilding);
+        let lost: Vec<NodeId> = rebuilding.map(|node| node.node_id).collect();
+        let mut changes = Vec::new();
+        if !lost.is_empty() && self.since.elapsed() >= SETTLE_TIME {
+            // Balancing must not hold up healing, so only healing counts against this budget.
+            let heals = |p: &&Partition| p.removing.iter().any(|id| lost.contains(id));
+            let running: Vec<_> = copying(inner, image).filter(heals).collect();
+            let budget = MAX_REASSIGNMENTS.max(image.nodes().len()).saturating_sub(running.len());
+            let active: BTreeSet<&NodeId> = running.iter().flat_map(|p| &p.removing).collect();
+            let planner = move |i: &BalanceInputs<'_>| balance::plan_healing(i, &lost, budget);
+            let obstacles;
+            (changes, obstacles) = self.plan(image, planner).await;
+            let idle = status.iter_mut().filter(|node| !active.contains(&node.node_id));
+            for node in idle.filter(|_| changes.is_empty()) {
+                obstacles.get(&node.node_id).into_iter().for_each(|&obstacle| node.block(obstacle));
+            }
+        }
+        inner.health.set_healing(status);
+        self.start(image, changes, false, "rebuilding the replicas of lost nodes").await
+    }
+
+    /// Runs a planner on another thread, because it takes seconds with a million partitions.
+    async fn plan<T: Default + Send + 'static>(
+        &self,
+        image: &Arc<Image>,
+        planner: impl FnOnce(&BalanceInputs<'_>) -> T + Send + 'static,
+    ) -> T {
+        let (inner, image, usage) = (self.inner.clone(), image.clone(), self.usage.clone());
+        let plan = move || usage.plan(&inner, &image, true, planner);
+        self.inner.env.threads.spawn_blocking(plan).await.unwrap_or_default()
+    }
+
+    /// Returns whether there was anything to start.
+    async fn start(
+        &self,
+        image: &Image,
+        mut changes: Vec<Reassignment>,
+        allow_factor_change: bool,
+        event: &str,
+    ) -> bool {
+        if changes.is_empty() {
+            return false;
+        }
+        // An operator may have reassigned a partition, or recreated its topic, during the planning.
+        let latest = self.inner.view.image();
+        changes.retain(|Reassignment { topic, partition, .. }| {
+            latest.partition(topic, *partition) == image.partition(topic, *partition)
+        });
+        let partitions = changes.len();
+        let command =
+            ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic: true };
+        match controller::request(&self.inner, command).await {
+            Ok(_) => tracing::info!(partitions, "{event}"),
+            Err(error) => tracing::debug!(%error, "cannot start reassignments; retrying"),
+        }
+        true
+    }
+}
+
+/// Removes a decommissioned node that has no replicas left. Returns whether there is one.
+async fn unregister_drained(inner: &Arc<Inner>, image: &Image) -> bool {
+    let drained = image.nodes().filter(|n| n.decommissioning && image.replica_count(n.id) == 0);
+    // The controller leader must transfer leadership before it can be removed.
+    let Some(node) = drained.map(|n| n.id).find(|&id| Some(id) != inner.node_id()) else {
+        return false;
+    };
+    match controller::request(inner, ControllerCommand::UnregisterNode { node_id: node }).await {
+        Ok(_) => tracing::info!(node, "node decommissioned"),
+        Err(error) => tracing::debug!(%error, node, "cannot unregister node; retrying"),
+    }
+    true
 }
 
 async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
@@ -208,97 +243,23 @@ async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
     let _ = controller::request(inner, ControllerCommand::EndPermit { now_ms }).await;
 }
 
-/// Returns whether all nodes are healthy, no restart is in progress, and all partitions that are
-/// not being reassigned are fully in sync.
-fn is_stable(inner: &Inner, image: &Image) -> bool {
-    let in_sync = |p: &Partition| {
-        let info = inner.leaders.get(p.group);
-        p.is_reassigning() || info.is_some_and(|info| info.in_sync.len() >= p.replicas.len())
+/// Returns whether no restart is in progress and, apart from `lost` nodes and reassignments, all
+/// nodes are healthy and all partitions are fully in sync.
+fn is_stable(inner: &Inner, image: &Image, lost: &[NodeId]) -> bool {
+    let in_sync = |p: &Partition| match inner.leaders.get(p.group) {
+        // Nothing can be done for an only replica.
+        _ if p.replicas.iter().all(|id| lost.contains(id)) => true,
+        info => p.is_reassigning() || info.is_some_and(|i| i.in_sync.len() >= p.replicas.len()),
     };
     image.permit().is_none()
-        && image.nodes().all(|node| {
-            !node.maintenance
-                && inner.is_alive(node.id)
-                && inner.degraded_reason_of(node.id).is_none()
-        })
+        && image.nodes().all(|n| !n.maintenance && (inner.is_healthy(n.id) || lost.contains(&n.id)))
         && image.partitions().all(in_sync)
 }
 
-/// Returns whether reassignments were started. Durability depends on this, so it runs even if the
-/// balancer is disabled.
-async fn resize_internal_topics(inner: &Arc<Inner>, image: &Image, usage: &ClusterUsage) -> bool {
-    let shrinks = image.nodes().any(|node| node.decommissioning);
-    let grows = image.permit().is_none() && !internal_topics::below_target(image).is_empty();
-    if image.feature_level() < internal_topics::SINCE_LEVEL || !(shrinks || grows) {
-        return false;
-    }
-    let changes = with_inputs(inner, image, usage, true, |inputs| {
-        plan_internal_topics(inputs, remaining_budget(image))
-    });
-    if changes.is_empty() {
-        return false;
-    }
-    let (partitions, allow_factor_change, automatic) = (changes.len(), true, true);
-    let command = ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic };
-    match controller::request(inner, command).await {
-        Ok(_) => tracing::info!(partitions, "changing the replication factor of internal topics"),
-        Err(error) => tracing::debug!(%error, "internal topics were not reassigned; retrying"),
-    }
-    true
-}
-
-async fn start_reassignments(
-    inner: &Arc<Inner>,
-    image: &Image,
-    usage: &ClusterUsage,
-    rebalance: bool,
-) {
-    let changes = with_inputs(inner, image, usage, true, |inputs| {
-        plan(inputs, remaining_budget(image), rebalance)
-    });
-    if changes.is_empty() {
-        return;
-    }
-    let (partitions, allow_factor_change, automatic) = (changes.len(), false, true);
-    let command = ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic };
-    match controller::request(inner, command).await {
-        Ok(_) => tracing::info!(partitions, "balancer started reassignments"),
-        Err(error) => tracing::debug!(%error, "cannot start reassignments; retrying"),
-    }
-}
-
-fn can_receive(inner: &Inner, image: &Image, id: NodeId) -> bool {
-    let in_service = image.node(id).is_some_and(|node| !node.maintenance);
-    in_service && inner.is_alive(id) && inner.degraded_reason_of(id).is_none()
-}
-
-/// Calls `planner` with this node's view of the cluster.
-fn with_inputs<T>(
-    inner: &Inner,
-    image: &Image,
-    usage: &ClusterUsage,
-    preserve_manual: bool,
-    planner: impl FnOnce(&BalanceInputs<'_>) -> T,
-) -> T {
-    let (can_receive, has_leader) =
-        (|id| can_receive(inner, image, id), |group| inner.has_live_leader(group));
-    let (can_receive, has_leader) = (&can_receive, &has_leader);
-    let (usage, disks) = (&usage.by_group, &usage.disks);
-    planner(&BalanceInputs { image, sizes: usage, disks, can_receive, has_leader, preserve_manual })
-}
-
-/// Runs [`plan_for`] on this node's view of the cluster.
-pub(super) fn plan_reassignments(
-    inner: &Inner,
-    usage: &ClusterUsage,
-    goal: &BalanceGoal,
-    budget: usize,
-) -> Vec<Reassignment> {
-    let image = &inner.view.image();
-    with_inputs(inner, image, usage, false, |inputs| plan_for(inputs, goal, budget))
-}
-
-/// Returns how many more reassignments may start.
-fn remaining_budget(image: &Image) -> usize {
-    MAX_REASSIGNMENTS.saturating_sub(image.partitions().filter(|p| p.is_reassigning()).count())
+/// Returns the reassignments that can make progress. The others use no bandwidth.
+fn copying<'a>(inner: &'a Inner, image: &'a Image) -> impl Iterator<Item = &'a Partition> {
+    let can_progress = |p: &&Partition| {
+        inner.has_live_leader(p.group) && p.adding.iter().all(|&id| inner.is_alive(id))
+    };
+    image.partitions().filter(|p| p.is_reassigning()).filter(can_progress)
 }

@@ -5,6 +5,7 @@ use std::sync::{Arc, Mutex};
 
 use arc_swap::ArcSwapOption;
 
+use crate::controller::healing::NodeHealing;
 use crate::error::StartError;
 use crate::image::NodeId;
 
@@ -17,6 +18,8 @@ pub(crate) struct Health {
     disk_full: ArcSwapOption<String>,
     /// Peers that report being degraded, with the reason.
     degraded_peers: Mutex<BTreeMap<NodeId, String>>,
+    /// Known only on the controller leader.
+    healing: Mutex<Vec<NodeHealing>>,
 }
 
 impl Health {
@@ -56,6 +59,21 @@ impl Health {
     /// Returns the reason this node is degraded, if it is.
     pub fn degraded_reason(&self) -> Option<String> {
         self.fatal_error().or_else(|| self.disk_full.load().as_deref().cloned())
+    }
+
+    pub fn healing(&self) -> Vec<NodeHealing> {
+        self.healing.lock().unwrap_or_else(|e| e.into_inner()).clone()
+    }
+
+    /// Replaces the status of the nodes that are down, and logs each change of state.
+    pub fn set_healing(&self, status: Vec<NodeHealing>) {
+        let mut current = self.healing.lock().unwrap_or_else(|e| e.into_inner());
+        for node in &status {
+            if !current.iter().any(|old| (old.node_id, old.state) == (node.node_id, node.state)) {
+                tracing::info!(node = node.node_id, "node is down: {}", node.message);
+            }
+        }
+        *current = status;
     }
 
     pub fn peer_degraded_reason(&self, node: NodeId) -> Option<String> {

@@ -1,6 +1,6 @@
 //! The parts of a node that its tasks and threads share, and the queries that span several parts.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -30,7 +30,7 @@ use super::verifications::Verifications;
 use crate::clocks::{Clocks, ClusterTime};
 use crate::config::NodeConfig;
 use crate::error::StartError;
-use crate::image::{HostPort, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
+use crate::image::{HostPort, Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::metrics::Metrics;
 use crate::partition::in_sync::node_of;
 use crate::rpc::client::{Client, RequestError};
@@ -246,6 +246,16 @@ impl Inner {
     pub fn is_alive(&self, node: NodeId) -> bool {
         let is_local = self.node_id() == Some(node);
         is_local || self.liveness.is_alive(node, self.monotonic_ms())
+    }
+
+    pub fn is_healthy(&self, node: NodeId) -> bool {
+        self.is_alive(node) && self.degraded_reason_of(node).is_none()
+    }
+
+    /// Returns how long each node that is down has been silent.
+    pub fn down_ms(&self, image: &Image) -> BTreeMap<NodeId, i64> {
+        let down = image.nodes().map(|node| node.id).filter(|&id| !self.is_alive(id));
+        down.map(|id| (id, self.liveness.silence_ms(id, self.monotonic_ms()))).collect()
     }
 
     /// Returns the controller voters known to this node.

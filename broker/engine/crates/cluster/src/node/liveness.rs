@@ -63,6 +63,12 @@ impl Liveness {
         })
     }
 
+    /// Returns the time since the last contact, or since tracking started if there was none.
+    pub fn silence_ms(&self, node: NodeId, now_ms: i64) -> i64 {
+        let last = self.last.read().unwrap_or_else(|e| e.into_inner()).get(&node).copied();
+        now_ms - last.map_or(self.since_ms.load(Ordering::Acquire), |last| last.at_ms)
+    }
+
     /// Like [`Self::is_alive`], but presumes that unseen peers are alive during the grace period.
     fn is_presumed_alive(&self, node: NodeId, now_ms: i64) -> bool {
         let seen = self.last.read().unwrap_or_else(|e| e.into_inner()).contains_key(&node);

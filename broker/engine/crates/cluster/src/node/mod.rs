@@ -30,6 +30,7 @@ mod tasks;
 mod throttle;
 mod tombstones;
 mod topic_metrics;
+mod usage;
 mod verifications;
 mod verify;
 mod verify_replica;
@@ -45,8 +46,9 @@ use uuid::Uuid;
 
 use crate::clocks::ClusterTime;
 use crate::config::NodeConfig;
-use crate::controller::balance::BalanceGoal;
+use crate::controller::balance::{plan_for, BalanceGoal};
 use crate::controller::command::Reassignment;
+use crate::controller::healing::NodeHealing;
 use crate::controller::health::LostOffsets;
 use crate::controller::{ControllerCommand, ControllerReply};
 use crate::error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
@@ -57,9 +59,9 @@ pub use crate::rpc::messages::{NodeUsage, ReplicaUsage};
 use crate::runtime::RpcRuntime;
 use crate::shard::{Input, PartitionHandle};
 use crate::verify::report::Verification;
-pub use balance::ClusterUsage;
 use inner::Inner;
 pub use inner::{BoxFuture, ForwardHandler};
+pub use usage::ClusterUsage;
 
 /// How long [`Node::drain_leadership`] waits for transfers.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
@@ -339,6 +341,11 @@ impl Node {
         recovery::force_single_member(&self.inner, group, node, above_term).await
     }
 
+    /// Returns what the controller does about each node that is down.
+    pub async fn healing(&self) -> Vec<NodeHealing> {
+        balance::healing_status(&self.inner).await
+    }
+
     /// Returns the unacknowledged losses of all live nodes.
     pub async fn lost_offsets(&self) -> Vec<LostOffsets> {
         recovery::lost_offsets(&self.inner).await
@@ -375,7 +382,7 @@ impl Node {
 
     /// Returns the usage of each live node, omitting nodes that do not respond.
     pub async fn node_usages(&self) -> std::collections::BTreeMap<NodeId, NodeUsage> {
-        balance::node_usages(&self.inner, &self.inner.view.image()).await
+        usage::node_usages(&self.inner, &self.inner.view.image()).await
     }
 
     /// Refreshes `usage` from all nodes, unless it is more recent than `max_age`.
@@ -390,7 +397,7 @@ impl Node {
         goal: &BalanceGoal,
         budget: usize,
     ) -> Vec<Reassignment> {
-        balance::plan_reassignments(&self.inner, usage, goal, budget)
+        usage.plan(&self.inner, &self.image(), false, |inputs| plan_for(inputs, goal, budget))
     }
 
     /// Returns all metrics in the Prometheus text format, without the closing `# EOF`.

@@ -204,6 +204,8 @@ pub(crate) async fn run(inner: Arc<Inner>) {
             retention_check_ms: config.log_retention_check_interval_ms,
             leader_balancing: inner.config.leader_balancing && config.auto_leader_rebalance,
         });
+        let (limit, shards) = (config.max_producer_states, inner.shards.all().len());
+        inner.shards.broadcast(|| Input::ProducerLimit { limit, shards });
         if let Some(local_id) = inner.node_id() {
             inner.throttle.set(throttle::rates(&image, local_id, &inner.leaders));
         }

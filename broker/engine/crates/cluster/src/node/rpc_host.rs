@@ -15,7 +15,7 @@ use headrace_rpc::server::ServerHost;
 use uuid::Uuid;
 
 use super::inner::Inner;
-use super::{balance, bootstrap, controller, entries, recovery, repair, rescue, verify_replica};
+use super::{bootstrap, controller, entries, recovery, repair, rescue, usage, verify_replica};
 use crate::error::PartitionError;
 use crate::image::{HostPort, NodeId};
 use crate::rpc::gossip::Gossip;
@@ -213,7 +213,8 @@ impl Inner {
                     ..bootstrap::discovery_info(&self)
                 }))
             }
-            Request::Usage => Response::Usage(Box::new(balance::local_usage(&self).await)),
+            Request::Usage => Response::Usage(Box::new(usage::local_usage(&self).await)),
+            Request::Healing => Response::Healing(self.health.healing()),
             Request::Join(registration) => bootstrap::handle_join(&self, *registration).await,
             Request::Controller(command) => controller::serve(&self, *command).await,
             Request::Progress { group } => {

@@ -71,7 +71,7 @@ fn report(inner: &Inner, space: FreeSpace, usable: u64, reserve: u64) {
 }
 
 /// Returns the configured reserve, or a fraction of the volume plus one journal file per shard.
-fn reserve_bytes(config: &NodeConfig, space: Space) -> u64 {
+pub(super) fn reserve_bytes(config: &NodeConfig, space: Space) -> u64 {
     config.disk_reserve_bytes.unwrap_or_else(|| {
         let journals = config.journal_bytes.saturating_mul(config.shards as u64);
         (space.total / RESERVE_DIVISOR).min(MAX_RESERVE_BYTES).saturating_add(journals)

@@ -271,26 +271,30 @@ fn initial_members_registered(inner: &Inner, image: &Image) -> bool {
     inner.data_dir.initial_members().iter().all(|member| image.node(member.node_id).is_some())
 }
 
-/// Raises the feature level to the highest that all nodes support.
-async fn raise_feature_level(inner: &Arc<Inner>, image: &Image) {
+/// Raises the feature level to the highest that all nodes support. Returns false if that failed.
+async fn raise_feature_level(inner: &Arc<Inner>, image: &Image) -> bool {
     let supported = image.nodes().map(|node| node.feature_level_max).min();
-    let Some(level) = supported.map(|supported| supported.min(FEATURE_LEVEL_MAX)) else { return };
+    let level = supported.unwrap_or(0).min(FEATURE_LEVEL_MAX);
     // A rolling upgrade in progress may still be rolled back.
     let deferred = !image.cluster().auto_raise_feature_level || image.permit().is_some();
     if level <= image.feature_level() || deferred {
-        return;
+        return true;
     }
     match controller::request(inner, ControllerCommand::SetFeatureLevel { level }).await {
         Ok(_) => tracing::info!(level, "feature level raised"),
         // An older node joined or there is no quorum. The next poll checks again.
         Err(error) => tracing::debug!(%error, level, "the feature level was not raised"),
     }
+    inner.view.image().feature_level() >= level
 }
 
 /// Finishes bootstrap by setting the cluster UUID. Clients are served only afterward, so they see
 /// everything applied before it.
 async fn finish_bootstrap(inner: &Arc<Inner>) {
-    raise_feature_level(inner, &inner.view.image()).await;
+    // The level at bootstrap decides whether the cluster heals by default.
+    if !raise_feature_level(inner, &inner.view.image()).await {
+        return;
+    }
     // `authorization` needs level 2, and is applied only before the cluster has its UUID.
     let authorizes = inner.config.cluster_properties.contains_key("authorization");
     if authorizes && inner.view.image().feature_level() < 2 {

@@ -1,9 +1,9 @@
 //! Keeps the controller group's membership in line with the registered nodes.
 //!
 //! Every node is at least a learner. The voter count is the seed count clamped to 3 to 5, and odd
-//! if there are enough nodes, because an even count tolerates no additional failure. Seeds are
-//! preferred, and `controller.voter` overrides the selection. Membership changes one step at a
-//! time, adding voters before removing any.
+//! if there are enough nodes, because an even count tolerates no additional failure. Voters spread
+//! across racks, seeds are preferred, and `controller.voter` overrides the selection. Membership
+//! changes one step at a time, adding voters before removing any.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,16 +13,17 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use super::inner::Inner;
+use crate::controller::quorum_risks::MIN_VOTERS;
+use crate::controller::{healing, Domains};
 use crate::identity::InitialMember;
-use crate::image::{HostPort, Image, NodeId, NodeInfo, CONTROLLER_GROUP};
+use crate::image::{HostPort, Image, NodeId, NodeInfo, CONTROLLER_GROUP, HEALING_SINCE_LEVEL};
 use crate::partition::in_sync::{node_of, peer_of};
 use crate::shard::Input;
 
-const MIN_VOTERS: usize = 3;
 /// More voters would only slow down commits.
 const MAX_VOTERS: usize = 5;
 /// The time a new controller needs to hear from all live nodes.
-const SETTLE_TIME: Duration = Duration::from_secs(5);
+pub(super) const SETTLE_TIME: Duration = Duration::from_secs(5);
 /// How long to wait for a node's removal from the group when unregistering it.
 const REMOVAL_TIMEOUT: Duration = Duration::from_secs(10);
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -49,6 +50,10 @@ struct VoterPlanner<'a> {
     members: &'a ConfState,
     local_id: NodeId,
     alive: &'a dyn Fn(NodeId) -> bool,
+    /// Whether a node is alive and can store its log.
+    healthy: &'a dyn Fn(NodeId) -> bool,
+    /// The nodes that have been down for so long that others take over.
+    lost: &'a [NodeId],
     /// Whether this node has been leader long enough to trust its liveness data.
     settled: bool,
 }
@@ -96,12 +101,13 @@ impl VoterPlanner<'_> {
     fn target_voter_count(&self) -> usize {
         let eligible =
             |n: &&Arc<NodeInfo>| self.voter_override(n.id) != Some(false) && !self.is_replaced(n);
-        let nodes = self
-            .image
-            .nodes()
-            .filter(eligible)
-            .count()
-            .min(self.seeds.len().clamp(MIN_VOTERS, MAX_VOTERS));
+        let racks = || self.image.nodes().filter(eligible).map(|node| self.rack(node.id));
+        let nodes = racks().count().min(self.seeds.len().clamp(MIN_VOTERS, MAX_VOTERS));
+        let domains = Domains::new(racks());
+        // In racks of 3, 1 and 1 nodes, only three voters survive the loss of any rack.
+        if domains.can_protect(MIN_VOTERS) && !domains.can_protect(MAX_VOTERS) {
+            return MIN_VOTERS;
+        }
         // With two nodes both vote, so that the metadata survives the loss of a disk.
         if nodes > 2 && nodes.is_multiple_of(2) {
             nodes - 1
@@ -110,10 +116,30 @@ impl VoterPlanner<'_> {
         }
     }
 
-    /// Returns the voter priority: seeds first, then lower IDs.
-    fn rank(&self, id: NodeId) -> (bool, NodeId) {
+    /// Racks are ignored until no controller of an earlier release can undo the selection.
+    fn rack(&self, id: NodeId) -> Option<&str> {
+        let rack = self.image.node(id)?.rack.as_deref();
+        rack.filter(|_| self.image.feature_level() >= HEALING_SINCE_LEVEL)
+    }
+
+    /// Returns the voter priority: fewest other voters in the rack, then seeds, then lower IDs.
+    fn rank(&self, id: NodeId, voters: &[NodeId]) -> (usize, bool, NodeId) {
+        let rack = self.rack(id);
+        let shares = |&&other: &&NodeId| other != id && rack.is_some() && self.rack(other) == rack;
         let seed = self.image.node(id).is_some_and(|node| self.seeds.contains(&node.rpc));
-        (!seed, id)
+        (voters.iter().filter(shares).count(), !seed, id)
+    }
+
+    /// Returns whether `candidate` should now replace a voter in a more crowded rack.
+    fn improves_spread(&self, candidate: NodeId, voters: &[NodeId]) -> bool {
+        let is_ready = |&id: &NodeId| {
+            let in_service = self.image.node(id).is_some_and(|node| !node.maintenance);
+            in_service && (self.healthy)(id) && self.voter_override(id).is_none()
+        };
+        let crowding = |id| self.rank(id, voters).0;
+        voters.iter().any(|&id| crowding(id) > crowding(candidate))
+            && voters.iter().chain([&candidate]).all(is_ready)
+            && self.image.permit().is_none()
     }
 
     fn next(&self) -> Option<Step> {
@@ -131,19 +157,24 @@ impl VoterPlanner<'_> {
         }
         let ids = |peers: &[PeerId]| peers.iter().map(|&peer| node_of(peer)).collect::<Vec<_>>();
         let (voters, learners) = (ids(voters), ids(learners));
-        let ready = || learners.iter().copied().filter(|&id| (self.alive)(id));
-        let staying = voters.iter().filter(|&&id| self.voter_override(id) != Some(false)).count();
+        let ready = || learners.iter().copied().filter(|&id| (self.healthy)(id));
+        let is_lost = |id: &NodeId| self.settled && self.lost.contains(id);
+        let stays = |id: &NodeId| self.voter_override(*id).unwrap_or(!is_lost(id));
+        let staying: Vec<NodeId> = voters.iter().copied().filter(stays).collect();
+        let target = self.target_voter_count();
         let forced = ready().find(|&id| self.voter_override(id) == Some(true));
-        let next =
-            ready().filter(|&id| self.voter_override(id).is_none()).min_by_key(|&id| self.rank(id));
-        if let Some(id) = forced.or(next.filter(|_| staying < self.target_voter_count())) {
+        let candidates = ready().filter(|&id| self.voter_override(id).is_none());
+        let next = candidates.min_by_key(|&id| self.rank(id, &staying)).filter(|&id| {
+            staying.len() < target || (voters.len() == target && self.improves_spread(id, &voters))
+        });
+        if let Some(id) = forced.or(next) {
             return change(Membership::AddVoter(peer_of(id)));
         }
         let excluded = voters.iter().copied().find(|&id| self.voter_override(id) == Some(false));
         let automatic = || voters.iter().copied().filter(|&id| self.voter_override(id).is_none());
-        let spare = automatic().max_by_key(|&id| (!(self.alive)(id), self.rank(id)));
-        let demoted =
-            excluded.or(spare.filter(|_| automatic().count() > self.target_voter_count()))?;
+        let replaced = automatic().find(is_lost).filter(|_| voters.len() > target);
+        let spare = automatic().max_by_key(|&id| (!(self.alive)(id), self.rank(id, &voters)));
+        let demoted = excluded.or(replaced).or(spare.filter(|_| automatic().count() > target))?;
         let others = || voters.iter().copied().filter(|&id| id != demoted);
         if demoted == self.local_id {
             let next_leader =
@@ -166,6 +197,8 @@ pub(crate) fn reconcile(inner: &Inner, image: &Image, since: Instant) {
         members: &handle.members(),
         local_id,
         alive: &|id| inner.is_alive(id),
+        healthy: &|id| inner.is_healthy(id),
+        lost: &healing::lost_nodes(image, &inner.down_ms(image)),
         settled: since.elapsed() >= SETTLE_TIME,
     };
     let group = CONTROLLER_GROUP;
@@ -214,6 +247,9 @@ mod tests {
         members: ConfState,
         seeds: Vec<HostPort>,
         dead: Vec<NodeId>,
+        lost: Vec<NodeId>,
+        /// One letter per node.
+        racks: String,
         local_id: NodeId,
     }
 
@@ -230,10 +266,19 @@ mod tests {
                 members: ConfState { voters, learners: Vec::new() },
                 seeds: (0..seeds).map(address).collect(),
                 dead: Vec::new(),
+                lost: Vec::new(),
+                racks: String::new(),
                 local_id: 0,
             };
             (0..nodes).for_each(|id| fixture.register(id, &address(id), 1));
             fixture.apply(ControllerCommand::SetFeatureLevel { level: FEATURE_LEVEL_MAX });
+            fixture
+        }
+
+        fn in_racks(racks: &str, seeds: NodeId) -> Fixture {
+            let nodes = racks.len() as NodeId;
+            let mut fixture = Fixture { racks: racks.into(), ..Fixture::new(nodes, seeds) };
+            (0..nodes).for_each(|id| fixture.register(id, &address(id), 1));
             fixture
         }
 
@@ -250,7 +295,7 @@ mod tests {
                 rpc: rpc.clone(),
                 listeners: Vec::new(),
                 admin: rpc.clone(),
-                rack: None,
+                rack: self.racks.chars().nth(id as usize).map(String::from),
                 version: String::new(),
                 feature_level_max: FEATURE_LEVEL_MAX,
                 config_hash: String::new(),
@@ -284,6 +329,8 @@ mod tests {
                     members: &self.members,
                     local_id: self.local_id,
                     alive: &|id| !self.dead.contains(&id),
+                    healthy: &|id| !self.dead.contains(&id),
+                    lost: &self.lost,
                     settled: true,
                 };
                 let Some(step) = planner.next() else {
@@ -326,6 +373,33 @@ mod tests {
                 "{nodes} nodes, {seeds} seeds"
             );
         }
+    }
+
+    #[test]
+    fn voters_survive_any_rack_in_every_layout_with_three() {
+        for (nodes, seeds) in [(4, 1), (4, 3), (5, 3), (5, 5), (6, 5)] {
+            for layout in 0..3usize.pow(nodes) {
+                let rack = |node: u32| ['a', 'b', 'c'][layout / 3usize.pow(node) % 3];
+                let racks: String = (0..nodes).map(rack).collect();
+                let voters = Fixture::in_racks(&racks, seeds).settle();
+                let share = |name| voters.iter().filter(|&&id| rack(id as u32) == name).count();
+                let survives = "abc".chars().all(|name| 2 * share(name) < voters.len());
+                assert_eq!(survives, "abc".chars().all(|name| racks.contains(name)), "{racks}");
+            }
+        }
+    }
+
+    #[test]
+    fn lost_voter_is_replaced_until_its_rack_returns() {
+        let mut fixture = Fixture::in_racks("abcab", 3);
+        (fixture.dead, fixture.lost) = (vec![1], vec![1]);
+        assert_eq!(fixture.settle(), [0, 2, 4]);
+        (fixture.dead, fixture.lost) = (vec![2], vec![2]);
+        assert_eq!(fixture.settle(), [0, 1, 4]);
+        (fixture.dead, fixture.lost) = (vec![], vec![]);
+        assert_eq!(fixture.settle(), [0, 1, 2]);
+        let mut three = Fixture { dead: vec![2], lost: vec![2], ..Fixture::new(3, 3) };
+        assert_eq!(three.settle(), [0, 1, 2], "no node can take over");
     }
 
     #[test]

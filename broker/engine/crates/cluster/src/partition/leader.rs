@@ -18,6 +18,7 @@ use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::marker::Marker;
 use tokio::sync::oneshot;
 
+use super::first_batch::FirstBatches;
 use super::producers::{Producers, Verdict};
 use super::types::{Acks, AppendOptions, Appended, PartitionConfig};
 use super::verification::{Admission, Verifications, GUARD_TTL_MS};
@@ -87,6 +88,7 @@ pub(crate) struct Leader {
     next_offset: i64,
     producers: Producers,
     verifications: Verifications,
+    first_batches: FirstBatches,
     limits: InflightLimits,
     queued: Vec<Bytes>,
     queued_waiters: Vec<Waiter>,
@@ -128,6 +130,7 @@ impl Leader {
             next_offset,
             producers,
             verifications: Verifications::default(),
+            first_batches: FirstBatches::default(),
             limits,
             queued: Vec::new(),
             queued_waiters: Vec::new(),
@@ -278,6 +281,9 @@ impl Leader {
             Verdict::NotInTransaction => return fatal(PartitionError::InvalidTransaction),
             Verdict::CoordinatorFenced => return fatal(PartitionError::CoordinatorFenced),
         }
+        if self.first_batches.must_wait(header, self.next_offset == 0, status.now.monotonic_ms) {
+            return Err(PartitionError::FirstBatchMissing);
+        }
         let begins = header.is_transactional() && !self.producers.in_transaction(id, epoch);
         if begins && !header.is_control() {
             self.check_verified(header, checks.verified, status.now.monotonic_ms)?;
@@ -285,6 +291,7 @@ impl Leader {
         if begins || header.is_control() {
             self.verifications.end(id);
         }
+        self.first_batches.end(id);
         Ok(ProducerCheck::New)
     }
 
@@ -347,6 +354,11 @@ impl Leader {
     pub fn expire(&mut self, before_ms: i64, activity_ms: i64, now_ms: i64) {
         self.producers.expire(before_ms, activity_ms);
         self.verifications.expire(now_ms - GUARD_TTL_MS);
+        self.first_batches.expire(now_ms);
+    }
+
+    pub fn truncate_producers(&mut self, limit: usize) {
+        self.producers.truncate(limit);
     }
 
     fn admit(

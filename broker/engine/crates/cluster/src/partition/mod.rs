@@ -1,6 +1,7 @@
 //! Kafka partition semantics: appends, offsets, producer state and the ISR.
 
 pub(crate) mod aborted;
+mod first_batch;
 pub(crate) mod in_sync;
 pub(crate) mod leader;
 pub(crate) mod producers;

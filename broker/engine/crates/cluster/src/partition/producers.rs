@@ -266,6 +266,23 @@ impl Producers {
         });
     }
 
+    pub fn count(&self) -> usize {
+        self.by_id.len()
+    }
+
+    /// Forgets the least recently active producers beyond `limit`, except for open transactions.
+    pub fn truncate(&mut self, limit: usize) {
+        let Some(excess @ 1..) = self.by_id.len().checked_sub(limit) else { return };
+        let closed = self.by_id.iter().filter(|(_, producer)| producer.txn_start.is_none());
+        let mut by_age: Vec<_> = closed
+            .map(|(&id, p)| (p.last_ms, p.batches.back().map(|b| b.last_offset), id))
+            .collect();
+        if excess < by_age.len() {
+            by_age.select_nth_unstable(excess);
+        }
+        by_age.iter().take(excess).for_each(|(.., id)| drop(self.by_id.remove(id)));
+    }
+
     /// Counts every producer as active at `now_ms`.
     pub fn renew(&mut self, now_ms: i64) {
         self.by_id.values_mut().for_each(|producer| producer.last_ms = now_ms);
@@ -402,6 +419,17 @@ mod tests {
         assert_eq!(producers.first_unstable(), Some(12));
         assert_eq!(producers.end(&marker(0, true, 5), 15, 0), None, "nothing is open");
         assert_eq!(producers.check(&plain, false), Verdict::New);
+    }
+
+    #[test]
+    fn truncation_keeps_open_transactions_and_the_latest_producers() {
+        let mut producers = Producers::default();
+        producers.record(&transactional(batch(9, 0, 0, 1, 0)), 0);
+        (1..5).for_each(|offset| producers.record(&batch(5 - offset, 0, 0, 1, offset), 7));
+        for (limit, expected) in [(3, &[1, 2, 9][..]), (0, &[9])] {
+            producers.truncate(limit);
+            assert!(producers.by_id.keys().eq(expected));
+        }
     }
 
     const V1: ProducerChecks =

@@ -4,6 +4,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::controller::command::NodeRegistration;
+use crate::controller::healing::NodeHealing;
 use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
 use crate::identity::InitialMember;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
@@ -88,6 +89,8 @@ pub enum Request {
     /// Requests the peer's disk and replica usage.
     #[serde(rename = "load")]
     Usage,
+    /// Requests what the controller does about the nodes that are down.
+    Healing,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -124,6 +127,7 @@ pub enum Response {
     SingleMember,
     #[serde(rename = "load")]
     Usage(Box<NodeUsage>),
+    Healing(Vec<NodeHealing>),
     /// The request was not executed. Retry at `leader` or after a delay.
     NotLeader {
         leader: Option<NodeId>,
@@ -142,6 +146,9 @@ pub struct NodeUsage {
     pub disk_bytes: u64,
     #[serde(default)]
     pub free_bytes: u64,
+    /// The free space below which the node rejects writes. Older releases omit it.
+    #[serde(default)]
+    pub reserve_bytes: u64,
     pub replicas: Vec<ReplicaUsage>,
 }
 

@@ -132,6 +132,7 @@ impl Shard {
                 leader.expire(before_ms, activity_ms, now_ms);
             }
         }
+        self.producer_limit.enforce(self.replicas.values_mut(), &self.metrics);
         let by_age = clock_is_confirmed && self.age_checks.due(now_ms);
         self.apply_retention(clock_is_confirmed.then_some(wall_ms), by_age);
         // Never truncate past the saved state from which the log would be replayed.

@@ -143,6 +143,8 @@ pub enum Input {
         /// `auto.leader.rebalance.enable`.
         leader_balancing: bool,
     },
+    /// Sets `producer.state.max.entries`, and the number of shards that share it.
+    ProducerLimit { limit: usize, shards: usize },
     /// Lists a partition's producers.
     Producers {
         group: ReplicaGroupId,

@@ -21,6 +21,7 @@ mod members;
 mod open;
 mod outbox;
 mod positions;
+mod producer_limit;
 mod quiescence;
 mod recovery;
 mod rejoin;
@@ -217,6 +218,7 @@ pub struct Shard {
     changes: leadership::Changes,
     /// This shard's current contribution to the journal backlog gauge.
     backlog_bytes: i64,
+    producer_limit: producer_limit::ProducerLimit,
     /// The groups that wait for the round that is being synced, if there is one.
     in_flight: Option<Vec<ReplicaGroupId>>,
     draining: BTreeSet<NodeId>,
@@ -282,6 +284,7 @@ impl Shard {
                 self.cleaner.backoff_ms = cleaner_backoff_ms;
                 self.age_checks.interval_ms = retention_check_ms;
             }
+            Input::ProducerLimit { limit, shards } => self.producer_limit.configure(limit, shards),
             Input::Producers { group, reply } => drop(reply.send(self.producers(group))),
             Input::Confirm { group, epoch, reply } => self.confirm(group, epoch, reply),
             Input::Verify { group, producer_id, producer_epoch, reply } => {

@@ -125,6 +125,10 @@ impl AppState {
         self.producers.as_ref()?.first_unstable()
     }
 
+    pub fn truncate_producers(&mut self, limit: usize) {
+        self.producers.iter_mut().for_each(|producers| producers.truncate(limit));
+    }
+
     /// Removes producers inactive since before `before_ms` and aborted transactions below
     /// `log_start`.
     pub fn expire(&mut self, before_ms: i64, activity_ms: i64, log_start: i64) {

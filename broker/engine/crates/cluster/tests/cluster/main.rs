@@ -3,6 +3,7 @@
 mod damage;
 mod flow;
 mod harness;
+mod healing;
 mod membership;
 mod network_partitions;
 mod ports;

@@ -189,6 +189,9 @@ pub struct ClusterConfig {
     /// Whether the feature level is raised automatically once all nodes support it.
     pub auto_raise_feature_level: bool,
     pub partition_balancer: bool,
+    pub healing_delay_ms: i64,
+    pub healing_max_down_percent: usize,
+    pub max_producer_states: usize,
     /// Bytes per second that a node may send to replicas being added.
     pub partition_move_rate: u64,
     pub delete_topic: bool,
@@ -257,9 +260,10 @@ impl From<Overrides> for ClusterConfig {
             auto_leader_rebalance: flag("auto.leader.rebalance.enable"),
             auto_raise_feature_level: flag("feature.level.auto.raise"),
             partition_balancer: flag("partition.balancer.enable"),
-            partition_move_rate: text("partition.move.max.bytes.per.second")
-                .parse()
-                .unwrap_or(u64::MAX),
+            partition_move_rate: long("partition.move.max.bytes.per.second").unsigned_abs(),
+            healing_delay_ms: long("partition.healing.delay.ms"),
+            healing_max_down_percent: int("partition.healing.max.down.percent") as usize,
+            max_producer_states: int("producer.state.max.entries") as usize,
             delete_topic: flag("delete.topic.enable"),
             num_partitions: int("num.partitions"),
             default_replication_factor: short("default.replication.factor"),

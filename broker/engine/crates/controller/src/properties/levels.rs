@@ -77,7 +77,13 @@ const NEW_IN_3: &[&str] = &[
 ];
 
 /// Keys introduced at level 4.
-const NEW_IN_4: &[&str] = &["offsets.retention.check.interval.ms"];
+const NEW_IN_4: &[&str] = &[
+    "offsets.retention.check.interval.ms",
+    "partition.healing.delay.ms",
+    "partition.healing.enable",
+    "partition.healing.max.down.percent",
+    "producer.state.max.entries",
+];
 
 /// Keys restricted to their default at level 1, in addition to all keys that have no effect.
 const SETTABLE_SINCE_2: &[&str] = &[

@@ -29,6 +29,7 @@ use super::error::{ControllerError, ErrorCode};
 /// Whether a node votes in the controller's group.
 pub const CONTROLLER_VOTER: &str = "controller.voter";
 pub const DEFAULT_REPLICATION_FACTOR: &str = "default.replication.factor";
+pub const HEALING_ENABLE: &str = "partition.healing.enable";
 
 /// Whether the audit log is written.
 pub const AUDIT_LOG_ENABLE: &str = "audit.log.enable";
@@ -59,12 +60,14 @@ pub struct Layers<'a> {
     pub cluster: &'a Overrides,
     /// The default of `default.replication.factor`, which can depend on the node count.
     pub replicas: i16,
+    /// The default of `partition.healing.enable`, which depends on when the cluster was created.
+    pub heals: bool,
 }
 
 impl<'a> Layers<'a> {
     /// Returns layers without node overrides.
     pub fn cluster(cluster: &'a Overrides) -> Layers<'a> {
-        Layers { node: &NONE, cluster, replicas: 1 }
+        Layers { node: &NONE, cluster, replicas: 1, heals: true }
     }
 
     /// Returns the overrides of `key`, highest precedence first.
@@ -496,6 +499,7 @@ fn entry(
     let replicas = layers.replicas.to_string();
     let default = match broker_key {
         DEFAULT_REPLICATION_FACTOR => replicas.as_str(),
+        HEALING_ENABLE if !layers.heals => "false",
         _ => property.default,
     };
     let default = (broker_key, default, ConfigSource::Default);

@@ -1,6 +1,6 @@
 //! Automatic partition balancing.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 
 use super::{registration, Cluster};
 use crate::balance::{plan, plan_for, BalanceGoal, BalanceInputs, PartitionLoad};
@@ -8,40 +8,42 @@ use crate::command::{
     Assignment, ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, Reassignment,
 };
 use crate::image::{Image, NodeId, ReplicaGroupId};
-use crate::ControllerCommand;
+use crate::{ControllerCommand, ControllerReply};
 
-struct Fixture {
-    cluster: Cluster,
-    sizes: HashMap<ReplicaGroupId, PartitionLoad>,
-    dead: Vec<NodeId>,
+pub(super) struct Fixture {
+    pub cluster: Cluster,
+    pub sizes: HashMap<ReplicaGroupId, PartitionLoad>,
+    pub disks: BTreeMap<NodeId, u64>,
+    pub dead: Vec<NodeId>,
 }
 
 impl Fixture {
-    fn new(racks: &[&str]) -> Fixture {
-        Fixture { cluster: Cluster::with_racks(racks), sizes: HashMap::new(), dead: Vec::new() }
+    pub fn new(racks: &[&str]) -> Fixture {
+        let (sizes, disks, dead) = Default::default();
+        Fixture { cluster: Cluster::with_racks(racks), sizes, disks, dead }
     }
 
-    fn create(&mut self, name: &str, partitions: i32, factor: i16) {
+    pub fn create(&mut self, name: &str, partitions: i32, factor: i16) {
         let topic = self.cluster.topic(name, partitions, factor);
         assert_eq!(self.cluster.create(vec![topic])[0].error, None);
     }
 
-    fn image(&self) -> Image {
+    pub fn image(&self) -> Image {
         self.cluster.state.image()
     }
 
-    fn next(&self, budget: usize, rebalance: bool) -> Vec<Reassignment> {
+    pub fn next(&self, budget: usize, rebalance: bool) -> Vec<Reassignment> {
         self.with_inputs(true, |inputs| plan(inputs, budget, rebalance))
     }
 
-    fn with_inputs<T>(
+    pub fn with_inputs<T>(
         &self,
         preserve_manual: bool,
         run: impl FnOnce(&BalanceInputs<'_>) -> T,
     ) -> T {
         let image = self.image();
         let (can_receive, has_leader) = (|id| !self.dead.contains(&id), |_| true);
-        let (disks, sizes) = (&BTreeMap::new(), &self.sizes);
+        let (disks, sizes) = (&self.disks, &self.sizes);
         let (can_receive, has_leader) = (&can_receive, &has_leader);
         run(&BalanceInputs {
             image: &image,
@@ -53,33 +55,43 @@ impl Fixture {
         })
     }
 
-    /// Applies plans until none is left and returns the number of replicas moved.
-    fn settle(&mut self, rebalance: bool) -> usize {
+    pub fn start(&mut self, changes: Vec<Reassignment>) {
+        let (allow_factor_change, automatic) = (false, true);
+        let command =
+            ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic };
+        let ControllerReply::Reassignments(errors) = self.cluster.ok(command) else { panic!() };
+        assert!(errors.iter().all(Option::is_none), "{errors:?}");
+    }
+
+    /// Finishes all reassignments and returns the number of replicas moved.
+    pub fn finish(&mut self) -> usize {
         let mut copied = 0;
+        for p in self.image().partitions().filter(|p| p.is_reassigning()) {
+            copied += p.adding.len();
+            let (group, replicas, version) = (p.group, p.target(), Some(p.target_version));
+            self.cluster.ok(ControllerCommand::FinishReassignment { group, replicas, version });
+        }
+        copied
+    }
+
+    /// Applies plans until none is left and returns the number of replicas moved.
+    pub fn settle(&mut self, rebalance: bool) -> usize {
+        let (mut copied, mut layouts) = (0, BTreeSet::new());
         for _ in 0..500 {
-            let image = self.image();
-            for p in image.partitions().filter(|p| p.is_reassigning()) {
-                copied += p.adding.len();
-                let (replicas, version) = (p.target(), Some(p.target_version));
-                let group = p.group;
-                self.cluster.ok(ControllerCommand::FinishReassignment { group, replicas, version });
-            }
+            copied += self.finish();
+            let layout: Vec<_> = self.image().partitions().map(|p| p.replicas.clone()).collect();
+            assert!(layouts.insert(layout), "the balancer oscillates");
             let changes = self.next(16, rebalance);
             if changes.is_empty() {
                 return copied;
             }
-            let (allow_factor_change, automatic) = (false, true);
-            self.cluster.ok(ControllerCommand::AlterReassignments {
-                changes,
-                allow_factor_change,
-                automatic,
-            });
+            self.start(changes);
         }
         panic!("the balancer did not converge");
     }
 
     /// Returns each node's replica count and leader count.
-    fn counts(&self) -> Vec<(usize, usize)> {
+    pub fn counts(&self) -> Vec<(usize, usize)> {
         let image = self.image();
         let all = || image.partitions();
         let count = |id: NodeId| {
@@ -119,12 +131,7 @@ fn decommission_requires_enough_remaining_nodes() {
     // Canceling the decommission reverts its reassignments.
     let before = fixture.image().partition("t", 0).unwrap().replicas.clone();
     let changes = fixture.next(16, false);
-    let (allow_factor_change, automatic) = (false, true);
-    fixture.cluster.ok(ControllerCommand::AlterReassignments {
-        changes,
-        allow_factor_change,
-        automatic,
-    });
+    fixture.start(changes);
     assert!(fixture.image().partition("t", 0).unwrap().is_reassigning());
     fixture.cluster.ok(ControllerCommand::Decommission { node_id: 0, on: false });
     assert_eq!(fixture.image().partition("t", 0).unwrap().target(), before);
@@ -175,12 +182,7 @@ fn replicas_spread_across_racks_unless_manually_assigned() {
     fixture.create("loose", 1, 2);
     let changes =
         vec![Reassignment { topic: "loose".into(), partition: 0, replicas: Some(vec![1, 0]) }];
-    let (allow_factor_change, automatic) = (false, true);
-    fixture.cluster.ok(ControllerCommand::AlterReassignments {
-        changes,
-        allow_factor_change,
-        automatic,
-    });
+    fixture.start(changes);
     fixture.settle(false);
     fixture.cluster.ok(ControllerCommand::ReleasePartitions);
     let mut placed = fixture.cluster.topic("placed", -1, -1);

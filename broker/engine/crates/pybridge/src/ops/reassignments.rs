@@ -138,8 +138,6 @@ pub async fn finalize(context: &Context, _: NoArgs) -> Outcome {
     to_json(&serde_json::json!({ "level": level }))
 }
 
-/// Planning a rebalance visits every partition per reassignment. This budget takes about a second.
-const MAX_PLANNING_STEPS: usize = 10_000_000;
 const MAX_PLAN_SIZE: usize = 10_000;
 
 /// Returns the reassignments that would achieve a goal, without starting them.
@@ -163,16 +161,11 @@ pub async fn propose(context: &Context, Propose { aim: goal }: Propose) -> Outco
         }
     }
     let sizes = context.size_cache.get(&context.node).await;
-    let replica_count: usize = image.partitions().map(|p| p.replicas.len()).sum();
-    let limit = match goal {
-        BalanceGoal::Rebalance => (MAX_PLANNING_STEPS
-            / (replica_count * image.nodes().len()).max(1))
-        .clamp(10, MAX_PLAN_SIZE),
-        _ => MAX_PLAN_SIZE,
-    };
     let (node, weights) = (context.node.clone(), sizes.clone());
-    let planned =
-        tokio::task::spawn_blocking(move || node.plan_reassignments(&weights, &goal, limit)).await;
+    let planned = tokio::task::spawn_blocking(move || {
+        node.plan_reassignments(&weights, &goal, MAX_PLAN_SIZE)
+    })
+    .await;
     let planned = planned.map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
     let proposed = planned.into_iter().filter_map(|change| {
         let Reassignment { topic, partition, replicas } = change;

@@ -264,9 +264,10 @@ pub async fn topic(context: &Context, args: Topic) -> Outcome {
 pub async fn health(context: &Context, args: Limit) -> Outcome {
     let mut lost_offsets = context.node.lost_offsets().await;
     lost_offsets.truncate(args.limit);
+    let healing = context.node.healing().await;
     let view = NodeView::of(context);
     let overview = run_blocking(|| health::overview(&view, args.limit));
-    to_json(&health::HealthOverview { lost_offsets, ..overview })
+    to_json(&health::HealthOverview { healing, lost_offsets, ..overview })
 }
 
 /// Runs a potentially long scan of all partitions without blocking the runtime's other tasks.

@@ -16,6 +16,7 @@ mod late_markers;
 mod operations;
 #[path = "../../../cluster/tests/cluster/ports.rs"]
 mod ports;
+mod producers;
 mod quotas;
 mod records;
 mod schema_validation;
