@@ -307,6 +307,7 @@ impl DiskFile for RealFile {
     }
 
     fn evict(&self, range: Range<u64>) {
+        self.cache.invalidate();
         self.advise(range.start, range.end.saturating_sub(range.start), Advice::DontNeed);
     }
 

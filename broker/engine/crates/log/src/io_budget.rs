@@ -17,6 +17,8 @@ const PERIOD_MS: i64 = 100;
 const MEMORY_MS: i64 = 5_000;
 /// Earned bytes beyond this are lost.
 const MAX_SAVED_BYTES: u64 = 64 << 20;
+/// Compaction reads a new record twice and writes it at most once.
+const COMPACTION_FACTOR: u64 = 3;
 /// Blocking jobs pause after this much I/O.
 const STEP_BYTES: u64 = 1 << 20;
 
@@ -36,6 +38,8 @@ struct State {
     paid_at_ms: f64,
     period_start_ms: i64,
     period_bytes: u64,
+    /// The end of the last period that used much of the rate. Scrubbing alone does not.
+    busy_at_ms: i64,
     saved_bytes: u64,
     slowed_at_ms: Option<i64>,
     next_scrub_ms: i64,
@@ -65,21 +69,28 @@ impl IoBudget {
 
     /// Charges background I/O, and returns the time at which its caller may continue.
     pub fn charge(&self, bytes: u64, now_ms: i64) -> i64 {
+        self.charge_amplified(bytes, 1, now_ms)
+    }
+
+    /// Charges work that needs `factor` bytes of I/O to keep up with each produced byte.
+    fn charge_amplified(&self, bytes: u64, factor: u64, now_ms: i64) -> i64 {
         let state = &mut *self.state();
         let elapsed_ms = now_ms - state.period_start_ms;
         if elapsed_ms >= PERIOD_MS {
             if state.period_bytes as f64 >= state.bytes_per_ms * elapsed_ms as f64 / 2.0 {
                 let is_cautious = state.slowed_at_ms.is_some_and(|at| now_ms - at < MEMORY_MS);
                 state.bytes_per_ms *= if is_cautious { 1.03 } else { 1.5 };
-            } else if elapsed_ms > MEMORY_MS {
-                state.bytes_per_ms = self.min_bytes_per_ms;
+                state.busy_at_ms = now_ms;
+            } else if now_ms - state.busy_at_ms > MEMORY_MS {
+                let used = state.period_bytes as f64 / elapsed_ms as f64;
+                state.bytes_per_ms = self.min_bytes_per_ms.max(2.0 * used);
             }
             (state.period_start_ms, state.period_bytes) = (now_ms, 0);
         }
         let earned_bytes = self.earned_bytes.swap(0, Ordering::Relaxed);
         let saved_bytes = state.saved_bytes.saturating_add(earned_bytes).min(MAX_SAVED_BYTES);
-        let unpaid_bytes = bytes.saturating_sub(saved_bytes);
-        state.saved_bytes = saved_bytes.saturating_sub(bytes);
+        let unpaid_bytes = bytes.saturating_sub(saved_bytes * factor);
+        state.saved_bytes = saved_bytes.saturating_sub(bytes / factor);
         state.period_bytes += unpaid_bytes;
         state.total_bytes += bytes;
         let cost_ms = unpaid_bytes as f64 / state.bytes_per_ms;
@@ -143,14 +154,22 @@ impl Pacer {
 
     /// Counts bytes that were read or written, and sleeps until the budget allows more.
     pub(crate) fn pace(&self, bytes: usize) {
-        let bytes = bytes as u64;
+        self.pace_amplified(bytes as u64, 1);
+    }
+
+    pub(crate) fn pace_compaction(&self, bytes: usize) {
+        self.pace_amplified(bytes as u64, COMPACTION_FACTOR);
+    }
+
+    fn pace_amplified(&self, bytes: u64, factor: u64) {
         if self.is_urgent.load(Ordering::Relaxed)
             || self.unpaid_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes < STEP_BYTES
         {
             return;
         }
         let now_ms = self.env.clock.moment().monotonic_ms;
-        let due_ms = self.budget.charge(self.unpaid_bytes.swap(0, Ordering::Relaxed), now_ms);
+        let bytes = self.unpaid_bytes.swap(0, Ordering::Relaxed);
+        let due_ms = self.budget.charge_amplified(bytes, factor, now_ms);
         if due_ms > now_ms {
             self.env.threads.sleep(Duration::from_millis(due_ms.abs_diff(now_ms)));
         }
@@ -197,6 +216,23 @@ mod tests {
             }
         }
         assert!((2_200..2_400).contains(&(budget.total_bytes() / MB)), "{budget:?}");
+    }
+
+    #[test]
+    fn scrubbing_does_not_preserve_a_high_rate() {
+        let budget = IoBudget::new(30 * MB, 0);
+        rate(&budget, 0, 0, 5);
+        (10..20).for_each(|second| _ = budget.charge(8 * MB, second * 1_000));
+        assert_eq!(budget.charge(30 * MB, 20_000), 21_000 - PERIOD_MS);
+    }
+
+    #[test]
+    fn compaction_keeps_up_with_producers_on_a_slow_disk() {
+        let budget = IoBudget::new(MB, 0);
+        for now_ms in (0..10_000).step_by(10) {
+            budget.record_round(2 * MB, now_ms - 60, now_ms);
+            assert!(budget.charge_amplified(6 * MB, COMPACTION_FACTOR, now_ms) <= now_ms);
+        }
     }
 
     #[test]

@@ -94,7 +94,7 @@ impl CleanJob {
             }
             let (_, mut walker) = segment.walk(|m| m.offset <= self.from_offset, CHUNK_BYTES);
             while let Some(entry) = walker.next()? {
-                self.pacer.pace(entry.batch.len());
+                self.pacer.pace_compaction(entry.batch.len());
                 if entry.header.base_offset >= self.upto_offset {
                     // A truncation reopened the segment, and this batch was written after the pass
                     // began.
@@ -161,7 +161,7 @@ impl CleanJob {
         let purpose = Purpose::Compaction;
         let mut out = Rewrite::start(&self.disk, segment, purpose, cleaned_ms, reservation)?;
         let changed = self.clean_batches(segment, latest, |batch| {
-            self.pacer.pace(batch.len());
+            self.pacer.pace_compaction(batch.len());
             out.put(batch)
         })?;
         (changed || first_time).then(|| out.finish(segment)).transpose()
@@ -192,7 +192,7 @@ impl CleanJob {
         let mut changed = false;
         let (_, mut walker) = segment.walk(|_| false, CHUNK_BYTES);
         while let Some(entry) = walker.next()? {
-            self.pacer.pace(entry.batch.len());
+            self.pacer.pace_compaction(entry.batch.len());
             let cleaned = match entry.header.is_control() {
                 true => None,
                 false => {

@@ -39,6 +39,10 @@ impl Scrubber {
     }
 }
 
+/// Parts of this size are evicted again if they were not cached. The kernel drops only whole
+/// folios, which are aligned and at most this large.
+const EVICTION_BYTES: u64 = 2 << 20;
+
 pub(super) struct ScrubStep {
     from_index: u64,
     bytes: u64,
@@ -52,8 +56,11 @@ impl ScrubStep {
             tracing::warn!(%error, "cannot save the scrubber's position");
         }
         let (_, mut walker) = segment.walk(|mark| mark.index <= self.from_index, CHUNK_BYTES);
-        let start = walker.position();
-        let was_cached = segment.file.is_cached(start..segment.len().min(start + self.bytes));
+        let start = walker.position() / EVICTION_BYTES * EVICTION_BYTES;
+        let end = segment.len().min(walker.position() + self.bytes);
+        let parts = (start..end).step_by(EVICTION_BYTES as usize);
+        let parts = parts.map(|from| from..end.min(from + EVICTION_BYTES));
+        let cold: Vec<_> = parts.filter(|part| !segment.file.is_cached(part.clone())).collect();
         let mut left = self.bytes;
         while left > 0 {
             let Some(stored) = walker.next_stored().ok()? else { break };
@@ -62,9 +69,10 @@ impl ScrubStep {
                 left = left.saturating_sub(stored.bytes.len() as u64);
             }
         }
-        if !was_cached {
-            // Old data must not displace what consumers are reading.
-            segment.file.evict(start..walker.position());
+        // Old data must not displace what consumers are reading.
+        for part in cold {
+            let part_end = if part.end == end { end.max(walker.position()) } else { part.end };
+            segment.file.evict(part.start..part_end);
         }
         (left == 0 || walker.index() == segment.next_index()).then(|| walker.index())
     }
