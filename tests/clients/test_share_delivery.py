@@ -72,7 +72,10 @@ def start_at(admin: AdminClient, position: str) -> None:
 
 def test_added_partitions_and_recreated_topics_start_at_zero(bootstrap, receive):
     client = {"bootstrap.servers": bootstrap}
-    admin, producer = AdminClient(client), Producer(client | {"enable.idempotence": True})
+    admin, producer = (
+        AdminClient(client),
+        Producer(client | {"enable.idempotence": True, "retries": 3}),
+    )
     make_topic(bootstrap, "jobs", 1, replicas=1)
     start_at(admin, "earliest")
     assert send(producer, 0, ["job-first"]) == work(bootstrap, 1)

@@ -180,6 +180,14 @@ impl RequestContext {
         self.throttle(delay)
     }
 
+    /// Returns whether the client would be throttled even without further usage.
+    pub fn is_over_quota(&self, quota_type: QuotaType) -> bool {
+        self.quota(quota_type).is_some_and(|limit| {
+            let (quota, client) = ((quota_type, limit), self.quota_identity());
+            self.broker.quotas.record(quota, client, 0.0, Instant::now()).as_millis() > 0
+        })
+    }
+
     /// Returns the largest response that the client's quota allows.
     pub fn burst(&self, quota_type: QuotaType) -> usize {
         self.quota(quota_type).map_or(usize::MAX, |limit| limit.burst() as usize)

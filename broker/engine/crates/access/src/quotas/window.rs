@@ -1,4 +1,4 @@
-//! Rate measurement as in Apache Kafka: a sliding window of ten full seconds plus the current one,
+//! Rate measurement that allows bursts of ten seconds' worth, like Apache Kafka's window,
 //! and a token bucket for controller mutations.
 
 use std::collections::VecDeque;
@@ -11,30 +11,38 @@ const SAMPLES: u32 = 11;
 /// The minimum period over which a rate is averaged.
 pub(super) const WINDOW: Duration = Duration::from_secs(SAMPLES as u64 - 1);
 
-/// Recent usage in one-second samples.
+/// Older usage beyond this is forgiven, so a client that reconnects instead of waiting can recover.
+const MAX_CARRY_OVER: Duration = Duration::from_secs(30);
+
+/// Usage that the quota has not covered yet. Samples alone would forget a request that takes longer
+/// than the window to cover, and so let large requests exceed the quota.
 #[derive(Default)]
-pub(super) struct Window(VecDeque<(Instant, f64)>);
+pub(super) struct Window {
+    /// Recent usage in one-second samples.
+    samples: VecDeque<(Instant, f64)>,
+    debt: f64,
+    updated_at: Option<Instant>,
+}
 
 impl Window {
     /// Records usage and returns the delay that brings the average down to `limit` per second.
     pub fn record(&mut self, amount: f64, limit: f64, now: Instant) -> Duration {
-        while self.0.front().is_some_and(|(started, _)| now - *started >= SAMPLE * SAMPLES) {
-            self.0.pop_front();
-        }
-        match self.0.back_mut() {
+        let samples = &mut self.samples;
+        samples.retain(|(started, _)| now - *started < SAMPLE * SAMPLES);
+        match samples.back_mut() {
             Some((started, sum)) if now - *started < SAMPLE => *sum += amount,
-            _ => self.0.push_back((now, amount)),
+            _ => samples.push_back((now, amount)),
         }
-        let covered = self.0.front().map_or(Duration::ZERO, |(started, _)| now - *started);
-        // Pad a new window with empty samples, so that an initial burst does not inflate the rate.
-        let missing = (SAMPLES - 1).saturating_sub(covered.as_secs() as u32);
-        let covered = (covered + SAMPLE * missing).as_secs_f64();
-        let total: f64 = self.0.iter().map(|(_, sum)| sum).sum();
-        Duration::from_secs_f64((total / limit - covered).max(0.0))
+        let recent: f64 = samples.iter().map(|(_, sum)| sum).sum();
+        let elapsed = now - self.updated_at.unwrap_or(now);
+        let debt = (self.debt - limit * elapsed.as_secs_f64()).max(0.0) + amount;
+        self.debt = debt.min(recent.max(limit * MAX_CARRY_OVER.as_secs_f64()));
+        self.updated_at = self.updated_at.max(Some(now));
+        Duration::from_secs_f64(self.debt / limit).saturating_sub(WINDOW)
     }
 
     pub fn is_empty(&self, now: Instant) -> bool {
-        self.0.back().is_none_or(|(started, _)| now - *started >= SAMPLE * SAMPLES)
+        self.samples.back().is_none_or(|(started, _)| now - *started >= SAMPLE * SAMPLES)
     }
 }
 
@@ -89,6 +97,19 @@ mod tests {
         assert!(!window.is_empty(after(started, 5.0)));
         assert!(window.is_empty(after(started, 11.0)));
         assert_eq!(window.record(1.0, 100.0, after(started, 11.0)), Duration::ZERO);
+    }
+
+    #[test]
+    fn requests_of_any_size_are_spaced_evenly_at_the_quota() {
+        for size in [10.0, 360.0, 990.0, 1_900.0] {
+            let (mut window, started, mut now_s) = (Window::default(), Instant::now(), 0.0);
+            for _ in 0..200 {
+                let wait_s = window.record(size, 100.0, after(started, now_s)).as_secs_f64();
+                assert!(wait_s < size / 99.0, "{size}: {wait_s}");
+                now_s += wait_s;
+            }
+            assert!((200.0 * size - 100.0 * now_s - 1_000.0).abs() < 1.0, "{size}: {now_s}");
+        }
     }
 
     #[test]

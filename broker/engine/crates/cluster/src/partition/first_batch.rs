@@ -9,9 +9,11 @@ use std::collections::BTreeMap;
 
 use headrace_wire::batch::BatchHeader;
 
-/// Several retries at the clients' default backoff.
-const WAIT_MS: i64 = 1_000;
-/// The clients' longest default delivery timeout.
+/// Less than the clients' default backoff, so that one retry is enough.
+const WAIT_MS: i64 = 50;
+/// A producer that has not retried by then has given up on that batch.
+const GIVE_UP_MS: i64 = 3_000;
+/// Longer than any backoff, so that a slow retry is not taken for a first attempt.
 const FORGET_MS: i64 = 300_000;
 /// Further producers are accepted at any sequence.
 const MAX_PRODUCERS: usize = 1_000;
@@ -29,7 +31,7 @@ impl FirstBatches {
         }
         let Some((lowest, since_ms)) = self.0.get_mut(&id) else { return false };
         *lowest = sequence.min(*lowest);
-        *lowest > 0 && (sequence > *lowest || now_ms - *since_ms < WAIT_MS)
+        *lowest > 0 && now_ms - *since_ms < if sequence == *lowest { WAIT_MS } else { GIVE_UP_MS }
     }
 
     /// Records that a batch of this producer is appended.

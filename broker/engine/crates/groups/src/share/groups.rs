@@ -321,11 +321,8 @@ impl ShareGroups {
     /// Unregisters topics whose offsets were deleted.
     pub fn remove_topics(&mut self, id: &str, topics: &[Uuid]) -> Vec<Record> {
         let Some(group) = self.groups.get_mut(id) else { return Vec::new() };
-        // Deleted topics of the same name would make these look recreated.
-        let removed = topics.iter().filter_map(|topic| group.initialized.get(topic));
-        let names: Vec<String> = removed.map(|(name, _)| name.clone()).collect();
-        group.initialized.retain(|_, (name, _)| !names.contains(name));
-        group.initializing.retain(|_, (name, _)| !names.contains(name));
+        group.initialized.retain(|topic, _| !topics.contains(topic));
+        group.initializing.retain(|topic, _| !topics.contains(topic));
         vec![group.partition_metadata_record(id)]
     }
 
@@ -493,7 +490,7 @@ impl Group {
     }
 
     /// Registers the subscribed partitions, and returns whether any is new. If the group has
-    /// consumed a topic of that name, all records of a new partition were written for it.
+    /// offsets for that topic name, all records of a new partition were written for it.
     fn register_partitions(&mut self, topics: TopicLookup<'_>) -> bool {
         let known: BTreeSet<String> = self.initialized.values().map(|t| t.0.clone()).collect();
         let mut has_new = false;
@@ -502,8 +499,7 @@ impl Group {
             let (_, initialized) = self.initialized.entry(topic).or_insert_with(empty);
             let added: Vec<i32> = (0..count).filter(|&index| initialized.insert(index)).collect();
             has_new |= !added.is_empty();
-            // Before the first assignment, a topic is known only from an administrator's offsets.
-            if !added.is_empty() && self.target_epoch > 0 && known.contains(&name) {
+            if !added.is_empty() && known.contains(&name) {
                 self.initializing.entry(topic).or_insert_with(empty).1.extend(added);
             }
         }

@@ -333,6 +333,30 @@ fn partitions(response: &ShareGroupHeartbeatResponse) -> Option<Vec<i32>> {
 }
 
 #[test]
+fn only_new_partitions_of_a_known_topic_start_at_zero_even_after_a_failover() {
+    let (id, count) = topics("t").expect("exists");
+    for (known, first) in [(None, count), (Some(id), 1), (Some(Uuid::max()), 0)] {
+        let mut harness = Groups::default();
+        let known = Vec::from_iter(known.map(|id| (id, "t".to_owned(), 0)));
+        harness.log = harness.groups.initialize_partitions("g", &known);
+        harness.heartbeat(0, "a", 0, Some(&["t"])).expect("joined");
+        let expected: Vec<_> = (first..count).map(|partition| (id, partition)).collect();
+        assert_eq!(harness.reloaded().partitions_to_start("g"), expected);
+        harness.log.extend(harness.groups.mark_started("g", &expected));
+        assert_eq!(harness.reloaded().partitions_to_start("g"), []);
+    }
+}
+
+#[test]
+fn a_late_first_initialization_skips_no_records() {
+    let (mut states, key) = (ShareStates::default(), StateKey::default());
+    for (state_epoch, offset, expected) in [(0, 0, 0), (0, 100, 0), (1, 100, 100)] {
+        states.initialize(&key, state_epoch, offset, 0).expect("accepted");
+        assert_eq!(states.get(&key).expect("exists").start_offset, expected);
+    }
+}
+
+#[test]
 fn members_join_expire_and_leave() {
     let mut harness = Groups::default();
     assert_eq!(harness.heartbeat(0, "a", 3, None).expect_err("new"), ErrorCode::GroupIdNotFound);

@@ -312,7 +312,8 @@ async fn fetch(
     mut deadline: Instant,
 ) -> Reply {
     let bytes = usize::try_from(request.max_bytes).unwrap_or(0);
-    let limit = bytes.min(cx.broker.config.fetch_max_bytes).min(cx.burst(QuotaType::Fetch).max(1));
+    let one_second = cx.quota(QuotaType::Fetch).map_or(usize::MAX, |q| q.rate.ceil() as usize);
+    let limit = bytes.min(cx.broker.config.fetch_max_bytes).min(one_second);
     loop {
         let mut waits: Vec<Wait> = Vec::with_capacity(2 * partitions.len() + 1);
         let mut ready = Vec::new();
@@ -341,7 +342,10 @@ async fn fetch(
                 .is_some_and(|from| from < readable_end(handle, caller.config.isolation))
         });
         let mut lease = MemoryLease::default();
-        if readable {
+        // Locks could expire while the connection is muted, so nothing is acquired over quota.
+        if readable && cx.is_over_quota(QuotaType::Fetch) {
+            deadline = Instant::now();
+        } else if readable {
             lease = cx.reserve_response_memory(limit).await;
             let used = acquire(cx, caller, request, &ready, lease.bytes(), &mut builder).await;
             lease.resize(used);

@@ -1,7 +1,5 @@
 //! Share groups (KIP-932): membership, descriptions, offsets and the inter-node state APIs.
 
-use std::collections::BTreeSet;
-
 use headrace_access::{Operation, Resource};
 use headrace_cluster::image::Image;
 use headrace_coordinators::share::ShareConfig;
@@ -452,19 +450,23 @@ pub(crate) async fn delete_offsets(
 /// Deletes a group's offsets for one topic.
 async fn delete_topic_offsets(cx: &RequestContext, id: &Str, topic: Uuid) -> Result<(), ErrorCode> {
     let (shares, coordinators) = (&cx.broker.shares, &cx.broker.groups);
-    let started = coordinators.read_share_group(id, ShareGroups::initialized_partitions).await??;
-    let Some((_, partitions)) = started.get(&topic) else {
+    let mut started =
+        coordinators.read_share_group(id, ShareGroups::initialized_partitions).await??;
+    // Earlier topics of the same name would make this one look recreated.
+    let name = cx.image().topic_by_id(topic).map(|topic| topic.name.clone());
+    started.retain(|_, (known, _)| Some(&**known) == name.as_deref());
+    if started.is_empty() {
         return Err(ErrorCode::UnknownTopicOrPartition);
-    };
-    let partitions: BTreeSet<i32> = partitions.clone();
-    for partition in partitions {
-        shares.delete_state(&StateKey { group: id.to_string(), topic, partition }).await?;
     }
-    coordinators
-        .change_share_group(id, false, move |groups, id, _| {
-            (groups.remove_topics(id, &[topic]), ())
-        })
-        .await
+    for (&topic, (_, partitions)) in &started {
+        for &partition in partitions {
+            shares.delete_state(&StateKey { group: id.to_string(), topic, partition }).await?;
+        }
+    }
+    let topics: Vec<Uuid> = started.into_keys().collect();
+    let remove =
+        move |groups: &mut ShareGroups, id: &str, _| (groups.remove_topics(id, &topics), ());
+    coordinators.change_share_group(id, false, remove).await
 }
 
 /// Defines a handler for an inter-node share state request.

@@ -45,7 +45,7 @@ fn an_empty_partition_waits_for_the_first_batch() {
     simulate(async {
         let broker = TestBroker::start().await;
         let client = &mut broker.client().await;
-        client.create_topic("t", 2, &[]).await;
+        client.create_topic("t", 3, &[]).await;
         for (id, sequence, expected) in
             [(1, 1, RETRY), (2, 0, Ok(0)), (1, 2, RETRY), (1, 0, Ok(1)), (1, 1, Ok(2))]
         {
@@ -53,10 +53,14 @@ fn an_empty_partition_waits_for_the_first_batch() {
         }
         // After a topic is recreated, there is no batch with sequence 0.
         assert_eq!(send(client, 1, 1, 70).await, RETRY);
-        sleep(Duration::from_secs(2)).await;
+        sleep(Duration::from_millis(80)).await;
         for (sequence, expected) in [(71, RETRY), (70, Ok(0)), (71, Ok(1))] {
             assert_eq!(send(client, 1, 1, sequence).await, expected);
         }
+        // A producer that gives up on a batch is not locked out.
+        assert_eq!(send(client, 2, 1, 70).await, RETRY);
+        sleep(Duration::from_secs(3)).await;
+        assert_eq!(send(client, 2, 1, 71).await, Ok(0));
         broker.stop().await;
     });
 }

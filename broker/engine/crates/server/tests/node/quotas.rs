@@ -58,7 +58,7 @@ fn pipelined_requests_are_not_read_ahead_of_the_quota() {
         }
         for _ in 0..20 {
             let throttle_ms = client.receive::<ProduceRequest>(9).await.1.throttle_time_ms;
-            assert!(throttle_ms < 15_000, "{throttle_ms} is more than a window and a request");
+            assert!(throttle_ms < 5_000, "{throttle_ms} is more than one request takes");
         }
         assert!(started.elapsed() > Duration::from_secs(50), "{:?}", started.elapsed());
         broker.stop().await;
@@ -76,6 +76,11 @@ fn share_consumer_over_quota_is_throttled() {
         client.produce("t", 0, batch(&[&"a".repeat(11_000)])).await;
         set_quota(&mut client, "user", "consumer_byte_rate", 1_000.0).await;
         assert!(client.call(2, &share::request("a", id, 1, &[])).await.throttle_time_ms >= 1_000);
+        let mut other = broker.client().await;
+        other.produce("t", 0, batch(&["b"])).await;
+        let fetched = share::fetch(&mut other, &share::request("b", id, 0, &[])).await;
+        assert_eq!(fetched, [], "a muted member could not acknowledge them");
+        assert_eq!(share::fetch(&mut other, &share::request("b", id, 1, &[])).await, [(1, 1, 1)]);
         broker.stop().await;
     });
 }
