@@ -67,13 +67,15 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "/topics?only=not_well",
         )
     healing = {node["node_id"]: node["message"] for node in health["healing"]}
+    healed = {node["node_id"] for node in health["healing"] if node["state"] == "finished"}
     for node in health["nodes_down"]:
         impact = healing.get(node, "its replicas are offline until it is back")
         yield Problem(
             f"down-{node}",
             f"Node {node} is down",
             f"{impact[0].upper()}{impact[1:]}.",
-            "Check its log (journalctl -u headrace) and restart it. Do not stop other nodes.",
+            "Check its log (journalctl -u headrace) and restart it."
+            + ("" if node in healed else " Do not stop other nodes."),
             f"/nodes/{node}",
         )
     for degraded in health["nodes_out_of_service"]:

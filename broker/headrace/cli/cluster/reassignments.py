@@ -291,10 +291,12 @@ def maintenance(
     deadline = time.monotonic() + timeout
     while count := api.get(f"/v1/brokers/{node_id}")["maintenance_status"]["eligible"]:
         if time.monotonic() > deadline:
+            at_risk = api.get(f"/v1/brokers/{node_id}/restart_probe")["risks"]["unavailable"]
+            impact = f"; stopping it takes {_abridged(at_risk)} offline" if at_risk else ""
             raise CliError(
                 f"node {node_id} still leads {counted(count, 'partition')} that no in-sync replica "
-                "has taken over; check: headrace cluster health. The node stays in maintenance "
-                "mode until you run this command with --exit",
+                f"has taken over{impact}. Check headrace cluster health. The node stays in "
+                "maintenance mode until you run this command with --exit",
                 REJECTED,
             )
         time.sleep(POLL_INTERVAL_S / 10)
@@ -302,13 +304,16 @@ def maintenance(
     names = [name for name in probe["risks"]["rf1_offline"] if name.startswith("kafka/")]
     text = f"node {node_id} is in maintenance mode and leads no partitions; undo with --exit"
     if names:
-        listed = ", ".join(names[:MAX_LISTED]) + (", ..." if len(names) > MAX_LISTED else "")
         text = (
             f"node {node_id} is in maintenance mode; undo with --exit\n"
-            f"warning: it has the only replica of {listed}. Stopping it takes "
+            f"warning: it has the only replica of {_abridged(names)}. Stopping it takes "
             f"{counted(probe['leaders'], 'partition')} offline"
         )
     emit(fmt, {"node_id": node_id, "maintenance": True, "unreplicated": names}, text)
+
+
+def _abridged(names: list[str]) -> str:
+    return ", ".join(names[:MAX_LISTED]) + (", ..." if len(names) > MAX_LISTED else "")
 
 
 def restart_permit(

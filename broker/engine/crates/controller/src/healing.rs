@@ -41,7 +41,7 @@ impl NodeHealing {
                  add another"
             }
             Obstacle::NoLeader => {
-                "the remaining partitions have no leader to copy from; start the node or see: \
+                "some partitions have no leader to copy from; start the node or see: \
                  headrace partition recover --help"
             }
         });
@@ -72,7 +72,7 @@ fn planned_work(image: &Image) -> Option<String> {
 /// Returns the state of each node in `down_ms`, unless it is being decommissioned anyway.
 pub fn assess(image: &Image, down_ms: &BTreeMap<NodeId, i64>) -> Vec<NodeHealing> {
     let is_member = |id: &&NodeId| image.node(**id).is_some_and(|node| !node.decommissioning);
-    // All replicas of each node, and whether any has a copy elsewhere.
+    // All replicas of each node, and whether any has a majority elsewhere to rebuild it from.
     let mut held: BTreeMap<NodeId, (usize, bool)> =
         down_ms.keys().filter(is_member).map(|&id| (id, (0, false))).collect();
     if held.is_empty() {
@@ -81,7 +81,7 @@ pub fn assess(image: &Image, down_ms: &BTreeMap<NodeId, i64>) -> Vec<NodeHealing
     for partition in image.partitions() {
         for id in &partition.replicas {
             let Some((replicas, has_copies)) = held.get_mut(id) else { continue };
-            (*replicas, *has_copies) = (*replicas + 1, *has_copies || partition.replicas.len() > 1);
+            (*replicas, *has_copies) = (*replicas + 1, *has_copies || partition.replicas.len() > 2);
         }
     }
     // Nodes that were healed earlier count neither as down nor as part of the cluster.

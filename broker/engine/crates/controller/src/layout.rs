@@ -73,7 +73,12 @@ pub(crate) struct NodeLoad {
 impl NodeLoad {
     /// Returns whether `item` would fill the node beyond `share` of its capacity.
     pub fn exceeds(&self, share: f64, item: &Item) -> bool {
-        self.bytes + item.load.bytes as f64 > share * self.capacity
+        self.bytes + item.load.bytes as f64 >= share * self.capacity
+    }
+
+    /// Returns whether the node is out of service with no space left.
+    pub fn is_full(&self) -> bool {
+        !self.can_receive && self.exceeds(FILL_MAX, &Item::default())
     }
 
     fn lacks_headroom(&self, item: &Item) -> bool {

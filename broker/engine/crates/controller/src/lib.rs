@@ -34,7 +34,7 @@ mod topics;
 pub use command::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ErrorCode};
 pub use layout::Domains;
-pub use nodes::FEATURE_LEVEL_MAX;
+pub use nodes::{check_capacity_without, FEATURE_LEVEL_MAX};
 pub use sizes::{SizeLimits, MAX_REPLICATED_BATCH_BYTES};
 pub use snapshot::SnapshotError;
 

@@ -8,7 +8,7 @@ use super::command::{ControllerReply, NodeRegistration};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::properties::Overrides;
 use super::{internal_topics, names, State};
-use crate::image::{NodeId, NodeInfo, Topic, HEALING_SINCE_LEVEL};
+use crate::image::{Image, NodeId, NodeInfo, Topic, HEALING_SINCE_LEVEL};
 
 type Outcome = Result<ControllerReply, ControllerError>;
 
@@ -134,36 +134,13 @@ impl State {
         self.check_level(2)?;
         let node = self.require_node(id)?;
         if on && !node.decommissioning {
-            self.check_capacity_without(id)?;
+            check_capacity_without(&self.image, &[id])?;
         }
         self.image.put_node(NodeInfo { decommissioning: on, ..(*node).clone() });
         if !on && node.decommissioning {
             self.keep_replicas_on(id);
         }
         Ok(ControllerReply::Done)
-    }
-
-    /// Checks that every topic can keep its replication factor without this node.
-    fn check_capacity_without(&self, id: NodeId) -> Result<(), ControllerError> {
-        let remaining = self.image.nodes().filter(|n| n.id != id && !n.decommissioning).count();
-        let factor = |t: &Arc<Topic>| t.partitions.iter().map(|p| p.target().len()).max();
-        let resized = self.image.feature_level >= internal_topics::SINCE_LEVEL;
-        let fixed = self.image.topics().filter(|t| !(resized && names::is_system_topic(&t.name)));
-        let widest = fixed.max_by_key(|t| factor(t));
-        match widest.map(|t| (t, factor(t).unwrap_or(0))) {
-            Some((topic, factor)) if factor > remaining => reject(
-                ErrorCode::POLICY_VIOLATION,
-                format!(
-                    "topic '{}' has {factor} replicas, but only {remaining} nodes would remain; \
-                     add a node first",
-                    topic.name
-                ),
-            ),
-            _ if remaining == 0 => {
-                reject(ErrorCode::POLICY_VIOLATION, "cannot decommission the last node")
-            }
-            _ => Ok(()),
-        }
     }
 
     pub(super) fn unregister_node(&mut self, id: NodeId) -> Outcome {
@@ -238,5 +215,31 @@ impl State {
                 format!("node {id} not found"),
             )
         })
+    }
+}
+
+/// Checks that every topic can keep its replication factor without these nodes.
+///
+/// # Errors
+/// `POLICY_VIOLATION`.
+pub fn check_capacity_without(image: &Image, ids: &[NodeId]) -> Result<(), ControllerError> {
+    let remaining = image.nodes().filter(|n| !ids.contains(&n.id) && !n.decommissioning).count();
+    let factor = |t: &Arc<Topic>| t.partitions.iter().map(|p| p.target().len()).max();
+    let resized = image.feature_level >= internal_topics::SINCE_LEVEL;
+    let fixed = image.topics().filter(|t| !(resized && names::is_system_topic(&t.name)));
+    let widest = fixed.max_by_key(|t| factor(t));
+    match widest.map(|t| (t, factor(t).unwrap_or(0))) {
+        Some((topic, factor)) if factor > remaining => reject(
+            ErrorCode::POLICY_VIOLATION,
+            format!(
+                "topic '{}' has {factor} replicas, but only {remaining} nodes would remain; \
+                     add a node first",
+                topic.name
+            ),
+        ),
+        _ if remaining == 0 => {
+            reject(ErrorCode::POLICY_VIOLATION, "cannot decommission the last node")
+        }
+        _ => Ok(()),
     }
 }

@@ -24,9 +24,11 @@ pub struct QuorumRisk {
     pub topics: Vec<String>,
 }
 
-pub fn find(image: &Image, voters: &[NodeId], limit: usize) -> Vec<QuorumRisk> {
+/// Nothing can be spread to the nodes that are `down`.
+pub fn find(image: &Image, voters: &[NodeId], down: &[NodeId], limit: usize) -> Vec<QuorumRisk> {
     let layout = Layout::new(image);
-    let domains = Domains::new(layout.receivers().map(|node| layout.nodes[node].rack));
+    let usable = layout.nodes.iter().filter(|node| node.can_receive && !down.contains(&node.id));
+    let domains = Domains::new(usable.map(|node| node.rack));
     // Returns the first node of the domain that the members depend on, and its share of them.
     let dominant = |members: &[NodeId]| {
         let members: Vec<usize> = layout.indexes(members).collect();

@@ -1,13 +1,14 @@
 //! Partition reassignment. The controller records only the target and its completion. The partition
 //! leader performs the membership changes (`shard/members.rs`).
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::command::{ControllerReply, Reassignment, TopicRef};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::placement::check_replicas;
 use super::State;
-use crate::image::{NodeId, Partition, ReplicaGoal, ReplicaGroupId, Topic};
+use crate::image::{NodeId, Partition, ReplicaGoal, ReplicaGroupId, Topic, HEALING_SINCE_LEVEL};
 
 /// The feature level from which a replica whose removal is canceled is added again.
 const READD_SINCE_LEVEL: i32 = 4;
@@ -77,6 +78,9 @@ impl State {
         };
         let adding = without(&target, &voters);
         let moving = !adding.is_empty() || !removing.is_empty();
+        // The balancer must be free to restore the racks that a lost node has cost a partition.
+        let loses_rack = self.image.feature_level >= HEALING_SINCE_LEVEL
+            && self.count_racks(&target) < self.count_racks(&original);
         let next = Partition {
             group: current.group,
             initial_members: current.initial_voters().to_vec(),
@@ -85,10 +89,15 @@ impl State {
             removing,
             original_replicas: if moving { original } else { Vec::new() },
             target_version: self.image.version,
-            manually_assigned: current.manually_assigned || !automatic,
+            manually_assigned: (current.manually_assigned && !loses_rack) || !automatic,
         };
         self.put_partition(topic, change.partition, next);
         Ok(())
+    }
+
+    fn count_racks(&self, replicas: &[NodeId]) -> usize {
+        let nodes = replicas.iter().filter_map(|&id| self.image.node(id));
+        nodes.map(|node| node.rack.as_ref().ok_or(node.id)).collect::<BTreeSet<_>>().len()
     }
 
     pub(super) fn finish_reassignment(

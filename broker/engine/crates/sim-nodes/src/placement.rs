@@ -25,7 +25,7 @@ pub fn configure(machines: &mut [Machine]) {
 pub fn voter_risk(machines: &[Machine]) -> Option<String> {
     machines.iter().filter_map(Machine::node).find_map(|node| {
         let voters = node.controller_voters();
-        let risks = quorum_risks::find(&node.image(), &voters, 0);
+        let risks = quorum_risks::find(&node.image(), &voters, &[], 0);
         let risk = risks.iter().find(|risk| risk.controller)?;
         Some(format!("{voters:?} depend on {}", risk.domain))
     })

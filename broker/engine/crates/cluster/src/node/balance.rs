@@ -94,12 +94,21 @@ struct Balancer {
     stability: Stability,
     /// The metadata version that needs no rebalancing with the current usage.
     balanced_version: Option<u64>,
+    /// The reassignments that healing has started, and that may still be running.
+    rebuilds: Vec<Reassignment>,
 }
 
 impl Balancer {
     fn new(inner: &Arc<Inner>) -> Balancer {
-        let (usage, stability, balanced_version) = Default::default();
-        Balancer { inner: inner.clone(), since: Instant::now(), usage, stability, balanced_version }
+        let (usage, stability, balanced_version, rebuilds) = Default::default();
+        Balancer {
+            inner: inner.clone(),
+            since: Instant::now(),
+            usage,
+            stability,
+            balanced_version,
+            rebuilds,
+        }
     }
 
     /// Takes the most urgent step. Each plan starts from the result of the previous one.
@@ -130,10 +139,11 @@ impl Balancer {
         if !shrinks && (!is_stable || self.balanced_version == Some(image.version())) {
             return;
         }
-        let changes = match shrinks || image.cluster().partition_balancer {
-            true => self.plan(image, move |inputs| balance::plan(inputs, budget, true)).await,
-            false => self.plan(image, move |i| balance::plan_internal_racks(i, budget)).await,
-        };
+        let rebalance = is_stable && image.cluster().partition_balancer;
+        let mut changes = self.plan(image, move |i| balance::plan(i, budget, rebalance)).await;
+        if changes.is_empty() && is_stable && !rebalance {
+            changes = self.plan(image, move |i| balance::plan_internal_racks(i, budget)).await;
+        }
         if !self.start(image, changes, false, "balancer started reassignments").await {
             self.balanced_version = Some(image.version());
         }
@@ -158,7 +168,7 @@ impl Balancer {
     }
 
     /// Rebuilds the replicas of lost nodes. Returns whether reassignments were started.
-    async fn heal(&self, image: &Arc<Image>, down_ms: &BTreeMap<NodeId, i64>) -> bool {
+    async fn heal(&mut self, image: &Arc<Image>, down_ms: &BTreeMap<NodeId, i64>) -> bool {
         let inner = &self.inner;
         let mut status = healing::assess(image, down_ms);
         let rebuilding = status.iter().filter(|node| node.state == HealingState::Rebuilding);
@@ -179,7 +189,28 @@ impl Balancer {
             }
         }
         inner.health.set_healing(status);
+        self.rebuilds.extend(changes.iter().cloned());
         self.start(image, changes, false, "rebuilding the replicas of lost nodes").await
+            || self.cancel_rebuilds(image).await
+    }
+
+    /// Keeps the replicas of a node that has returned, since they need only what they missed.
+    async fn cancel_rebuilds(&mut self, image: &Image) -> bool {
+        let mut changes = Vec::new();
+        let is_back = |&id: &NodeId| {
+            self.inner.is_healthy(id) && image.node(id).is_some_and(|node| !node.decommissioning)
+        };
+        self.rebuilds.retain(|change| {
+            let is_running =
+                |p: &&Partition| p.is_reassigning() && change.replicas == Some(p.target());
+            let current = image.partition(&change.topic, change.partition).filter(is_running);
+            let Some(current) = current else { return false };
+            let is_needless = current.original_replicas.iter().all(is_back)
+                && current.removing.iter().all(is_back);
+            changes.extend(is_needless.then(|| Reassignment { replicas: None, ..change.clone() }));
+            !is_needless
+        });
+        self.start(image, changes, false, "canceled rebuilds, because the node has returned").await
     }
 
     /// Runs a planner on another thread, because it takes seconds with a million partitions.
@@ -243,23 +274,28 @@ async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
     let _ = controller::request(inner, ControllerCommand::EndPermit { now_ms }).await;
 }
 
-/// Returns whether no restart is in progress and, apart from `lost` nodes and reassignments, all
-/// nodes are healthy and all partitions are fully in sync.
+/// Returns whether no restart is in progress, all nodes are healthy and all partitions are in sync.
+/// Waiting does not help `lost` nodes or full disks, so they and their partitions are exempt.
 fn is_stable(inner: &Inner, image: &Image, lost: &[NodeId]) -> bool {
-    let in_sync = |p: &Partition| match inner.leaders.get(p.group) {
-        // Nothing can be done for an only replica.
-        _ if p.replicas.iter().all(|id| lost.contains(id)) => true,
-        info => p.is_reassigning() || info.is_some_and(|i| i.in_sync.len() >= p.replicas.len()),
+    let is_full = |id: &NodeId| inner.is_alive(*id) && image.low_on_space().contains(id);
+    let unhealthy = image.nodes().map(|node| node.id).filter(|&id| !inner.is_healthy(id));
+    let unhealthy: BTreeSet<NodeId> = unhealthy.collect();
+    let in_sync = |p: &Partition| {
+        let info = inner.leaders.get(p.group);
+        p.is_reassigning()
+            || p.replicas.iter().any(|id| unhealthy.contains(id))
+            || info.is_some_and(|info| info.in_sync.len() >= p.replicas.len())
     };
     image.permit().is_none()
-        && image.nodes().all(|n| !n.maintenance && (inner.is_healthy(n.id) || lost.contains(&n.id)))
+        && image.nodes().all(|node| !node.maintenance)
+        && unhealthy.iter().all(|id| lost.contains(id) || is_full(id))
         && image.partitions().all(in_sync)
 }
 
 /// Returns the reassignments that can make progress. The others use no bandwidth.
 fn copying<'a>(inner: &'a Inner, image: &'a Image) -> impl Iterator<Item = &'a Partition> {
     let can_progress = |p: &&Partition| {
-        inner.has_live_leader(p.group) && p.adding.iter().all(|&id| inner.is_alive(id))
+        inner.has_live_leader(p.group) && p.adding.iter().all(|&id| inner.is_healthy(id))
     };
     image.partitions().filter(|p| p.is_reassigning()).filter(can_progress)
 }

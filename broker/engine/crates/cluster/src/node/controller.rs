@@ -10,7 +10,9 @@ use super::controller_machine::{Outcome, NEXT_GROUP_HEADER};
 use super::inner::Inner;
 use super::voters;
 use crate::controller::command::NewTopic;
-use crate::controller::{names, ControllerCommand, ControllerReply};
+use crate::controller::{
+    check_capacity_without, healing, names, ControllerCommand, ControllerReply,
+};
 use crate::error::{ControllerError, PartitionError};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::{Acks, AppendOptions, Progress};
@@ -118,6 +120,18 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
         let removable = image.node(node_id).is_some() && image.replica_count(node_id) == 0;
         if removable && !voters::remove_member(inner, node_id).await {
             return Err(AttemptError::Retry);
+        }
+    }
+    if let ControllerCommand::Decommission { node_id, on: true } = command {
+        // The state machine does not know which nodes are lost, and counts them as remaining.
+        let image = inner.view.image();
+        let mut gone = healing::lost_nodes(&image, &inner.down_ms(&image));
+        let is_new = image.node(node_id).is_some_and(|node| !node.decommissioning);
+        if is_new && !gone.is_empty() && !gone.contains(&node_id) {
+            gone.push(node_id);
+            if let Err(error) = check_capacity_without(&image, &gone) {
+                return Ok((image.version(), Err(error)));
+            }
         }
     }
     let id = inner.env.random.next_u64();

@@ -41,9 +41,8 @@ pub fn plan(inputs: &BalanceInputs<'_>, budget: usize, rebalance: bool) -> Vec<R
     let mut plan = Plan::new(inputs, budget);
     let leaving: Vec<NodeId> =
         inputs.image.nodes().filter(|node| node.decommissioning).map(|node| node.id).collect();
-    if !leaving.is_empty() {
-        plan.drain(&leaving, true);
-    } else if rebalance {
+    plan.drain(&leaving, true);
+    if rebalance && plan.changed.is_empty() {
         balance(&mut plan);
     }
     plan.changes()

@@ -27,8 +27,8 @@ pub struct BalanceInputs<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Obstacle {
     NoSpace,
-    NoNode,
     NoLeader,
+    NoNode,
 }
 
 pub(super) struct Planned<'a> {
@@ -134,8 +134,15 @@ impl<'a> Plan<'a> {
         let leaving: BTreeSet<usize> = self.layout.indexes(leaving).collect();
         leaving.iter().for_each(|&node| self.layout.nodes[node].can_receive = false);
         let mut due = Vec::new();
-        for (index, Planned { item, replicas, .. }) in self.partitions.iter().enumerate() {
-            for &from in replicas.iter().filter(|node| leaving.contains(node)) {
+        for (index, Planned { item, current, replicas, .. }) in self.partitions.iter().enumerate() {
+            // A substitute whose disk has filled up cannot finish its copy.
+            let is_stuck = |node: usize| {
+                current.adding.contains(&self.layout.nodes[node].id)
+                    && self.layout.nodes[node].is_full()
+                    && self.layout.indexes(&current.removing).any(|old| leaving.contains(&old))
+            };
+            for &from in replicas.iter().filter(|&&node| leaving.contains(&node) || is_stuck(node))
+            {
                 let is_internal = names::is_system_topic(&self.topics[item.topic].0.name);
                 due.push((!is_internal, item.load.bytes, index, from));
             }
@@ -149,14 +156,17 @@ impl<'a> Plan<'a> {
             if self.budget == 0 && !is_started {
                 continue;
             }
-            match self.substitute(index, &leaving, may_overfill) {
+            match self.substitute((index, from), &leaving, may_overfill) {
                 Ok(to) => {
                     self.replace(index, from, to);
                     self.commit(index);
                 }
                 Err(obstacle) => {
-                    let known = obstacles.entry(self.layout.nodes[from].id).or_insert(obstacle);
-                    *known = obstacle.min(*known);
+                    let holders = self.layout.indexes(&self.partitions[index].current.replicas);
+                    for node in holders.filter(|node| leaving.contains(node)) {
+                        let known = obstacles.entry(self.layout.nodes[node].id).or_insert(obstacle);
+                        *known = obstacle.min(*known);
+                    }
                 }
             }
         }
@@ -165,7 +175,7 @@ impl<'a> Plan<'a> {
 
     fn substitute(
         &self,
-        index: usize,
+        (index, from): (usize, usize),
         leaving: &BTreeSet<usize>,
         may_overfill: bool,
     ) -> Result<usize, Obstacle> {
@@ -174,8 +184,14 @@ impl<'a> Plan<'a> {
         if !has_leader {
             return Err(Obstacle::NoLeader);
         }
-        let others: Vec<_> = replicas.iter().copied().filter(|n| !leaving.contains(n)).collect();
-        let best = layout.best_replica(item, &others).ok_or(Obstacle::NoNode)?;
+        let stays = |node: &usize| *node != from && !leaving.contains(node);
+        let others: Vec<_> = replicas.iter().copied().filter(stays).collect();
+        let Some(best) = layout.best_replica(item, &others) else {
+            let mut spare = (0..layout.nodes.len()).filter(|node| !others.contains(node));
+            let is_full =
+                spare.any(|node| !leaving.contains(&node) && layout.nodes[node].is_full());
+            return Err(if is_full { Obstacle::NoSpace } else { Obstacle::NoNode });
+        };
         // A replica that was about to be removed needs no copy.
         let existing = layout.indexes(&current.removing).find(|&node| {
             let is_free = layout.nodes[node].can_receive && !others.contains(&node);

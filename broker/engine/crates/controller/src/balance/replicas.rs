@@ -45,6 +45,8 @@ struct Balancer<'p, 'a> {
 pub(super) fn balance(plan: &mut Plan<'_>) {
     let mut balancer = Balancer::new(plan);
     balancer.even_out(Measure::Headroom);
+    // A node with a full disk can only give.
+    balancer.nodes = balancer.plan.layout.receivers().collect();
     (0..balancer.topics.len()).for_each(|topic| balancer.even_out(Measure::Topic(topic)));
     for measure in [Measure::Replicas, Measure::Bytes, Measure::WriteRate] {
         balancer.even_out(measure);
@@ -53,7 +55,7 @@ pub(super) fn balance(plan: &mut Plan<'_>) {
 
 impl<'p, 'a> Balancer<'p, 'a> {
     fn new(plan: &'p mut Plan<'a>) -> Self {
-        let (layout, nodes) = (&plan.layout, Vec::from_iter(plan.layout.receivers()));
+        let (layout, nodes) = (&plan.layout, Vec::from_iter(0..plan.layout.nodes.len()));
         let band = |average: f64, weight: f64, (tolerance, minimum): (f64, f64)| {
             let fair = (average * weight).max(1.0);
             if average < minimum {
@@ -157,11 +159,13 @@ impl<'p, 'a> Balancer<'p, 'a> {
         nodes: &'s [usize],
     ) -> impl Iterator<Item = usize> + use<'s, 'p, 'a> {
         let mut counts: BTreeMap<Option<usize>, usize> = BTreeMap::new();
-        nodes.iter().copied().filter(move |&node| {
-            let count = counts.entry(self.plan.layout.nodes[node].rack).or_default();
-            *count += 1;
-            *count <= DESTINATIONS_PER_RACK
-        })
+        nodes.iter().copied().filter(|&node| self.plan.layout.nodes[node].can_receive).filter(
+            move |&node| {
+                let count = counts.entry(self.plan.layout.nodes[node].rack).or_default();
+                *count += 1;
+                *count <= DESTINATIONS_PER_RACK
+            },
+        )
     }
 
     /// Moves or exchanges one replica of `from`, and returns whether that was possible.

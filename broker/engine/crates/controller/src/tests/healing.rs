@@ -4,7 +4,9 @@ use uuid::Uuid;
 
 use super::balance::Fixture;
 use crate::balance::{plan_healing, plan_internal_racks, Obstacle};
-use crate::command::{ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, NewPartitions};
+use crate::command::{
+    Assignment, ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, NewPartitions,
+};
 use crate::healing::{assess, HealingState::*};
 use crate::image::NodeId;
 use crate::names::CONSUMER_OFFSETS;
@@ -71,6 +73,8 @@ fn healing_waits_and_says_why() {
     heal(&mut fixture, 1, 100);
     fixture.finish();
     check(&fixture, &two[1..], Finished, "decommission 1");
+    // Replicas that can never be rebuilt do not keep a node in the count.
+    fixture.create("pairs", 10, 2);
     check(&fixture, two, Rebuilding, "");
 }
 
@@ -86,6 +90,35 @@ fn healing_needs_a_spare_node_with_space() {
         assert_eq!(heal(&mut fixture, 0, 100), Some(Obstacle::NoSpace));
         assert_eq!(fixture.image().replica_count(3), 4, "copies in progress count");
     }
+    // The substitute's disk fills up during the copy.
+    fixture.disks.insert(3, 0);
+    fixture.dead.push(3);
+    assert_eq!(heal(&mut fixture, 0, 100), Some(Obstacle::NoSpace));
+    fixture.add_node("-");
+    assert_eq!((heal(&mut fixture, 0, 100), fixture.finish()), (None, 10));
+    assert_eq!([0, 3, 4].map(|id| fixture.image().replica_count(id)), [0, 0, 10]);
+}
+
+#[test]
+fn a_node_that_is_out_of_service_with_a_full_disk_is_relieved() {
+    let mut fixture = Fixture::new(&["-"; 4]);
+    fixture.create("t", 20, 3);
+    fixture.set_sizes(&[1]);
+    (fixture.dead, fixture.disks) = (vec![3], [(3, 15_000_000_000)].into());
+    fixture.settle(true);
+    assert_eq!(fixture.image().replica_count(3), 12);
+}
+
+#[test]
+fn a_manual_assignment_regains_the_rack_that_healing_cost_it() {
+    let mut fixture = Fixture::new(&["a", "b", "c", "a"]);
+    let mut topic = fixture.cluster.topic("t", -1, -1);
+    topic.assignments = vec![Assignment { partition: 0, replicas: vec![0, 1, 2] }];
+    fixture.cluster.create(vec![topic]);
+    heal(&mut fixture, 2, 1);
+    fixture.dead.clear();
+    assert_eq!(fixture.settle(true), 2);
+    assert_eq!(fixture.image().partition("t", 0).unwrap().replicas, [0, 1, 2]);
 }
 
 #[test]
@@ -112,7 +145,7 @@ fn only_avoidable_majorities_are_reported() {
     fixture.create("single", 4, 1);
     fixture.create(CONSUMER_OFFSETS, 2, 3);
     let risks = |fixture: &Fixture, voters: &[NodeId]| -> Vec<_> {
-        let risks = quorum_risks::find(&fixture.image(), voters, 9).into_iter();
+        let risks = quorum_risks::find(&fixture.image(), voters, &[], 9).into_iter();
         risks.map(|risk| (risk.domain, risk.controller, risk.partition_count)).collect()
     };
     assert_eq!(risks(&fixture, &[0, 1, 2]), []);

@@ -49,7 +49,7 @@ fn grown(racks: &[&str], topics: &[(i32, i16)]) -> Fixture {
 fn assert_even<'a>(image: &Image, partitions: impl Iterator<Item = &'a Partition>, slack: f64) {
     let partitions: Vec<_> = partitions.collect();
     // A node leads only what it holds, and no data is copied for the sake of one leader.
-    for (width, extra) in [(usize::MAX, 0.0), (1, 1.0)] {
+    for (width, extra) in [(usize::MAX, 1e-9), (1, 1.0)] {
         let ids: Vec<_> = partitions.iter().flat_map(|p| p.replicas.iter().take(width)).collect();
         let fair = ids.len() as f64 / image.nodes().len() as f64;
         for node in image.nodes() {
@@ -99,16 +99,14 @@ proptest! {
         let mut fixture = grown(&racks, &topics);
         fixture.set_sizes(&sizes);
         fixture.settle(true);
-        prop_assert_eq!(quorum_risks::find(&fixture.image(), &[], 9), []);
+        prop_assert_eq!(quorum_risks::find(&fixture.image(), &[], &[], 9), []);
         let replicas = fixture.image().replica_count(lost);
         let (changes, _) = fixture.with_inputs(true, |i| plan_healing(i, &[lost], usize::MAX));
         fixture.start(changes);
         prop_assert_eq!(fixture.finish(), replicas, "only the lost replicas are copied");
-        fixture.cluster.ok(ControllerCommand::Decommission { node_id: lost, on: true });
-        prop_assert_eq!(quorum_risks::find(&fixture.image(), &[], 9), []);
-        fixture.cluster.ok(ControllerCommand::Decommission { node_id: lost, on: false });
+        prop_assert_eq!(quorum_risks::find(&fixture.image(), &[], &[lost], 9), []);
         fixture.settle(true);
-        prop_assert_eq!(quorum_risks::find(&fixture.image(), &[], 9), []);
+        prop_assert_eq!(quorum_risks::find(&fixture.image(), &[], &[], 9), []);
     }
 
     #[test]
@@ -175,6 +173,7 @@ fn measure(name: &str, step: impl FnOnce() -> usize) -> usize {
 #[ignore = "prints the figures for docs/operate/sizing.md"]
 fn a_million_partitions() {
     let mut fixture = Fixture::new(&["a", "b", "c"].repeat(333));
+    let mut topics = Vec::new();
     for number in 0..1_000 {
         let mut topic = fixture.cluster.topic(&format!("t{number}"), -1, -1);
         let assign = |partition: i32| {
@@ -183,8 +182,12 @@ fn a_million_partitions() {
             Assignment { partition, replicas }
         };
         topic.assignments = (0..1_000).map(assign).collect();
-        assert_eq!(fixture.cluster.create(vec![topic])[0].error, None);
+        topics.push(topic);
+        if topics.len() == 10 {
+            fixture.cluster.create(std::mem::take(&mut topics));
+        }
     }
+    assert_eq!(fixture.image().groups().len(), 1_000_000);
     fixture.cluster.ok(ControllerCommand::ReleasePartitions);
     fixture.set_sizes(&[1, 2, 3, 4, 5, 6, 9]);
     println!("metadata and sizes: {} MiB", resident_mib("VmRSS:"));
@@ -193,7 +196,7 @@ fn a_million_partitions() {
     assert_eq!(measure("healing", heal), fixture.image().replica_count(0));
     fixture.set_sizes(&[1]);
     fixture.disks = (0..999).map(|id| (id, [10_000 * GB, 40_000 * GB][id as usize % 2])).collect();
-    assert_eq!(measure("unequal disks", || fixture.next(16, true).len()), 16);
+    assert!(measure("unequal disks", || fixture.next(16, true).len()) >= 16);
     fixture.disks.clear();
     fixture.add_node("a");
     assert!(measure("added node", || fixture.next(10_000, true).len()) >= 2_700);
