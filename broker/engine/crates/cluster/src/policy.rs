@@ -50,6 +50,15 @@ pub(crate) fn at_open(peers: Peers, log: LogHealth, has_state: bool) -> AtOpen {
     }
 }
 
+/// Longer than a storage path takes to fail over.
+const READ_PATIENCE_MS: i64 = 60_000;
+
+/// Whether a log stays closed after I/O errors for `failing_ms`, instead of being cut and fetched
+/// again. Cutting an intact log can cost the group a vote that it needs to elect a leader.
+pub(crate) fn retries_read_at_open(peers: Peers, failing_ms: i64) -> bool {
+    peers != Peers::Some || failing_ms < READ_PATIENCE_MS
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
     Corruption,

@@ -218,6 +218,8 @@ pub struct Shard {
     changes: leadership::Changes,
     /// This shard's current contribution to the journal backlog gauge.
     backlog_bytes: i64,
+    /// When read errors first kept each log from opening.
+    unreadable_since_ms: BTreeMap<ReplicaGroupId, i64>,
     producer_limit: producer_limit::ProducerLimit,
     /// The groups that wait for the round that is being synced, if there is one.
     in_flight: Option<Vec<ReplicaGroupId>>,

@@ -77,6 +77,7 @@ impl Shard {
             staged: BTreeSet::new(),
             changes: Default::default(),
             backlog_bytes: 0,
+            unreadable_since_ms: BTreeMap::new(),
             producer_limit: Default::default(),
             in_flight: None,
             draining: BTreeSet::new(),

@@ -9,7 +9,6 @@ use super::{catching_panics, Shard};
 use crate::error::PartitionError;
 use crate::image::{ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::in_sync::peer_of;
-use crate::policy::Peers;
 
 /// Exceeds any term that unreachable members could plausibly have reached, so that a returning
 /// replica with an old log loses every election.
@@ -41,7 +40,7 @@ impl Shard {
                 let start = LogStart { app: state.encode(), ..store.start(group) };
                 store.truncate_prefix(group, start).map_err(|e| e.to_string())?;
             }
-            self.check_unapplied(group, &name, applied, Peers::None)?;
+            self.check_unapplied(group, &name, applied, true)?;
             self.store.borrow_mut().exclude_superseded(group).map_err(|e| e.to_string())?;
             self.salvage_as_single_member(group, initial_members, above_term)?;
             self.store.borrow_mut().unmark_lost(group).map_err(|e| e.to_string())

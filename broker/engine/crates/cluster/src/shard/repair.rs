@@ -193,7 +193,7 @@ impl Shard {
         }
         let replica = &self.replicas[&group];
         let (applied, last) = (replica.positions.applied, replica.log.last_index());
-        self.check_unapplied(group, &replica.name, applied, Peers::Some)?;
+        self.check_unapplied(group, &replica.name, applied, false)?;
         match replica.log.last_index() < last {
             true => self.refetch_quarantined(group),
             false => Ok(()),

@@ -37,7 +37,11 @@ impl Shard {
         let has_state = stored.is_complete || new.machine.is_some();
         let (peers, is_lost) = (self.peers_at_open(new), self.store.borrow().is_marked_lost(group));
         if has_state || peers == Peers::None {
-            self.check_unapplied(group, partition, stored.applied, peers)?;
+            let now_ms = self.now.monotonic_ms;
+            let since_ms = *self.unreadable_since_ms.entry(group).or_insert(now_ms);
+            let retries = policy::retries_read_at_open(peers, now_ms - since_ms);
+            self.check_unapplied(group, partition, stored.applied, retries)?;
+            self.unreadable_since_ms.remove(&group);
         }
         // Only a snapshot is ahead of a whole log. Any other state is evidence of lost entries.
         if !is_lost && self.saved.get(&group) == Some(&stored.state) {
@@ -232,13 +236,13 @@ impl Shard {
 
     /// Marks the log as damaged from the first unreadable entry after `applied`. Such entries
     /// cannot be repaired individually, because other replicas may have replaced them with a
-    /// snapshot.
+    /// snapshot. If the caller `retries`, an I/O error is returned instead.
     pub(super) fn check_unapplied(
         &self,
         group: ReplicaGroupId,
         partition: &str,
         applied: u64,
-        peers: Peers,
+        retries: bool,
     ) -> Result<(), String> {
         let mut store = self.store.borrow_mut();
         let log = store.log(group).ok_or("log not found")?.reader();
@@ -248,7 +252,7 @@ impl Shard {
             let read = log.entries(index, end, CHECK_BYTES);
             match read.or_else(|_| log.entries(index, index + 1, 1)) {
                 Ok(entries) if !entries.is_empty() => index += entries.len() as u64,
-                Err(error @ StoreError::Io { .. }) if peers != Peers::Some => {
+                Err(error @ StoreError::Io { .. }) if retries => {
                     return Err(error.to_string());
                 }
                 _ => {

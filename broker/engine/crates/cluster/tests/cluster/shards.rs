@@ -37,6 +37,12 @@ struct Shards {
 }
 
 fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
+    let mut shard = open_shard(sim, node);
+    shard.open_now(replica(node), sim.env.clock.moment()).expect("opens");
+    shard
+}
+
+fn open_shard(sim: &SimEnv, node: usize) -> Shard {
     let config = ShardConfig {
         node: node as NodeId,
         dir: PathBuf::from("/data/shard-0"),
@@ -59,9 +65,7 @@ fn open(sim: &SimEnv, node: usize, replica: fn(usize) -> NewReplica) -> Shard {
     };
     let store =
         StoreConfig { journal_bytes: 128 << 10, tail_cache_bytes: 0, ..StoreConfig::default() };
-    let (mut shard, _) = Shard::open(&sim.env, config, 0, store, Arc::default()).expect("opens");
-    shard.open_now(replica(node), sim.env.clock.moment()).expect("opens");
-    shard
+    Shard::open(&sim.env, config, 0, store, Arc::default()).expect("opens").0
 }
 
 fn replica(node: usize) -> NewReplica {
@@ -667,4 +671,26 @@ fn opening_an_open_replica_applies_its_settings() {
     shards.handle(0, Input::Open { replica: Box::new(again), on_open: Box::new(drop) });
     shards.tick(&[0, 1, 2], 100);
     assert_eq!(shards.nodes[0].1.members(GROUP).expect("is open").voters, [1, 2]);
+}
+
+#[test]
+fn only_lasting_read_errors_cut_a_log_that_is_opening() {
+    for is_lasting in [false, true] {
+        let mut shards = Shards::new();
+        shards.append(0, batch("x"));
+        shards.settle();
+        let (sim, _) = shards.nodes.pop().expect("three nodes");
+        sim.disk.kill();
+        let mut shard = open_shard(&sim, 2);
+        let files = sim.disk.files(Path::new("/data/shard-0/groups"));
+        let segment = files.iter().find(|path| path.extension().is_some_and(|kind| kind == "log"));
+        sim.disk.set_unreadable(segment.map(PathBuf::as_path));
+        for _ in 0..2 {
+            assert!(shard.open_now(replica(2), sim.env.clock.moment()).is_err());
+            sim.clock.advance_ms(30_000);
+        }
+        sim.disk.set_unreadable(segment.map(PathBuf::as_path).filter(|_| is_lasting));
+        shard.open_now(replica(2), sim.env.clock.moment()).expect("opens");
+        assert_eq!(shard.with_log(GROUP, |log| log.end_offset()), Some(i64::from(!is_lasting)));
+    }
 }
