@@ -30,6 +30,8 @@ def cluster(tmp_path_factory):
     cluster = DevCluster.up(tmp_path_factory.mktemp("changes"), 4)
     try:
         set_property(cluster, "audit.log.enable", "true")
+        # The balancer would refill a drained node with other partitions.
+        set_property(cluster, "partition.balancer.enable", "false")
         admin = AdminClient({"bootstrap.servers": cluster.bootstrap})
         admin.create_topics([NewTopic(TOPIC, 4, 3)])[TOPIC].result(60)
         producer = Producer({"bootstrap.servers": cluster.bootstrap})
