@@ -143,7 +143,14 @@ impl Shard {
         self.expect_entries_of(group, &state)?;
         let saved = snapshot::decode(&state.payload).unwrap_or_default();
         let markers = saved.producers.abort_markers(&saved.aborted);
-        let salvaged = self.store.borrow_mut().salvage(group, &markers, saved.deleted_before);
+        let mut store = self.store.borrow_mut();
+        let hard = store.hard_state(group);
+        // Without the journal and the last segments, only the state knows the latest epoch.
+        if state.term > hard.term {
+            let hard = HardState { term: state.term, vote: 0, ..hard };
+            store.stage(group, Vec::new(), Some(hard)).map_err(|e| e.to_string())?;
+        }
+        let salvaged = store.salvage(group, &markers, saved.deleted_before);
         salvaged.map_err(|e| e.to_string())
     }
 

@@ -629,3 +629,30 @@ fn a_lost_topic_creation_affects_no_other_topic() {
         }
     });
 }
+
+#[test]
+fn an_only_replica_that_loses_its_journal_never_reuses_a_leader_epoch() {
+    simulate(async {
+        for has_states in [false, true] {
+            let mut cluster = Cluster::started(1).await;
+            let group = cluster.create_topic(0, "t", 1, 1, &SMALL_SEGMENTS).await[0];
+            for _ in 0..5 {
+                cluster.stop(0).await;
+                cluster.start(0);
+                write_values(&cluster, group, 20).await;
+            }
+            let before = replica(&cluster, 0, group).await.offsets().epoch;
+            cluster.stop(0).await;
+            let (dir, mut lost) = (shard_dir(&cluster, 0, group), files(&cluster, 0, group, "log"));
+            if !has_states {
+                lost.splice(1.., ["states", "states.before"].map(|name| dir.join(name)));
+            }
+            lost.iter().for_each(|path| disk().remove_file(path).expect("exists"));
+            disk().remove_dir_all(&dir.join("journal")).expect("exists");
+            cluster.start(0);
+            cluster.leader(group).await;
+            assert!(replica(&cluster, 0, group).await.offsets().epoch > before, "{has_states}");
+            cluster.stop_all().await;
+        }
+    });
+}

@@ -17,6 +17,8 @@ use crate::{LogId, LogReader, Store, StoreError};
 
 /// Size of each write.
 const CHUNK_BYTES: usize = 1 << 20;
+/// No checksum covers a batch's leader epoch, so a corrupt one must not use up all terms.
+const MAX_CREDIBLE_TERM: u64 = 1 << 30;
 
 /// Appends recovered entries and fills the gaps between them with empty batches.
 struct Salvager<'a> {
@@ -230,6 +232,8 @@ impl Store {
         };
         let mut dry_run = Salvager::new(log.end(), term, markers, &mut count);
         dry_run.build(&*disk, &log.dir, end)?;
+        // The term is lost with the journal, and clients and coordinators fence an older epoch.
+        let term = term.max(dry_run.last_term.min(MAX_CREDIBLE_TERM) + 1);
         let missing = dry_run.missing.into_iter().filter(|&(_, upto)| upto > deleted_before);
         let missing: Vec<_> =
             missing.map(|(from, upto)| (from.max(deleted_before), upto)).collect();
