@@ -95,3 +95,4 @@ nav:
           - decisions/0018-one-damage-policy.md
           - decisions/0019-flow-control.md
           - decisions/0020-one-placement-model.md
+          - decisions/0021-one-owner-for-linked-state.md

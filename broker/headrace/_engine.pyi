@@ -68,6 +68,17 @@ class EngineError(Exception):
 # MAX_REQUESTS are already in flight.
 class EngineBusy(EngineError): ...  # noqa: N818 - named like queue.Full
 
+# The Kafka client of links. `security_json` has the fields of `headrace.links.models.LinkSecurity`.
+@final
+class SourceClient:
+    def __init__(self, security_json: str, timeout_s: float) -> None: ...
+    # Set the OAuth token for new connections.
+    def set_token(self, token: str) -> None: ...
+    # Send a read-only request. Blocks with the GIL released. Raises ConnectionError.
+    def call(self, address: tuple[str, int], api: str, request_json: str) -> str: ...
+    # End all current and later calls.
+    def close(self) -> None: ...
+
 @final
 class Engine:
     # Validate the configuration without opening anything. Raises EngineError.

@@ -192,7 +192,20 @@ tests:
         values: _x6 5+60x20
       - series: headrace_link_lag_seconds{host="a",link="brief",topic="v"}
         values: 0x4 60+60x2 0x20
+      - series: headrace_link_sync_errors{host="a",link="conflict",code="topic_conflict"}
+        values: 1x26
+      - series: headrace_link_failing_groups{host="b",link="offsets"}
+        values: 3x26
+      - series: headrace_link_failing_groups{host="b",link="brief"}
+        values: 0x4 1x1 0x20
     promql_expr_test:
+      - expr: count by (link) (ALERTS{alertname="HeadraceLinkSyncFailing", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - labels: '{link="conflict"}'
+            value: 1
+          - labels: '{link="offsets"}'
+            value: 1
       - expr: count by (link) (ALERTS{alertname="HeadraceLinkFailing", alertstate="firing"})
         eval_time: 7m
         exp_samples:

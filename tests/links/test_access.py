@@ -115,6 +115,73 @@ def test_acls_are_copied_for_mirror_topics_only(link, login, here, there):
     assert resources(here, user) == [other]
 
 
+def test_access_stays_here_after_a_switch_and_returns_once_it_is_equal(link, login, here, there):
+    user, topic = link.name, link.topic()
+    link.topic("other")
+
+    def grant():
+        allow(there, user, topic)
+        allow(there, user, "billing", "group")
+
+    grant()
+    link.create(*login())
+    link.run("switch", "--force", "--topic", topic)
+    revoke(there, user)
+    allow(there, user, "*", "group", permission="deny")
+    allow(there, f"{user}-new", "shipping", "group")
+    link.sync()
+    assert resources(here, user) == ["billing", topic]
+    assert resources(here, f"{user}-new") == ["shipping"], "new applications are still copied"
+
+    assert any(user in warning for warning in link.json("switch", "--back")["warnings"])
+    link.sync()
+    assert resources(here, user) == ["billing", topic]
+    revoke(there, user)
+    grant()
+    link.sync()
+    assert "access_differs" not in link.problems()
+    revoke(there, user)
+    link.sync()
+    assert resources(here, user) == []
+
+
+def test_standby_follows_roles_and_registry_acls(link, login, here, there):
+    roles, topic = "/v1/security/roles", link.topic()
+
+    def assign(role, change, name):
+        body = {change: [{"name": name, "principal_type": "User"}]}
+        there.post(f"{roles}/{role}/members", json=body).raise_for_status()
+
+    def members(role):
+        return [member["name"] for member in here.get(f"{roles}/{role}/members").json()["members"]]
+
+    for role in ("temps", "admins"):
+        there.post(roles, json={"role": role}).raise_for_status()
+        assign(role, "add", "intern")
+    here.post(roles, json={"role": "admins"}).raise_for_status()
+    allow(here, "", "kafka-cluster", "cluster", principal="RedpandaRole:admins", operation="alter")
+    allow(there, "", topic, principal="RedpandaRole:temps", permission="deny")
+    allow(there, link.name, "orders-value", "subject")
+    link.create(*login(), "--standby", "--topic", "_schemas")
+    assert (members("temps"), resources(here, link.name)) == (["intern"], ["orders-value"])
+    assert (members("admins"), link.problems()["role_not_copied"]) == ([], ["admins"])
+    assert 'code="role_not_copied"' in here.get("/metrics").text
+
+    assign("temps", "remove", "intern")
+    assign("temps", "add", "ann")
+    revoke(there, link.name)
+    link.sync()
+    assert (members("temps"), resources(here, link.name)) == (["ann"], [])
+
+    link.run("failover", "--yes")
+    link.run("resume")
+    for role in ("temps", "admins"):
+        there.delete(f"{roles}/{role}").raise_for_status()
+    link.wait_for_end(link.topic("later"), 0)
+    link.sync()
+    assert members("temps") == ["ann"]
+
+
 def test_quotas_are_copied_without_replacing_local_ones(link, login, here, there):
     def put(api, user, **limits):
         api.put(QUOTAS, json={"user": user, "limits": limits}).raise_for_status()

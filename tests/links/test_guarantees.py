@@ -5,8 +5,8 @@ from __future__ import annotations
 from contextlib import closing
 
 import pytest
-from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from linking import Link, Side
+from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from linking import Link, Side, check_rejected_batch_keeps_its_offset
 from members import member
 from records import WAIT_SECONDS, consume, eventually
 
@@ -100,8 +100,25 @@ def test_producer_ids_of_the_two_clusters_never_collide(start_cluster, link_name
     early = Producer(link.target.config | {"enable.idempotence": True})
     early.produce(link.target.create("local"), b"first")
     assert early.flush(WAIT_SECONDS) == 0
+    link.source.transaction(topic, "app").commit_transaction(WAIT_SECONDS)
+    rehearsal = Producer(link.target.config | {"transactional.id": f"{topic}-app"})
+    rehearsal.init_transactions(WAIT_SECONDS)
     link.create()
+    link.wait_for_end(topic, 3)
     early.produce(topic, b"not a duplicate", on_delivery=lambda error, _: errors.append(error))
     assert early.flush(WAIT_SECONDS) == 0
     assert errors[0].code() == KafkaError.POLICY_VIOLATION
-    assert link.target.send(topic, 1, enable_idempotence=True) == [1]
+    assert link.target.send(topic, 1, enable_idempotence=True) == [3]
+
+    link.run("switch", "--force", "--no-reverse")
+    link.run("delete", "--yes")
+    rehearsal.begin_transaction()
+    rehearsal.produce(topic, b"still running")
+    with pytest.raises(KafkaException, match="POLICY_VIOLATION"):
+        rehearsal.commit_transaction(WAIT_SECONDS)
+    link.target.transaction(topic, "app").commit_transaction(WAIT_SECONDS)
+    eventually(lambda: len(link.target.records(topic, "read_committed")) == 4, "both are stored")
+
+
+def test_batch_that_the_source_rejects_keeps_its_offset(link):
+    check_rejected_batch_keeps_its_offset(link)

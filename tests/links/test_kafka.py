@@ -9,15 +9,16 @@ import subprocess
 import threading
 import time
 from dataclasses import dataclass, field
+from functools import partial
 from http.server import BaseHTTPRequestHandler, HTTPServer
 from types import SimpleNamespace
 
 import httpx
 import pytest
-from confluent_kafka import admin
+from confluent_kafka import Producer, admin
 from freeport import free_port
 from javatools import JVM, locked_cache_entry
-from linking import Link, Side, wait
+from linking import Link, Side, check_rejected_batch_keeps_its_offset, wait
 from members import member
 from records import WAIT_SECONDS, consume, eventually
 
@@ -52,6 +53,7 @@ def broker_properties(addresses: dict[str, str], directory) -> dict[str, str]:
         'required unsecuredLoginStringClaim_sub="broker";',
         "super.users": "User:ANONYMOUS;User:mover",
         "auto.create.topics.enable": "false",
+        "log.cleaner.backoff.ms": "200",
         "log.retention.hours": "720",
         "log.cleaner.dedupe.buffer.size": "8388608",
         "group.initial.rebalance.delay.ms": "0",
@@ -179,6 +181,44 @@ def test_migration_and_way_back(release, request, connect):
     link.run("switch", "--back")
     assert link.source.send(topic, 1) == [9]
     assert len(link.wait_until_equal(topic)) == 10
+
+
+@pytest.mark.parametrize("release", ["current", pytest.param("oldest", marks=pytest.mark.long)])
+def test_batch_that_kafka_rejects_keeps_its_offset(release, request, connect):
+    check_rejected_batch_keeps_its_offset(connect(request.getfixturevalue(release)))
+
+
+def test_marker_that_expires_during_a_pause_stops_the_topic(current, connect):
+    link = connect(current)
+    compaction = {"segment_ms": "100", "min_cleanable_dirty_ratio": "0"}
+    topic = link.topic(cleanup_policy="compact", delete_retention_ms="100", **compaction)
+    link.create()
+    producer = Producer(link.source.config | {"transactional.id": topic})
+    producer.init_transactions(WAIT_SECONDS)
+
+    def write(value):
+        producer.begin_transaction()
+        producer.produce(topic, value, value)
+        assert producer.flush(WAIT_SECONDS) == 0
+
+    def has_lost(offset):
+        write("committed")
+        producer.commit_transaction(WAIT_SECONDS)
+        return min(link.source.records(topic)) > (0, offset)
+
+    write("aborted")
+    link.wait_for_end(topic, 1)
+    link.run("pause")
+    producer.abort_transaction(WAIT_SECONDS)
+    # The cleaner needs one pass for the record, one to mark the marker and one to remove it.
+    for _ in range(4):
+        eventually(partial(has_lost, link.source.bounds(topic)[1]), "the cleaner has run")
+    link.run("resume")
+    assert "marker" in eventually(lambda: link.json("status")["topics"][0]["error"], "it stops")
+    assert link.target.bounds(topic)[1] <= 1
+    link.resync(topic)
+    link.run("switch", "--force")
+    assert {value for value, *_ in link.target.records(topic).values()} == {b"committed"}
 
 
 class TokenEndpoint(BaseHTTPRequestHandler):

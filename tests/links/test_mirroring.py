@@ -60,10 +60,16 @@ def test_compaction_gaps_are_kept(link):
     link.create()
     link.wait_for_end(topic, link.source.bounds(topic)[1])
     assert (0, 0) not in link.wait_until_equal(topic)
-    assert "records_skipped" not in link.problems()
+    link.run("pause")
+    link.source.alter(topic, {"min.compaction.lag.ms": "0"})
+    end = link.source.bounds(topic)[1]
+    eventually(lambda: has_gaps() and (0, end) not in link.source.records(topic), "a new gap")
+    link.run("resume")
+    link.run("switch", "--force")
+    assert link.problems() == {}, "values that were only overwritten are no reason to stop"
 
 
-def test_tombstone_that_expires_during_a_pause_is_reported(link):
+def test_tombstone_that_expires_during_a_pause_stops_the_topic(link):
     compaction = {"segment_ms": "100", "min_cleanable_dirty_ratio": "0"}
     topic = link.topic(cleanup_policy="compact", delete_retention_ms="100", **compaction)
     producer = Producer(link.source.config)
@@ -89,13 +95,16 @@ def test_tombstone_that_expires_during_a_pause_is_reported(link):
     write(None)
     eventually(is_compacted_away, "the source has removed the tombstone")
     link.run("resume")
-    catch_up()
-    assert link.problems()["records_skipped"] == [f"{topic}-0"]
-    assert has_key(link.target)
+    for _ in range(2):
+        error = eventually(lambda: link.json("status")["topics"][0]["error"], "the topic stops")
+        assert f"headrace link resync {topic}" in error
+        assert "tombstone" in link.refusal("switch", "--force")
+        link.run("resume")
 
-    link.target.delete(topic)
-    eventually(lambda: link.sync() or topic in link.states(), "the topic is mirrored again")
+    assert run("resync", topic, "-a", link.admin)[0] == 2, "it needs a confirmation"
+    link.resync(topic)
     catch_up()
+    link.run("switch", "--force")
     assert not has_key(link.target)
 
 
@@ -194,9 +203,12 @@ def test_recreated_topic_stops_without_losing_records(link):
     assert topic in link.refusal("switch", "--force")
     assert link.target.records(topic) == before
     assert link.target.settings(topic)["retention.ms"] == "604800000"
+    preview = link.json("failover", "--dry-run")
+    assert preview["partitions"][0]["records"] is None
+    assert "recreated" in preview["warnings"][0]
 
-    link.target.delete(topic)
-    link.sync()
+    link.resync(topic)
+    assert link.target.settings(topic)["retention.ms"] == "999000000"
     link.wait_for_end(topic, 8)
     link.sync()
     assert link.problems() == {}
@@ -217,7 +229,8 @@ def test_schemas_are_served_by_the_registry(link, source_cluster, target_cluster
         lambda: registry(target_cluster, "GET", f"/schemas/ids/{first}").is_success,
         "the registry serves the mirrored schema",
     )
-    assert register(target_cluster, "second", "long").is_error
+    refusal = register(target_cluster, "second", "long").json()
+    assert (refusal["error_code"], "link switch" in refusal["message"]) == (42205, True)
     link.run("switch", "--force", "--no-reverse")
     assert register(target_cluster, "second", "long").json()["id"] > first
 
@@ -256,9 +269,12 @@ def test_update_and_apply(link, tmp_path):
     assert apply("--dry-run") == apply() == [f"create link {link.name}"]
     assert apply() == apply("--dry-run") == []
     assert apply("--dry-run", acls=False) == apply(acls=False) == [f"update link {link.name}"]
+    for emptied in (None, []):
+        assert "`topics` is empty" in apply(topics=emptied)
+    assert "not a regular expression" in apply(exclude=[".*-pii"])
     assert "mode cannot change" in apply(standby=True)
     assert link.json("update") == {"changes": []}
-    link.run("update", "--topic", second)
+    assert f"now also mirrors {second}" in link.run("update", "--topic", second)
     assert link.states() == {first: "mirroring", second: "mirroring"}
     assert link.json("status")["sync_acls"] is False
     assert "exists" in link.refusal("create", "--from", link.source.bootstrap)
@@ -267,3 +283,31 @@ def test_update_and_apply(link, tmp_path):
 def test_link_to_itself_is_refused(link):
     assert "this cluster" in link.refusal("create", "--from", link.target.bootstrap)
     assert link.name not in headrace("link", "list", "--admin", link.admin)
+
+
+def test_exclusion_that_reads_as_a_regular_expression_holds_topics_back(link):
+    public, private = link.topic(), link.topic("pii-users")
+    options = ("--exclude", f"{link.name}.pii-.*")
+    assert link.plan(*options)["blockers"][0]["resources"] == [private]
+    link.create(*options)
+    assert (link.states(), link.problems()) == (
+        {public: "mirroring"},
+        {"pattern_ambiguous": [private]},
+    )
+
+
+def test_deleted_transaction_marker_stops_the_topic(link):
+    topic = link.topic()
+    link.create()
+    producer = link.source.transaction(topic, "aborted")
+    link.wait_for_end(topic, 1)
+    link.run("pause")
+    producer.abort_transaction(WAIT_SECONDS)
+    eventually(lambda: link.source.bounds(topic) == (0, 2), "the marker is written")
+    link.source.send(topic, 5)
+    wait(link.source.admin.delete_records([TopicPartition(topic, 0, 2)]))
+    link.run("resume")
+    assert "marker" in eventually(lambda: link.json("status")["topics"][0]["error"], "it stops")
+    link.resync(topic)
+    link.wait_for_end(topic, 7)
+    assert len(link.target.records(topic, "read_committed")) == 5

@@ -37,7 +37,7 @@ def test_source_outage_and_failover(start_cluster, target_cluster, link_name):
 
         source.kill(0)
         (partition,) = link.json("failover", "--yes")["partitions"]
-        assert (partition["end"], partition["source_end"], partition["records"]) == (5, 5, 0)
+        assert (partition["end"], partition["source_end"], partition["records"]) == (5, 5, None)
         assert link.target.send(topic, 1) == [5]
         assert link.json("delete", "--yes")["warnings"] == []
 

@@ -59,6 +59,19 @@ def test_selection(include, exclude, expected):
     assert list(filter(Selection(include, exclude).matches, topics.split())) == expected.split()
 
 
+def test_topics_of_ksqldb_are_named_unless_the_user_has_chosen():
+    topics = ["orders", "_confluent-metrics", "_confluent-ksql-a__command_topic"]
+    assert Selection([], []).skipped(topics) == topics[2:]
+    for chosen in ((["orders"], []), (["*", "_confluent-ksql-*"], []), ([], ["_confluent*"])):
+        assert Selection(*chosen).skipped(topics) == []
+
+
+def test_switch_warns_about_consumers_of_transactional_topics():
+    sync = SyncReport(active_groups={"reports": ["orders"]})
+    assert checks.warnings([topic()], sync, reverse=True) == []
+    assert "reports" in checks.warnings([topic(has_transactions=True)], sync, reverse=True)[0]
+
+
 def test_overrides_include_defaults_that_differ():
     properties = dict.fromkeys(INHERITED.values(), "1")
     source = {

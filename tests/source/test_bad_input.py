@@ -2,24 +2,19 @@
 
 from __future__ import annotations
 
-import asyncio
 import contextlib
 import socket
+import struct
 import threading
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 from migratecheck import error
 
-from headrace.source import messages, sasl
-from headrace.source.client_config import Login, load_client_config, parse_addresses
-from headrace.source.codec import Decoder, encode
-from headrace.source.errors import AuthenticationError, MalformedError
+from headrace._engine import SourceClient
+from headrace.source.client_config import Login, export_client_config, parse_addresses
 
 SECRET = "hunter2-zoë"
 SASL = "security.protocol=SASL_SSL\n"
-APIS = [api for api in vars(messages).values() if isinstance(api, messages.Api)]
 
 
 @pytest.mark.parametrize(
@@ -49,8 +44,8 @@ def test_client_file_errors_name_the_cause(tmp_path, text, cause):
 def test_credentials_are_not_in_the_representation_of_a_configuration(tmp_path):
     text = f"{SASL}sasl.mechanisms=plain\nsasl.username={SECRET}\nsasl.password={SECRET}"
     (tmp_path / "f").write_text(text)
-    config = load_client_config(tmp_path / "f")
-    assert config.login.password == SECRET
+    config = Login(**export_client_config(tmp_path / "f")[1]["sasl"])
+    assert config.password == SECRET
     assert SECRET not in repr(config)
 
 
@@ -88,29 +83,34 @@ def test_closed_and_silent_ports():
         assert "no response" in error("--from", address, "--timeout", "0.1")
 
 
-@pytest.mark.parametrize(("iterations", "cause"), [(1, "not secure"), (4096, "did not prove")])
-def test_scram_rejects_a_broker_that_does_not_know_the_password(iterations, cause):
-    async def impostor(message: bytes) -> bytes:
-        return b"r=%sx,s=AAAA,i=%d" % (message.rpartition(b"r=")[2], iterations)
+@pytest.mark.parametrize(("iterations", "cause"), [(1, "insecure"), (4096, "did not prove")])
+def test_scram_rejects_a_broker_that_does_not_know_the_password(iterations, cause, tmp_path):
+    """No real broker behaves like this one."""
 
-    with pytest.raises(AuthenticationError, match=cause):
-        asyncio.run(sasl.authenticate(Login("SCRAM-SHA-512", "a", "b"), impostor, 1))
+    def respond(request):
+        challenge = b"r=%sx,s=AAAA,i=%d" % (request.rpartition(b"r=")[2], iterations)
+        return {
+            18: struct.pack(">hi6h", 0, 2, 17, 1, 1, 36, 0, 0),
+            17: struct.pack(">hi", 0, 0),
+            36: struct.pack(">hhi", 0, -1, len(challenge)) + challenge,
+        }[request[1]]
+
+    def serve():
+        with server.accept()[0] as connection, contextlib.suppress(OSError):
+            while size := connection.recv(4, socket.MSG_WAITALL):
+                request = connection.recv(int.from_bytes(size), socket.MSG_WAITALL)
+                response = request[4:8] + respond(request)
+                connection.sendall(len(response).to_bytes(4) + response)
+
+    login = "sasl.mechanism=SCRAM-SHA-512\nsasl.username=a\nsasl.password=b"
+    (tmp_path / "f").write_text(f"security.protocol=SASL_PLAINTEXT\n{login}")
+    with socket.create_server(("127.0.0.1", 0)) as server:
+        threading.Thread(target=serve, daemon=True).start()
+        address = f"127.0.0.1:{server.getsockname()[1]}"
+        assert cause in error("--from", address, "--client-config", tmp_path / "f")
 
 
-def test_client_knows_only_requests_that_read():
-    others = {api.name for api in APIS if "Describe" not in api.name and "List" not in api.name}
-    assert others == {"ApiVersions", "Metadata", "SaslHandshake", "SaslAuthenticate"}
-
-
-@pytest.mark.random
-@given(st.sampled_from(APIS), st.binary(max_size=200))
-def test_any_response_is_decoded_or_rejected(api, data):
-    with contextlib.suppress(MalformedError):
-        assert Decoder(data, flexible=api.flexible).read(api.response).keys() == api.response.keys()
-
-
-@pytest.mark.parametrize("length", [0, 126, 127, 20_000])
-def test_compact_lengths(length):
-    assert Decoder(encode("string", "x" * length, flexible=True), flexible=True).read("string") == (
-        "x" * length
-    )
+@pytest.mark.parametrize("api", ["Produce", "OffsetCommit", "CreateTopics", "DeleteAcls"])
+def test_client_sends_no_request_that_writes(api):
+    with socket.create_server(("127.0.0.1", 0)) as server, pytest.raises(OSError, match="unknown"):
+        SourceClient("{}", 1).call(server.getsockname(), api, "{}")

@@ -64,6 +64,13 @@ class _NodeCollector:
             yield from _proxy(state.proxy)
         if state.lags is not None:
             yield from _consumer_lag(state.lags)
+        if by_link := state.links.sync_errors():
+            description = "Topics, ACLs, roles and quotas that a link cannot copy."
+            errors = Gauge("headrace_link_sync_errors", description, labels=["link", "code"])
+            for link, counts in by_link.items():
+                for code, count in counts.items():
+                    errors.add_metric([link, code], count)
+            yield errors
         # Virtual size mostly reflects address space that the allocator has reserved.
         yield from (m for m in PROCESS_COLLECTOR.collect() if "virtual_memory" not in m.name)
         threads = len(list(Path("/proc/self/task").iterdir()))

@@ -63,6 +63,21 @@ class DegradedNode(TypedDict):
 DifferenceKind: TypeAlias = Literal["records", "keys", "voters", "transactions", "producers"]
 
 
+class ForkView(TypedDict):
+    aborted: int
+    contact_ms: int | None
+    end: int
+    is_lower_bound: bool
+    is_settled: bool
+    partition: int
+    source_end: int | None
+
+
+class GroupSyncReport(TypedDict):
+    active: dict[str, list[str]]
+    errors: dict[str, list[str]]
+
+
 HealingState: TypeAlias = Literal["disabled", "waiting", "paused", "rebuilding", "finished"]
 
 
@@ -87,17 +102,29 @@ class LostOffsets(TypedDict):
 
 
 MirrorState: TypeAlias = Literal[
-    "mirroring", "switching", "reversed", "returning", "switched", "failing_over", "failed_over"
+    "mirroring",
+    "switching",
+    "reversed",
+    "returning",
+    "switched",
+    "failing_over",
+    "failed_over",
+    "rejoining",
+    "diverged",
 ]
 
 
 class MirrorTopicView(TypedDict):
+    doubt: str | None
     ends: dict[str, int]
     error: str | None
+    forks: list[ForkView]
     name: str
     notice: str | None
     partitions: int
+    source_id: str
     state: MirrorState
+    unverified: bool
 
 
 class NodeHealing(TypedDict):
@@ -323,9 +350,12 @@ class HealthOverview(TypedDict):
 
 
 class LinkPartitionStatus(TypedDict):
+    contact_ms: int | None
     end: int
     error: str | None
+    has_transactions: bool
     lag: int
+    lag_known: bool
     lag_ms: int
     link: str
     observed_ms: int
@@ -334,6 +364,7 @@ class LinkPartitionStatus(TypedDict):
     skipped: int
     source_end: int | None
     topic: str
+    verifying: bool
     writers: list[SourceWriter]
 
 
@@ -343,9 +374,12 @@ class LinkView(TypedDict):
     include: list[str]
     mechanism: str | None
     mode: LinkMode
+    moved_groups: list[str]
     name: str
+    omissions: list[str]
     paused: bool
     protocol: str
+    retired: list[str]
     servers: list[HostPort]
     source_cluster_id: str | None
     sync_acls: bool

@@ -16,6 +16,7 @@ from headrace.errors import (
     EngineError,
     InvalidArgumentError,
     NotFoundError,
+    RefusedError,
     UnavailableError,
 )
 from headrace.retry import LogOnce
@@ -77,6 +78,10 @@ class SharedLog(Generic[S]):
     def too_large(self, reason: str) -> Exception:
         """Return the exception to raise when a change exceeds the size limit."""
         return InvalidArgumentError("invalid_argument", reason)
+
+    def read_only(self, reason: str) -> Exception:
+        """Return the exception to raise while a link mirrors the log."""
+        return RefusedError("refused", reason)
 
     async def follow(self) -> None:
         """Poll the log until canceled."""
@@ -181,6 +186,8 @@ class SharedLog(Generic[S]):
             # because the end offset has then changed.
             await asyncio.sleep(RETRY_INTERVAL_S)
             return False
+        except RefusedError as error:
+            raise self.read_only(str(error)) from None
         except InvalidArgumentError as error:
             # The topic's size limit may be lower than ours.
             raise self.too_large(str(error)) from None

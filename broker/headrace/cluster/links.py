@@ -62,6 +62,42 @@ class Links:
         results = await self._engine.call("link_add_topics", {"name": name, "topics": list(topics)})
         return {result["name"]: result["error"] for result in results if result["error"]}
 
+    async def resync(self, name: str, topics: Iterable[NewMirror]) -> None:
+        """Replace mirror topics with empty ones."""
+        await self._engine.call("link_resync", {"name": name, "topics": list(topics)})
+
+    async def groups(self, name: str, *, sync: bool) -> models.GroupSyncReport:
+        """Return how the last sync of this node's groups went, or a new one."""
+        return await self._engine.call("link_groups", {"name": name, "sync": sync})
+
+    async def local_access(
+        self, name: str, keys: list[str], *, is_complete: bool = False
+    ) -> list[str]:
+        """Return the keys that this cluster owns, of those in which the clusters differ.
+
+        If the list `is_complete`, all other access of returned topics goes back to the source.
+        """
+        arguments = {"name": name, "keys": keys, "is_complete": is_complete}
+        return await self._engine.call("link_local_access", arguments)
+
+    async def set_omissions(self, name: str, omissions: list[str]) -> None:
+        await self._engine.call("link_omissions", {"name": name, "omissions": omissions})
+
+    async def plan_rejoin(self, takeovers: list[Any]) -> list[tuple[dict[str, Any], int]]:
+        """Return another cluster's takeovers as they apply here, with the partition counts."""
+        return await self._engine.call("link_plan_rejoin", {"topics": takeovers})
+
+    async def rejoin(self, name: str, takeovers: list[Any], copied: list[str]) -> None:
+        await self._engine.call(
+            "link_rejoin", {"name": name, "topics": takeovers, "copied": copied}
+        )
+
+    async def unmirrored(
+        self, topic: str, partition: int, fork: Mapping[str, Any], offset: int
+    ) -> dict[str, Any]:
+        arguments = {"topic": topic, "partition": partition, "fork": fork, "offset": offset}
+        return await self._engine.call("link_unmirrored", arguments)
+
     async def begin_transition(self, name: str, topics: list[str], action: Action) -> None:
         arguments = {"name": name, "topics": topics, "action": action}
         await self._engine.call("link_transition", arguments)
@@ -87,11 +123,10 @@ class Links:
         request: dict[str, Any],
         *,
         broker: int | None = None,
-        group: str | None = None,
     ) -> dict[str, Any]:
-        """Send a Kafka request to any source broker, to `broker`, or to the coordinator of `group`.
+        """Send a Kafka request to `broker` of the source, or to any.
 
         Error codes in the response are left for the caller to check.
         """
-        arguments = {"name": name, "api": api, "request": request, "broker": broker, "group": group}
+        arguments = {"name": name, "api": api, "request": request, "broker": broker}
         return await self._engine.call("link_call", arguments)

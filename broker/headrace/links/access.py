@@ -1,11 +1,7 @@
-"""Copy ACLs and quotas.
-
-The link records what it copied before it creates it, and only ever changes or deletes that.
-"""
+"""Copy the ACLs, roles and quotas that the source owns."""
 
 from __future__ import annotations
 
-import json
 import logging
 from typing import TYPE_CHECKING, Any
 
@@ -14,16 +10,28 @@ from headrace.cluster.errors import KafkaError, raise_for_error
 from headrace.cluster.links import OWNED, Links
 from headrace.cluster.partitions import Partitions
 from headrace.errors import InvalidArgumentError, RefusedError
-from headrace.links.acls import AclScope, check_enforcement, covers
-from headrace.links.remote import batches, explain
+from headrace.links.acls import (
+    DENY,
+    GROUP,
+    PREFIXED,
+    REGISTRY_TYPES,
+    TRANSACTIONAL_ID,
+    AclScope,
+    check_enforcement,
+    covers,
+)
+from headrace.links.ledger import recorded
+from headrace.links.remote import batches, explain, read_export
+from headrace.links.roles import RoleSync
 from headrace.links.selection import Selection
-from headrace.source.inventory import Acl
+from headrace.source.inventory import ANY_ACL, Acl, parse_acls
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from headrace.bridge.models import LinkView
     from headrace.cluster.kafka import Kafka
+    from headrace.links.ledger import Ledger
     from headrace.links.problems import Problems
     from headrace.links.remote import Remote
 
@@ -32,13 +40,18 @@ log = logging.getLogger(__name__)
 # An entity as sorted (type, name) pairs, and the name of one of its limits.
 QuotaKey = tuple[tuple[tuple[str, str | None], ...], str]
 Quotas = dict[QuotaKey, float]
-ANY, DENY = 1, 2
-ANY_ACL = Acl(ANY, "", ANY, "", "", ANY, ANY)
-SECURITY_DISABLED = 54
-FILTER_FIELDS = (
-    *("resource_type_filter", "resource_name_filter", "pattern_type_filter"),
-    *("principal_filter", "host_filter", "operation", "permission_type"),
+# By code, for the ACLs of the schema registry, which the Kafka API cannot change.
+OPERATIONS = dict(
+    enumerate(
+        (
+            *("all", "read", "write", "create", "delete", "alter", "describe", "cluster_action"),
+            *("describe_configs", "alter_configs", "idempotent_write", "create_tokens"),
+            *("describe_tokens", "two_phase_commit"),
+        ),
+        start=2,
+    )
 )
+SECURITY_DISABLED = 54
 CREATION_FIELDS = (
     *("resource_type", "resource_name", "resource_pattern_type"),
     *("principal", "host", "operation", "permission_type"),
@@ -60,44 +73,66 @@ class AccessSync:
         self._rejected_acls.clear()
         self._rejected_quotas.clear()
 
-    async def copy_acls(self, problems: Problems) -> None:
-        response = await self._remote.call("DescribeAcls", _filter(ANY_ACL))
+    async def copy_acls(self, ledger: Ledger, problems: Problems) -> list[str]:
+        """Copy ACLs and roles. Return the principals with ACLs that the source lacks."""
+        response = await self._remote.call("DescribeAcls", ANY_ACL.to_filter())
         if (code := response["error_code"]) not in {0, SECURITY_DISABLED}:
             cause = explain(code, "Describe on the cluster, or use --no-acls")
             problems.error("acls_not_synced", f"cannot read ACLs: {cause}")
-            return
-        source = _parse_acls(response)
+            return []
+        source = parse_acls(response)
         authorization = (await self._access.status())["authorization"]
         check_enforcement(authorization, source_has_acls=bool(source), problems=problems)
+        if code == SECURITY_DISABLED:
+            return []
+        exported = await read_export(self._remote.call, "access")
         link = await self._links.get(self._name)
-        if code == SECURITY_DISABLED or not follows_source(link):
-            return
-        owned = {topic["name"] for topic in link["topics"] if topic["state"] in OWNED}
-        mirrored = {topic["name"] for topic in link["topics"]} - owned
+        copied = {Acl(*fields) for fields in recorded(link, "acl")}
+        if exported:
+            source |= {Acl(**fields) for fields in exported["acls"]}
+        else:
+            source |= {acl for acl in copied if acl.resource_type in REGISTRY_TYPES}
+        mirrored = {topic["name"] for topic in link["topics"] if topic["state"] not in OWNED}
         topics = {topic["name"] for topic in await Partitions(self._kafka.engine).topics()}
         scope = AclScope(Selection(link["include"], link["exclude"]), mirrored, topics - mirrored)
-        copied = {Acl(*fields) for fields in _recorded(link, "acl")}
-        desired = scope.select(source, copied, problems)
-        response = await self._kafka.call("DescribeAcls", _filter(ANY_ACL))
-        raise_for_error(response)
-        missing = desired - _parse_acls(response) - self._rejected_acls.keys()
-        # Revoking access at the source after a switch must not lock out the clients here.
-        dropped = {a for a in copied - desired if not any(covers(a, topic) for topic in owned)}
-        await self._record("acl", copied | missing)
-        # In this order, no client is briefly allowed more than before or after.
+        desired, local = scope.select(source, copied, problems), await self._local_acls()
+        missing, dropped = desired - local - self._rejected_acls.keys(), (copied & local) - desired
+        kept = await ledger.owned_here("acl", missing | dropped)
+        missing, dropped = missing - kept, dropped - kept
+        await ledger.record("acl", copied | missing)
+        # In this order, no ACL briefly allows more than before or after.
         await self._create_acls([acl for acl in missing if acl.permission == DENY])
-        await self._delete_acls(sorted(dropped, key=lambda acl: acl.permission == DENY))
+        await self._delete_acls([acl for acl in dropped if acl.permission != DENY])
+        roles = RoleSync(self._kafka.engine, link, ledger, problems)
+        if exported:
+            differing = await roles.copy(exported["roles"], local - desired - dropped)
+            _report_differences(link, (f"role {role}" for role in differing), problems)
+        else:
+            await roles.report_unreadable(desired)
+        await self._delete_acls([acl for acl in dropped if acl.permission == DENY])
         await self._create_acls([acl for acl in missing if acl.permission != DENY])
-        await self._record("acl", (copied | missing) - dropped - self._rejected_acls.keys())
+        copied = (copied & (local | desired)) | missing
+        await ledger.record("acl", copied - dropped - self._rejected_acls.keys())
+        _report_differences(link, _principals(kept, mirrored), problems)
         self._rejected_acls = {a: why for a, why in self._rejected_acls.items() if a in desired}
         for acl, reason in self._rejected_acls.items():
             problems.error("acl_rejected", f"cannot copy an ACL: {reason}", acl.resource_name)
         if missing or dropped:
             event = "copied ACLs: link=%s created=%d deleted=%d"
             log.info(event, self._name, len(missing - self._rejected_acls.keys()), len(dropped))
+        return _principals(local - source - desired - dropped - kept, mirrored)
+
+    async def _local_acls(self) -> set[Acl]:
+        response = await self._kafka.call("DescribeAcls", ANY_ACL.to_filter())
+        raise_for_error(response)
+        exported = await read_export(self._kafka.call, "access") or {"acls": []}
+        return parse_acls(response) | {Acl(**fields) for fields in exported["acls"]}
 
     async def _create_acls(self, acls: list[Acl]) -> None:
-        for batch in batches(acls):
+        for batch in batches([acl for acl in acls if acl.resource_type in REGISTRY_TYPES]):
+            await self._access.create_acls(map(_registry_rule, batch))
+            await self._audit_acls("POST", batch)
+        for batch in batches([acl for acl in acls if acl.resource_type not in REGISTRY_TYPES]):
             creations = [dict(zip(CREATION_FIELDS, acl, strict=True)) for acl in batch]
             response = await self._kafka.call("CreateAcls", {"creations": creations})
             for acl, result in zip(batch, response["results"], strict=True):
@@ -110,8 +145,12 @@ class AccessSync:
             await self._audit_acls("POST", (acl for acl in batch if acl not in self._rejected_acls))
 
     async def _delete_acls(self, acls: list[Acl]) -> None:
-        for batch in batches(acls):
-            response = await self._kafka.call("DeleteAcls", {"filters": list(map(_filter, batch))})
+        for acl in (acl for acl in acls if acl.resource_type in REGISTRY_TYPES):
+            await self._access.delete_acls(_registry_rule(acl))
+            await self._audit_acls("DELETE", [acl])
+        for batch in batches([acl for acl in acls if acl.resource_type not in REGISTRY_TYPES]):
+            filters = [acl.to_filter() for acl in batch]
+            response = await self._kafka.call("DeleteAcls", {"filters": filters})
             for result in response["filter_results"]:
                 raise_for_error(result)
             await self._audit_acls("DELETE", batch)
@@ -120,7 +159,7 @@ class AccessSync:
         changes = ((acl.principal, acl._asdict()) for acl in acls)
         await self._links.audit(self._name, f"{method} acls", "acl", changes)
 
-    async def copy_quotas(self, problems: Problems) -> None:
+    async def copy_quotas(self, ledger: Ledger, problems: Problems) -> None:
         request = {"components": [], "strict": False}
         response = await self._remote.call("DescribeClientQuotas", request)
         if code := response["error_code"]:
@@ -128,8 +167,6 @@ class AccessSync:
             problems.error("quotas_not_synced", f"cannot read quotas: {cause}")
             return
         link = await self._links.get(self._name)
-        if not follows_source(link):
-            return
         source = _parse_quotas(response)
         local = {
             (tuple(sorted(quota["entity"].items())), key): value
@@ -137,9 +174,12 @@ class AccessSync:
             for key, value in quota["values"].items()
             if value is not None
         }
-        copied = {(tuple(map(tuple, entity)), key) for entity, key in _recorded(link, "quota")}
+        copied = {(tuple(map(tuple, entity)), key) for entity, key in recorded(link, "quota")}
         changes = self._quota_changes(source, local, copied, problems)
-        await self._record("quota", copied | changes.keys())
+        kept = await ledger.owned_here("quota", (k for k in changes if changes[k] != local.get(k)))
+        changes = {key: change for key, change in changes.items() if key not in kept}
+        _report_differences(link, (f"quota of {_entity(key)}" for key in kept), problems)
+        await ledger.record("quota", copied | changes.keys())
         for key, change in changes.items():
             try:
                 await self._access.set_quotas(dict(key[0]), {key[1]: change})
@@ -148,10 +188,9 @@ class AccessSync:
                 problems.warning("quota_not_copied", f"cannot copy a quota: {error}")
             else:
                 copied.add(key)
-                entity = ",".join(f"{kind}={name or '<default>'}" for kind, name in key[0])
-                audited = [(entity, {key[1]: change})]
+                audited = [(_entity(key), {key[1]: change})]
                 await self._links.audit(self._name, "PUT quotas", "quota", audited)
-        await self._record("quota", copied & source.keys())
+        await ledger.record("quota", copied & (source.keys() | kept))
         if changes:
             log.info("copied quotas: link=%s changes=%d", self._name, len(changes))
 
@@ -172,36 +211,45 @@ class AccessSync:
                 changes[key] = value
         return changes
 
-    async def _record(self, kind: str, entries: Iterable[Any]) -> None:
-        current = (await self._links.get(self._name))["copied"]
-        keys = {key for key in current if not key.startswith(f"{kind}:")}
-        keys |= {f"{kind}:{json.dumps(entry, separators=(',', ':'))}" for entry in entries}
-        if keys != set(current):
-            await self._links.record_copied(self._name, keys)
-
 
 def follows_source(link: LinkView) -> bool:
-    """Return whether access is still copied. That ends when this cluster owns every topic."""
+    """Return whether any access can still belong to the source."""
     return not link["topics"] or any(topic["state"] not in OWNED for topic in link["topics"])
 
 
-def _recorded(link: LinkView, kind: str) -> list[Any]:
-    entries = (key.partition(":") for key in link["copied"])
-    return [json.loads(entry) for prefix, _, entry in entries if prefix == kind]
+def _principals(acls: set[Acl], mirrored: set[str]) -> list[str]:
+    """Return the principals of those ACLs that clients of the mirror topics depend on."""
+    used = (
+        acl
+        for acl in acls
+        if acl.resource_type in {GROUP, TRANSACTIONAL_ID}
+        or (acl.resource_type in REGISTRY_TYPES and "_schemas" in mirrored)
+        or any(covers(acl, topic) for topic in mirrored)
+    )
+    return sorted({acl.principal for acl in used})
 
 
-def _filter(acl: Acl) -> dict[str, Any]:
-    return {name: value or None for name, value in zip(FILTER_FIELDS, acl, strict=True)}
+def _report_differences(link: LinkView, subjects: Iterable[str], problems: Problems) -> None:
+    message = "access differs between the clusters, and is not copied because this cluster took it "
+    message += "over in a switch; apply the changes that you need by hand"
+    report = problems.error if link["mode"] == "standby" else problems.warning
+    for subject in sorted(subjects):
+        report("access_differs", message, subject)
 
 
-def _parse_acls(response: dict[str, Any]) -> set[Acl]:
+def _entity(key: QuotaKey) -> str:
+    return ",".join(f"{kind}={name or '<default>'}" for kind, name in key[0])
+
+
+def _registry_rule(acl: Acl) -> dict[str, str]:
     return {
-        Acl(
-            *(resource[key] for key in ("resource_type", "resource_name", "pattern_type")),
-            *(acl[key] for key in ("principal", "host", "operation", "permission_type")),
-        )
-        for resource in response["resources"]
-        for acl in resource["acls"]
+        "resource_type": REGISTRY_TYPES[acl.resource_type],
+        "resource": acl.resource_name,
+        "pattern": "prefixed" if acl.pattern_type == PREFIXED else "literal",
+        "principal": acl.principal,
+        "host": acl.host,
+        "operation": OPERATIONS[acl.operation],
+        "permission": "deny" if acl.permission == DENY else "allow",
     }
 
 

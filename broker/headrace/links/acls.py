@@ -12,6 +12,8 @@ from headrace.links.selection import INTERNAL_PREFIXES, SYSTEM_PREFIXES, Selecti
 from headrace.source.inventory import Acl
 
 TOPIC, GROUP, CLUSTER, TRANSACTIONAL_ID = 2, 3, 4, 5
+REGISTRY_TYPES = {100: "subject", 101: "registry"}
+DENY = 2
 LITERAL, PREFIXED = 3, 4
 IDEMPOTENT_WRITE = 12
 WILDCARD = "*"
@@ -45,6 +47,12 @@ class AclScope:
                 selected.add(acl)
             elif acl.resource_type == TOPIC:
                 selected.update(self._for_topics(acl, problems))
+            elif acl.resource_type in REGISTRY_TYPES:
+                if self._is_linked("_schemas"):
+                    selected.add(acl)
+                else:
+                    message = "ACLs of the schema registry are copied only together with _schemas"
+                    problems.warning("acl_not_copied", message)
             elif (acl.resource_type, acl.operation) == (CLUSTER, IDEMPOTENT_WRITE):
                 selected.add(acl)
             else:
@@ -55,11 +63,13 @@ class AclScope:
                 problems.warning("acl_not_copied", message)
         return selected
 
+    def _is_linked(self, topic: str) -> bool:
+        return (topic in self.mirrored or self.selection.matches(topic)) and topic not in self.local
+
     def _for_topics(self, acl: Acl, problems: Problems) -> list[Acl]:
         name = acl.resource_name
         if acl.pattern_type != PREFIXED and name != WILDCARD:
-            is_linked = name in self.mirrored or self.selection.matches(name)
-            return [acl] if is_linked and name not in self.local else []
+            return [acl] if self._is_linked(name) else []
         mirrored = [topic for topic in self.mirrored if covers(acl, topic)]
         if not any(covers(acl, topic) for topic in self.local):
             return [acl] if mirrored or self.selection.matches(name) else []

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 from headrace.cluster.links import Links
 from headrace.cluster.nodes import Nodes
 from headrace.errors import EngineError
-from headrace.links.peer_services import STATUS_SERVICE, SYNC_SERVICE, TOKEN_SERVICE
+from headrace.links.peer_services import GROUPS_SERVICE, STATUS_SERVICE, SYNC_SERVICE, TOKEN_SERVICE
 from headrace.retry import LogOnce
 
 if TYPE_CHECKING:
@@ -36,6 +36,7 @@ class LinkAgent:
         self._syncs: dict[str, LinkSync] = {}
         peers.serve(STATUS_SERVICE, self._status)
         peers.serve(SYNC_SERVICE, self._sync_now)
+        peers.serve(GROUPS_SERVICE, self._sync_groups)
         peers.serve(TOKEN_SERVICE, _token)
 
     @cached_property
@@ -66,7 +67,7 @@ class LinkAgent:
         for name in names - self._syncs.keys():
             from headrace.links.sync import LinkSync
 
-            self._syncs[name] = LinkSync(self._engine, name)
+            self._syncs[name] = LinkSync(self._engine, self._peers, name)
 
     def _keep(self, names: set[str]) -> None:
         for name in self._syncs.keys() - names:
@@ -78,17 +79,25 @@ class LinkAgent:
         sync = self._syncs.get(request["name"])
         return await sync.run_now(offsets_only=request["offsets_only"]) if sync else None
 
+    async def _sync_groups(self, request: dict[str, Any]) -> dict[str, Any]:
+        return dict(await self._links.groups(request["name"], sync=True))
+
+    def sync_errors(self) -> dict[str, dict[str, int]]:
+        """Return the number of errors by link and code, if this node is the active controller."""
+        return {name: sync.error_counts() for name, sync in self._syncs.items()}
+
     async def _status(self, request: dict[str, Any]) -> dict[str, Any]:
         sync = self._syncs.get(request["name"])
         partitions = [p for p in await self._links.led_partitions() if p["link"] == request["name"]]
-        return {"partitions": partitions, "sync": sync.report() if sync else None}
+        groups = await self._links.groups(request["name"], sync=False)
+        return {"partitions": partitions, "groups": groups, "sync": sync.report() if sync else None}
 
 
 async def _token(request: dict[str, Any]) -> dict[str, str]:
     """Fetch the OAuth token with which the engine authenticates to a source."""
     from headrace.source.client_config import Login
     from headrace.source.errors import AuthenticationError
-    from headrace.source.sasl import fetch_token
+    from headrace.source.oauth import fetch_token
 
     fields = (request[key] for key in ("username", "password", "token_url", "scope"))
     try:

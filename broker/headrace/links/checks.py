@@ -4,11 +4,12 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from headrace.links.problems import describe
 from headrace.links.status import unreported
 from headrace.words import abridged, counted
 
 if TYPE_CHECKING:
-    from headrace.links.models import LinkProblem, LinkTopic
+    from headrace.links.models import LinkTopic
     from headrace.links.sync import SyncReport
 
 # A producer that wrote to the source this recently is probably still running there.
@@ -35,6 +36,8 @@ def unready(topics: list[LinkTopic], *, force: bool) -> list[str]:
     for topic in topics:
         if missing := unreported(topic):
             causes.append(f"{topic.name}: {counted(len(missing), 'partition')} without a leader")
+        elif any(p.verifying for p in topic.partitions):
+            causes.append(f"{topic.name}: its compacted records are still being verified")
         elif not force and any(p.observed_ms < QUIET_MS for p in topic.partitions):
             causes.append(f"{topic.name}: a leader changed, so writers at the source are unknown")
     return causes
@@ -63,7 +66,7 @@ def high_lag(topics: list[LinkTopic]) -> list[str]:
         f"{topic.name}: the lag is {counted(topic.lag, 'record')} and {topic.lag_ms // 1000} s; "
         "wait until it has caught up"
         for topic in topics
-        if any(p.lag and p.lag_ms > LAG_MAX_MS for p in topic.partitions)
+        if not topic.error and any(p.lag and p.lag_ms > LAG_MAX_MS for p in topic.partitions)
     ]
 
 
@@ -80,9 +83,13 @@ def recent_writers(topics: list[LinkTopic]) -> list[str]:
     return causes
 
 
-def warnings(topics: list[str], sync: SyncReport, *, reverse: bool) -> list[str]:
+def warnings(topics: list[LinkTopic], sync: SyncReport, *, reverse: bool) -> list[str]:
     messages = [describe(problem) for problem in sync.problems if problem.severity == "error"]
-    return messages if reverse else messages + stranded_groups(topics, sync)
+    if not reverse:
+        return messages + stranded_groups([topic.name for topic in topics], sync)
+    names = [t.name for t in topics if any(p.has_transactions for p in t.partitions)]
+    cause = f"the first transaction stops the reverse copy of {abridged(names)}, and then"
+    return messages + [f"{cause} {effect}" for effect in stranded_groups(names, sync)]
 
 
 def stranded_groups(topics: list[str], sync: SyncReport) -> list[str]:
@@ -91,8 +98,3 @@ def stranded_groups(topics: list[str], sync: SyncReport) -> list[str]:
     if not groups:
         return []
     return [f"groups with members at the source get no new records there: {abridged(groups)}"]
-
-
-def describe(problem: LinkProblem) -> str:
-    resources = f"{abridged(problem.resources)}: " if problem.resources else ""
-    return resources + problem.message

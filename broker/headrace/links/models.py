@@ -9,9 +9,18 @@ from pydantic import BaseModel, ConfigDict, Field, StrictBool
 
 from headrace.links.selection import LINK_NAME, TOPIC_PATTERN
 
+CONTACT = "When the source last responded to the copy, in Unix milliseconds."
 Mode = Literal["migration", "standby"]
 TopicState = Literal[
-    "mirroring", "switching", "reversed", "returning", "switched", "failing_over", "failed_over"
+    "mirroring",
+    "switching",
+    "reversed",
+    "returning",
+    "switched",
+    "failing_over",
+    "failed_over",
+    "rejoining",
+    "diverged",
 ]
 Pattern = Annotated[str, Field(pattern=TOPIC_PATTERN)]
 TopicName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,249}$")]
@@ -19,6 +28,7 @@ TopicName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,249}$")]
 Server = Annotated[
     str, Field(pattern=r"^([A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}$")
 ]
+Offset = Annotated[int, Field(ge=0, lt=2**63)]
 Text = Annotated[str, Field(max_length=4096)]
 Pem = Annotated[str, Field(max_length=512 * 1024)]
 
@@ -93,6 +103,60 @@ class LinkSwitch(LinkTopics):
     force: StrictBool = Field(default=False, description="Ignore lag and writers at the source.")
 
 
+class LinkResync(_Request):
+    topics: list[TopicName] = Field(min_length=1)
+    dry_run: StrictBool = Field(default=False, description="Only run the checks.")
+    discard_diverged: StrictBool = Field(
+        default=False, description="Confirms that the records of diverged topics have been saved."
+    )
+
+
+class LinkRejoin(_Request):
+    servers: list[Server] = Field(
+        min_length=1, max_length=64, description="Bootstrap servers of the promoted cluster."
+    )
+    security: LinkSecurity | None = None
+    dry_run: StrictBool = Field(default=False, description="Only show where the logs diverge.")
+
+
+class LinkDivergence(BaseModel):
+    topic: TopicName
+    partition: int = Field(ge=0, lt=2**31)
+    diverged_at: Offset = Field(description="The first offset that the promoted cluster lacks.")
+    aborted: list[tuple[Offset, Offset]] = Field(
+        description="The transactions that the failover aborted: producer ID and first offset."
+    )
+    end: Offset = Field(description="The end offset in this cluster.")
+
+
+class LinkRecordsQuery(LinkDivergence, _Request):
+    offset: Offset = Field(default=0, description="`next_offset` of the previous page.")
+
+
+class LinkRecord(BaseModel):
+    """The key and all values are base64."""
+
+    topic: str
+    partition: int
+    offset: int
+    timestamp: int
+    key: str | None
+    value: str | None
+    headers: list[tuple[str, str | None]]
+
+
+class LinkRecords(BaseModel):
+    records: list[LinkRecord]
+    next_offset: int
+
+
+class LinkFailback(BaseModel):
+    topics: list[str] = Field(description="The topics that become mirrors.")
+    partitions: list[LinkDivergence]
+    recopied: list[str] = Field(description="The topics that have diverged and need a resync.")
+    warnings: list[str]
+
+
 class LinkProblem(BaseModel):
     severity: Literal["error", "warning"] = Field(
         description="An error means that something is not being copied."
@@ -138,6 +202,10 @@ class LinkPartition(BaseModel):
     pause_ms: int | None = Field(description="How long the last switch held writes.")
     writers: list[LinkWriter]
     observed_ms: int = Field(description="How long the leader has watched for writers.")
+    lag_known: bool = Field(default=True, description="If not, `lag` is only a lower bound.")
+    contact_ms: int | None = Field(default=None, description=CONTACT)
+    verifying: bool = Field(default=False, description="Compaction gaps are being checked.")
+    has_transactions: bool = False
 
 
 class LinkTopic(BaseModel):
@@ -147,9 +215,36 @@ class LinkTopic(BaseModel):
     notice: str | None = Field(description="Why the last switch was rolled back.")
     partition_count: int
     lag: int
+    lag_known: bool = Field(default=True, description="If not, `lag` is only a lower bound.")
     lag_ms: int
     pause_ms: int | None
     partitions: list[LinkPartition] = Field(description="Omits partitions without a leader.")
+
+
+class LinkLoss(BaseModel):
+    """The records of a partition that had not been mirrored at the failover."""
+
+    topic: str
+    partition: int
+    end: int | None = Field(
+        default=None, description="The first missing offset; null without a leader."
+    )
+    source_end: int | None = Field(
+        default=None, description="The last known end offset at the source."
+    )
+    records: int | None = Field(
+        default=None, description="A lower bound unless it is `exact`. Null if unknown."
+    )
+    exact: bool = Field(
+        default=False, description="The source reported its end after the failover."
+    )
+    lag_ms: int | None = Field(
+        default=None, description="Time since the partition was last caught up."
+    )
+    contact_ms: int | None = Field(default=None, description=CONTACT)
+    aborted_transactions: int = Field(
+        default=0, description="They may have committed at the source."
+    )
 
 
 class LinkStatus(Link):
@@ -157,16 +252,22 @@ class LinkStatus(Link):
         description="`degraded` if any problem is an error."
     )
     lag: int
+    lag_known: bool = Field(default=True, description="If not, `lag` is only a lower bound.")
     lag_ms: int
     synced_ms_ago: int | None = Field(
-        description="Time since topics, settings, ACLs, quotas and offsets were last copied."
+        description="Time since topics, settings, ACLs, roles and quotas were last copied."
     )
     problems: list[LinkProblem]
     topics: list[LinkTopic]
+    moved_groups: list[str] = Field(description="The groups that have moved to this cluster.")
+    source_groups: list[str] = Field(description="The groups that have members at the source.")
+    retired_topics: list[str] = Field(description="Deleted here after their switch.")
+    failover: list[LinkLoss] = Field(description="The partitions that have failed over.")
 
 
 class LinkUpdate(BaseModel):
     changed: bool
+    added_topics: list[str] = Field(description="The topics that are mirrored as a result.")
 
 
 class LinkDeletion(BaseModel):
@@ -180,17 +281,6 @@ class LinkTransition(BaseModel):
     state: TopicState = Field(description="The new state of the topics.")
     pause_ms: int | None = Field(description="The longest time for which writes were held.")
     warnings: list[str]
-
-
-class LinkLoss(BaseModel):
-    """The records of a partition that had not been mirrored at the failover."""
-
-    topic: str
-    partition: int
-    end: int | None = Field(description="The first missing offset; null without a leader.")
-    source_end: int | None = Field(description="The last known end offset at the source.")
-    records: int | None = Field(description="Null if either offset is unknown.")
-    lag_ms: int | None = Field(description="Time since the partition was last caught up.")
 
 
 class LinkFailover(BaseModel):

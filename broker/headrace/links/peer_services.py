@@ -2,4 +2,5 @@
 
 STATUS_SERVICE = "link_status"
 SYNC_SERVICE = "link_sync"
+GROUPS_SERVICE = "link_groups"
 TOKEN_SERVICE = "link_token"  # noqa: S105

@@ -3,6 +3,7 @@
 from typing import Literal
 
 from headrace.links.models import LinkProblem
+from headrace.words import abridged
 
 Severity = Literal["error", "warning"]
 # Bounds the report if the source returns a different message for each resource.
@@ -29,3 +30,8 @@ class Problems:
             LinkProblem(severity=severity, code=code, message=message, resources=list(resources))
             for (severity, code, message), resources in causes
         ]
+
+
+def describe(problem: LinkProblem) -> str:
+    resources = f"{abridged(problem.resources)}: " if problem.resources else ""
+    return resources + problem.message

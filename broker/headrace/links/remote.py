@@ -2,17 +2,24 @@
 
 from __future__ import annotations
 
+import json
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
+from headrace.cluster.configs import ResourceType
 from headrace.cluster.errors import KafkaError
 from headrace.cluster.kafka import LATEST, TopicPartition
+from headrace.errors import InvalidArgumentError
+from headrace.source.client_config import Address, parse_addresses
+from headrace.units import InvalidValueError
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
     from headrace.cluster.kafka import Positions
     from headrace.cluster.links import Links
+
+    Call = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
 
 T = TypeVar("T")
 RESOURCES_PER_REQUEST = 200
@@ -72,6 +79,26 @@ class Remote:
                     if not p["error_code"]:
                         ends[TopicPartition(topic["name"], p["partition_index"])] = p["offset"]
         return ends
+
+
+async def read_export(call: Call, name: str) -> Any:
+    """Return what a Headrace cluster exports for links, or None if the cluster does not."""
+    key = f"headrace.link.{name}"
+    resource = {
+        "resource_type": ResourceType.BROKER,
+        "resource_name": "",
+        "configuration_keys": [key],
+    }
+    results = (await call("DescribeConfigs", {"resources": [resource]}))["results"]
+    pieces = [e["value"] for result in results for e in result["configs"] if e["name"] == key]
+    return json.loads("".join(pieces)) if pieces and all(pieces) else None
+
+
+def parse_servers(servers: list[str]) -> list[Address]:
+    try:
+        return parse_addresses("servers", ",".join(servers))
+    except InvalidValueError as error:
+        raise InvalidArgumentError("invalid_argument", str(error)) from None
 
 
 def explain(error_code: int, permission: str) -> str:

@@ -1,6 +1,6 @@
 """Which topics of a source a link mirrors."""
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from fnmatch import fnmatchcase
 from typing import NamedTuple
 
@@ -10,6 +10,8 @@ TOPIC_PATTERN = r"^[A-Za-z0-9._*?!\[\]-]{1,249}$"
 INTERNAL_PREFIXES = ("__", "_headrace")
 # Other vendors' system topics, which only a pattern that starts with an underscore selects.
 SYSTEM_PREFIXES = ("_confluent", "_redpanda")
+KSQL = "_confluent-ksql-*"
+SKIPPED_MESSAGE = f"ksqlDB's topics are not mirrored; to move it, add --topic '*' --topic '{KSQL}'"
 
 
 class Selection(NamedTuple):
@@ -24,6 +26,27 @@ class Selection(NamedTuple):
             fnmatchcase(topic, pattern) and (pattern.startswith("_") or not is_system)
             for pattern in self.include or ["*"]
         )
+
+    def ambiguous(self, topics: Collection[str]) -> dict[str, str]:
+        """Return why to hold back topics that an exclusion matches only as a regular expression."""
+        reasons = {}
+        for pattern in self.exclude:
+            if ".*" in pattern and not any(fnmatchcase(topic, pattern) for topic in topics):
+                wide, narrow = pattern.replace(".*", "*"), pattern.replace(".*", "[.]*")
+                reason = (
+                    f"not mirrored, because the exclusion '{pattern}' looks like a regular "
+                    f"expression; write '{wide}' to exclude them, or '{narrow}' to mirror them"
+                )
+                matches = (t for t in topics if fnmatchcase(t, wide) and t not in self.include)
+                reasons |= dict.fromkeys(filter(self.matches, matches), reason)
+        return reasons
+
+    def skipped(self, topics: Collection[str]) -> list[str]:
+        """Return ksqlDB's topics that are left out only because they look like system topics."""
+        if self.include and "*" not in self.include:
+            return []
+        named = Selection([KSQL], self.exclude)
+        return sorted(t for t in topics if named.matches(t) and not self.matches(t))
 
 
 def conflict_message(topic: str) -> str:

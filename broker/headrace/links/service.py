@@ -7,6 +7,7 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
+from headrace.cluster.kafka import Kafka
 from headrace.cluster.links import OWNED, Links
 from headrace.cluster.nodes import Nodes
 from headrace.errors import (
@@ -17,19 +18,20 @@ from headrace.errors import (
     RefusedError,
     UnavailableError,
 )
-from headrace.links import checks
+from headrace.links import checks, failback, losses
 from headrace.links.models import (
     LinkDeletion,
     LinkFailover,
-    LinkLoss,
+    LinkRecords,
     LinkTransition,
     LinkUpdate,
 )
 from headrace.links.peer_services import STATUS_SERVICE, SYNC_SERVICE
-from headrace.links.status import aggregate, summarize, unreported
-from headrace.links.sync import SyncReport
-from headrace.source.client_config import parse_addresses
-from headrace.units import InvalidValueError
+from headrace.links.problems import Problems, describe
+from headrace.links.remote import Remote, batches, parse_servers
+from headrace.links.status import UNFINISHED, aggregate, summarize, unreported
+from headrace.links.sync import OFFSETS_FAILED, SyncReport
+from headrace.links.topics import TopicSync
 from headrace.words import abridged
 
 if TYPE_CHECKING:
@@ -39,6 +41,10 @@ if TYPE_CHECKING:
     from headrace.cluster.links import Action
     from headrace.links.models import (
         Link,
+        LinkFailback,
+        LinkRecordsQuery,
+        LinkRejoin,
+        LinkResync,
         LinkSpec,
         LinkStatus,
         LinkSwitch,
@@ -52,6 +58,8 @@ SYNC_TIMEOUT_S = 30.0
 TRANSITION_TIMEOUT_S = 20.0
 # How long new leaders may take to be elected and to report.
 LEADER_TIMEOUT_S = 5.0
+# How long a failover waits for a source that may still report its end offsets.
+SETTLE_TIMEOUT_S = 2.0
 STATE_POLL_S, STATUS_POLL_S = 0.05, 0.25
 CAUSES_SHOWN = 20
 IN_TRANSITION = {"switching", "returning", "failing_over"}
@@ -67,6 +75,7 @@ class LinkService:
     """Methods raise EngineError."""
 
     def __init__(self, engine: EngineApi, peers: Peers) -> None:
+        self._engine = engine
         self._links = Links(engine)
         self._nodes = Nodes(engine)
         self._peers = peers
@@ -92,20 +101,20 @@ class LinkService:
             await asyncio.sleep(STATUS_POLL_S)
 
     async def update(self, name: str, spec: LinkSpec) -> LinkUpdate:
-        link = summarize(await self._links.get(name))
+        before = await self._links.get(name)
+        link = summarize(before)
         if link.mechanism and spec.security is None and set(spec.servers) - set(link.servers):
             # Otherwise, whoever may change a link could have its password sent to any server.
             message = "stored credentials are not sent to new servers; provide them again "
             raise InvalidArgumentError("invalid_argument", f"{message}(--client-config)")
         if changed := await self._put(name, spec, create=False):
             await self._try_sync(name)
-        return LinkUpdate(changed=changed)
+        added = {topic["name"] for topic in (await self._links.get(name))["topics"]}
+        added -= {topic["name"] for topic in before["topics"]}
+        return LinkUpdate(changed=changed, added_topics=sorted(added))
 
     async def _put(self, name: str, spec: LinkSpec, *, create: bool) -> bool:
-        try:
-            servers = parse_addresses("servers", ",".join(spec.servers))
-        except InvalidValueError as error:
-            raise InvalidArgumentError("invalid_argument", str(error)) from None
+        servers = parse_servers(spec.servers)
         settings = spec.model_dump() | {"servers": [server._asdict() for server in servers]}
         if create and spec.security is None:
             settings["security"] = {"tls": None, "sasl": None}
@@ -135,7 +144,7 @@ class LinkService:
             if sync is None:
                 warnings.append("committed offsets were not copied a last time: the sync timed out")
             else:
-                warnings += map(checks.describe, sync.problems)
+                warnings += map(describe, sync.problems)
                 warnings += checks.stranded_groups(switched, sync)
         await self._links.delete(name)
         return LinkDeletion(warnings=warnings)
@@ -147,7 +156,7 @@ class LinkService:
         if await self._check_switch(name, names, sync, force=request.force):
             sync = await self._sync(name)
             await self._check_switch(name, names, sync, force=request.force)
-        warnings = checks.warnings(names, sync, reverse=request.reverse)
+        warnings = checks.warnings(await self._topics(name, names), sync, reverse=request.reverse)
         action: Action = "switch" if request.reverse else "switch_without_reverse"
         return await self._transition(name, names, action, warnings, dry_run=request.dry_run)
 
@@ -174,10 +183,23 @@ class LinkService:
         link = await self._links.get(name)
         _require_active(link)
         names = _select(link, request.topics, "reversed")
+        sync = await self._sync(name, offsets_only=True)
         topics = await self._topics(name, names)
         causes = checks.failures(topics) + checks.unready(topics, force=True)
-        _refuse(f"cannot switch link '{name}' back", causes + checks.high_lag(topics))
-        return await self._transition(name, names, "switch_back", [], dry_run=request.dry_run)
+        others = [topic.name for topic in topics if not topic.error]
+        hint = f"select the topics that can return with --topic: {abridged(others)}"
+        hint = hint if 0 < len(others) < len(names) else ""
+        _refuse(f"cannot switch link '{name}' back", causes + checks.high_lag(topics), hint)
+        warnings = [describe(problem) for problem in sync.problems if problem.severity == "error"]
+        result = await self._transition(
+            name, names, "switch_back", warnings, dry_run=request.dry_run
+        )
+        if not request.dry_run and (after := await self._try_sync(name)):
+            result.warnings += [describe(p) for p in after.problems if p.code == "access_differs"]
+            if principals := after.local_principals:
+                message = "the source lacks ACLs that they have here; a link does not create them"
+                result.warnings.append(f"{abridged(principals)}: {message}")
+        return result
 
     async def end_reverse(self, name: str, request: LinkTopics) -> LinkTransition:
         link = await self._links.get(name)
@@ -211,13 +233,16 @@ class LinkService:
         return result
 
     async def failover(self, name: str, request: LinkTopics) -> LinkFailover:
-        names = _select(await self._links.get(name), request.topics, "mirroring")
-        before = await self._topics(name, names)
-        ends: dict[str, dict[str, int]] = {}
-        warnings, paused = [], False
+        link = await self._links.get(name)
+        # Naming its topics abandons an unfinished failback.
+        also = UNFINISHED if request.topics else set()
+        names = _select(link, request.topics, "mirroring", "switching", *also)
+        status = await self.status(name)
+        before = {topic.name: topic for topic in status.topics if topic.name in names}
+        warnings = [describe(p) for p in status.problems if p.code == OFFSETS_FAILED]
+        topics, paused = await self._views(name, names), False
         if not request.dry_run:
             topics = await self._run(name, names, "failover")
-            ends = {topic["name"]: topic["ends"] for topic in topics}
             if pending := [t["name"] for t in topics if t["state"] != "failed_over"]:
                 message = f"{abridged(pending)} will be writable once all partitions have a leader"
                 warnings.append(message)
@@ -225,16 +250,55 @@ class LinkService:
             # If the source returns, it must not create topics here.
             if paused := states <= {"failed_over", "failing_over", "switched"}:
                 await self._links.set_paused(name, paused=True)
-        losses = [loss for topic in before for loss in _losses(topic, ends.get(topic.name, {}))]
-        return LinkFailover(topics=names, partitions=losses, paused=paused, warnings=warnings)
+            topics = await self._settled(name, names)
+        warnings += losses.warnings(link, topics, list(before.values()))
+        lost = [loss for t in topics for loss in losses.of_topic(t, before.get(t["name"]))]
+        return LinkFailover(topics=names, partitions=lost, paused=paused, warnings=warnings)
+
+    async def _settled(self, name: str, names: list[str]) -> list[MirrorTopicView]:
+        deadline = time.monotonic() + SETTLE_TIMEOUT_S
+        while True:
+            topics = await self._views(name, names)
+            forks = (fork for topic in topics for fork in topic["forks"])
+            if all(fork["is_settled"] for fork in forks) or time.monotonic() > deadline:
+                return topics
+            await asyncio.sleep(STATE_POLL_S)
+
+    async def resync(self, name: str, request: LinkResync) -> LinkTransition:
+        link, names = await self._links.get(name), sorted(set(request.topics))
+        _require_active(link)
+        if existing := [topic for topic in names if topic not in link["retired"]]:
+            _select(link, existing, "mirroring", *["diverged"] * request.discard_diverged)
+        remote, problems = Remote(self._links, name), Problems()
+        source, failure = await remote.metadata(), "cannot resync, so the local records are kept"
+        _refuse(failure, [f"{n}: not found at the source" for n in names if n not in source.topics])
+        topic_sync = TopicSync(Kafka.as_node(self._engine), remote)
+        mirrors = await topic_sync.define(link, source, names, {}, problems)
+        _refuse(failure, [describe(p) for p in problems.to_list() if p.severity == "error"])
+        if not request.dry_run:
+            for batch in batches(mirrors):
+                await self._links.resync(name, batch)
+            await self._try_sync(name)
+        return LinkTransition(topics=names, state="mirroring", pause_ms=None, warnings=[])
+
+    async def failback(self, name: str, request: LinkRejoin) -> LinkFailback:
+        return await failback.rejoin(self._engine, name, request)
+
+    async def unmirrored(self, query: LinkRecordsQuery) -> LinkRecords:
+        fork = {"end": query.diverged_at, "aborted": query.aborted}
+        page = await self._links.unmirrored(query.topic, query.partition, fork, query.offset)
+        return LinkRecords.model_validate(page)
+
+    async def _views(self, name: str, names: list[str]) -> list[MirrorTopicView]:
+        selected = set(names)
+        return [t for t in (await self._links.get(name))["topics"] if t["name"] in selected]
 
     async def _run(self, name: str, names: list[str], action: Action) -> list[MirrorTopicView]:
         """Begin a transition, and return the topics once it has ended or timed out."""
         await self._links.begin_transition(name, names, action)
         deadline = time.monotonic() + TRANSITION_TIMEOUT_S
-        selected = set(names)
         while True:
-            topics = [t for t in (await self._links.get(name))["topics"] if t["name"] in selected]
+            topics = await self._views(name, names)
             if all(t["state"] not in IN_TRANSITION for t in topics) or time.monotonic() > deadline:
                 return topics
             await asyncio.sleep(STATE_POLL_S)
@@ -271,14 +335,15 @@ def _require_active(link: LinkView) -> None:
         raise RefusedError("refused", message)
 
 
-def _select(link: LinkView, requested: list[str], state: TopicState) -> list[str]:
-    """Return the requested topics, which must be in `state`, or else all that are."""
+def _select(link: LinkView, requested: list[str], state: TopicState, *others: str) -> list[str]:
+    """Return the requested topics, which must be in one of the states, or else all that are."""
+    allowed = {state, *others}
     states = {topic["name"]: topic["state"] for topic in link["topics"]}
     if unknown := [name for name in requested if name not in states]:
         raise NotFoundError("not_found", f"link '{link['name']}' has no topic {abridged(unknown)}")
-    if wrong := [f"{name} is {states[name]}" for name in requested if states[name] != state]:
+    if wrong := [f"{n} is {states[n]}" for n in requested if states[n] not in allowed]:
         raise RefusedError("refused", f"topics must be {state}, but {abridged(wrong)}")
-    names = sorted(set(requested) or (name for name in states if states[name] == state))
+    names = sorted(set(requested) or (name for name in states if states[name] in allowed))
     if not names:
         raise RefusedError("refused", f"link '{link['name']}' has no topic that is {state}")
     return names
@@ -292,24 +357,3 @@ def _refuse(failure: str, causes: list[str], hint: str = "") -> None:
     if len(causes) > CAUSES_SHOWN:
         lines.append(f"  and {len(causes) - CAUSES_SHOWN} more")
     raise RefusedError("refused", "\n".join([*lines, hint] if hint else lines))
-
-
-def _losses(topic: LinkTopic, ends: dict[str, int]) -> list[LinkLoss]:
-    """Compare the offsets of the failover, or else the current ones, with the source's."""
-    reported = {partition.partition: partition for partition in topic.partitions}
-    losses = []
-    for index in range(topic.partition_count):
-        status = reported.get(index)
-        end = ends.get(str(index), status.end if status else None)
-        source_end = status.source_end if status else None
-        losses.append(
-            LinkLoss(
-                topic=topic.name,
-                partition=index,
-                end=end,
-                source_end=source_end,
-                records=None if end is None or source_end is None else max(0, source_end - end),
-                lag_ms=status.lag_ms if status else None,
-            )
-        )
-    return losses

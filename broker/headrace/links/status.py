@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING, Any
 
+from headrace.links import losses
 from headrace.links.models import Link, LinkPartition, LinkStatus, LinkTopic
 from headrace.links.problems import Problems
 from headrace.links.sync import SyncReport
@@ -15,6 +16,7 @@ if TYPE_CHECKING:
 
 # In the other states, leaders have nothing to copy.
 COPYING = {"mirroring", "switching", "reversed", "returning"}
+UNFINISHED = {"rejoining", "diverged"}
 
 
 def summarize(link: LinkView) -> Link:
@@ -42,10 +44,24 @@ def aggregate(link: LinkView, responses: dict[int, dict[str, Any]]) -> LinkStatu
             if other is None or partition.end > other.end:
                 partitions[entry["topic"]][partition.partition] = partition
     topics = [_topic(topic, partitions[topic["name"]]) for topic in link["topics"]]
+    if not link["paused"]:
+        sync.add_groups(
+            response["groups"] for response in responses.values() if "groups" in response
+        )
     found = Problems()
     for topic in topics:
         _check(link, topic, found)
-    problems = sorted(sync.problems + found.to_list(), key=lambda problem: problem.severity)
+    cut_off = {topic.name for topic in topics if topic.state == "reversed" and topic.error}
+    for group, used in sync.active_groups.items():
+        if cut_off.intersection(used):
+            message = "these groups get no new records at the source; move them to this cluster"
+            found.error("groups_stranded", message, group)
+    problems = sync.problems + found.to_list()
+    promoted = [topic for topic in link["topics"] if topic["state"] in losses.FAILED_OVER]
+    if promoted:
+        codes = {problem.code for problem in problems}
+        problems += [p for p in losses.omissions(link, promoted) if p.code not in codes]
+    problems.sort(key=lambda problem: problem.severity)
     has_errors = any(problem.severity == "error" for problem in problems)
     return LinkStatus(
         **dict(summarize(link)),
@@ -55,6 +71,11 @@ def aggregate(link: LinkView, responses: dict[int, dict[str, Any]]) -> LinkStatu
         synced_ms_ago=sync.synced_ms_ago,
         problems=problems,
         topics=topics,
+        lag_known=all(topic.lag_known for topic in topics),
+        moved_groups=link["moved_groups"],
+        source_groups=sorted(sync.active_groups),
+        retired_topics=link["retired"],
+        failover=[loss for topic in promoted for loss in losses.of_topic(topic)],
     )
 
 
@@ -72,6 +93,8 @@ def _topic(topic: MirrorTopicView, by_index: dict[int, LinkPartition]) -> LinkTo
             "partition_count": topic["partitions"],
             "partitions": partitions,
             "lag": sum(p.lag for p in copying),
+            "lag_known": topic["state"] not in COPYING | UNFINISHED
+            or sum(p.lag_known for p in copying) == topic["partitions"],
             "lag_ms": max((p.lag_ms for p in copying), default=0),
             "pause_ms": max(
                 (p.pause_ms for p in partitions if p.pause_ms is not None), default=None
@@ -83,14 +106,16 @@ def _topic(topic: MirrorTopicView, by_index: dict[int, LinkPartition]) -> LinkTo
 def _check(link: LinkView, topic: LinkTopic, problems: Problems) -> None:
     if topic.error:
         problems.error("topic_stopped", topic.error, topic.name)
+    if topic.state in UNFINISHED:
+        message = (
+            f"read-only and not mirrored until you repeat: headrace link failback {link['name']}"
+        )
+        problems.error("failback_unfinished", message, topic.name)
     if topic.notice:
         problems.warning("switch_rolled_back", topic.notice, topic.name)
     for partition in topic.partitions:
         if partition.skipped:
-            message = (
-                "the source deleted records before they were mirrored; a compacted topic may lack "
-                "tombstones until you delete the local topic to mirror it again"
-            )
+            message = "the source deleted records before they were mirrored"
             problems.warning("records_skipped", message, f"{topic.name}-{partition.partition}")
     if topic.error or link["paused"] or topic.state not in COPYING:
         return

@@ -1,4 +1,4 @@
-"""Copies everything but records from a link's source. Runs on the active controller."""
+"""Copies topics and access from a link's source. Runs on the active controller."""
 
 from __future__ import annotations
 
@@ -13,26 +13,34 @@ from pydantic import BaseModel
 from headrace.cluster.errors import RequestError
 from headrace.cluster.kafka import Kafka
 from headrace.cluster.links import Links
+from headrace.cluster.nodes import Nodes
 from headrace.errors import EngineError
 from headrace.links.access import AccessSync, follows_source
+from headrace.links.ledger import Ledger
 from headrace.links.models import LinkProblem  # noqa: TC001 - pydantic reads it at run time
-from headrace.links.offsets import NEVER_COPIED, OffsetSync
+from headrace.links.peer_services import GROUPS_SERVICE
 from headrace.links.problems import Problems
 from headrace.links.remote import Remote
 from headrace.links.topics import TopicSync
 from headrace.words import counted
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.models import LinkView
+    from headrace.bridge.models import GroupSyncReport, LinkView
+    from headrace.bridge.peers import Peers
     from headrace.links.remote import SourceMetadata
 
 log = logging.getLogger(__name__)
 
 # A large link is synced less often, so that it uses at most a tenth of the event loop.
 IDLE_FACTOR, IDLE_MAX_S = 10, 60.0
+GROUPS_TIMEOUT_S = 25.0
+OFFSETS_FAILED = "offsets_not_synced"
+# The feature level from which every node syncs its groups, and omissions can be stored.
+OWNERS_LEVEL = 4
+OMISSIONS_MAX, RESOURCES_MAX = 20, 100
 
 
 class SyncReport(BaseModel):
@@ -42,10 +50,24 @@ class SyncReport(BaseModel):
     source_partitions: dict[str, int] = {}
     # The linked topics of each group that has members at the source.
     active_groups: dict[str, list[str]] = {}
+    # The principals that have ACLs only in this cluster.
+    local_principals: list[str] = []
+
+    def add_groups(self, reports: Iterable[GroupSyncReport]) -> None:
+        """Add what the group coordinators of each node have reported."""
+        problems = Problems()
+        for report in reports:
+            self.active_groups |= report["active"]
+            for cause, groups in report["errors"].items():
+                problems.error(OFFSETS_FAILED, f"cannot copy committed offsets: {cause}", *groups)
+        if all(problem.code != "source_unavailable" for problem in self.problems):
+            self.problems += problems.to_list()
 
 
 class LinkSync:
-    def __init__(self, engine: EngineApi, name: str) -> None:
+    def __init__(self, engine: EngineApi, peers: Peers, name: str) -> None:
+        self._peers = peers
+        self._nodes = Nodes(engine)
         self._name = name
         self._links = Links(engine)
         self._kafka = Kafka.as_node(engine)
@@ -69,7 +91,25 @@ class LinkSync:
 
     async def run_now(self, *, offsets_only: bool) -> dict[str, Any]:
         self._access.retry_rejected()
-        return (await self._run(offsets_only=offsets_only)).model_dump()
+        report = (await self._run(offsets_only=offsets_only)).model_copy(deep=True)
+        if report.source_partitions:
+            request = {"name": self._name}
+            reports = await self._peers.broadcast(
+                GROUPS_SERVICE, request, GROUPS_TIMEOUT_S, include_self=True
+            )
+            live = {broker["id"] for broker in await self._nodes.brokers() if broker["is_alive"]}
+            for node in live - reports.keys():
+                cause = f"node {node} did not respond, or runs an older release"
+                reports[node] = {"active": {}, "errors": {cause: []}}
+            report.add_groups(reports.values())
+        return report.model_dump()
+
+    def error_counts(self) -> dict[str, int]:
+        counts = {"source_unavailable": 0}
+        for problem in self._report.problems:
+            if problem.severity == "error":
+                counts[problem.code] = counts.get(problem.code, 0) + (len(problem.resources) or 1)
+        return counts
 
     def report(self) -> dict[str, Any]:
         if self._synced_at is not None:
@@ -107,38 +147,54 @@ class LinkSync:
         intact = self._topics.intact(link, source)
         report.source_partitions = {name: len(source.topics[name].leaders) for name in intact}
         if not offsets_only and follows_source(link):
-            if link["sync_acls"]:
-                with self._step(problems, "acls_not_synced", "cannot copy ACLs"):
-                    await self._access.copy_acls(problems)
-            if link["sync_quotas"]:
-                with self._step(problems, "quotas_not_synced", "cannot copy quotas"):
-                    await self._access.copy_quotas(problems)
-        topics = intact & {t["name"] for t in link["topics"] if t["state"] not in NEVER_COPIED}
-        if topics:
-            with self._step(problems, "offsets_not_synced", "cannot copy committed offsets"):
-                offsets = OffsetSync(self._kafka, self._remote, self._name, problems)
-                report.active_groups = await offsets.run(source.brokers, topics)
+            await self._copy_access(link, report, problems)
         with self._step(problems, "source_unavailable", "cannot read the source's end offsets"):
             await self._find_stranded(link, source, intact, problems)
+        if not offsets_only and follows_source(link):
+            await self._store_omissions(link, problems)
         self._synced_at = time.monotonic()
+
+    async def _copy_access(self, link: LinkView, report: SyncReport, problems: Problems) -> None:
+        ledger = Ledger(self._links, self._name)
+        if link["sync_acls"]:
+            with self._step(problems, "acls_not_synced", "cannot copy ACLs"):
+                report.local_principals = await self._access.copy_acls(ledger, problems)
+        if link["sync_quotas"]:
+            with self._step(problems, "quotas_not_synced", "cannot copy quotas"):
+                await self._access.copy_quotas(ledger, problems)
+        if not {"acls_not_synced", "quotas_not_synced"} & {p.code for p in problems.to_list()}:
+            await ledger.release()
+
+    async def _store_omissions(self, link: LinkView, problems: Problems) -> None:
+        """Keep the errors for a failover, by which time the source no longer reveals them."""
+        errors = [problem for problem in problems.to_list() if problem.severity == "error"]
+        omissions = [
+            p.model_copy(
+                update={"resources": sorted(p.resources)[:RESOURCES_MAX]}
+            ).model_dump_json()
+            for p in errors[:OMISSIONS_MAX]
+        ]
+        if sorted(omissions) != link["omissions"] and (
+            (await self._nodes.cluster_info())["feature_level"] >= OWNERS_LEVEL
+        ):
+            # If the source has failed during this sync, the earlier errors remain.
+            await self._remote.call("Metadata", {"topics": []})
+            await self._links.set_omissions(self._name, sorted(omissions))
 
     async def _find_stranded(
         self, link: LinkView, source: SourceMetadata, intact: set[str], problems: Problems
     ) -> None:
-        """Report the records that the source has beyond the offsets at which the link let go."""
+        """Report the records that the source has beyond the offsets at which the logs part."""
         ends = {
-            topic["name"]: topic["ends"]
+            topic["name"]: {fork["partition"]: fork["end"] for fork in topic["forks"]}
             for topic in link["topics"]
-            if topic["state"] in {"switched", "failed_over"} and topic["name"] in intact
-            # Empty if records were copied back after the switch.
-            if topic["ends"]
+            if topic["name"] in intact and topic["forks"] and topic["state"] != "failing_over"
+            if not any(fork["is_lower_bound"] for fork in topic["forks"])
         }
+        message = "the source has records that this cluster lacks, beyond the offset of the switch "
+        message += "or failover; stop their producers and copy them by hand"
         for tp, end in sorted((await self._remote.end_offsets(source, ends)).items()):
-            if (excess := end - ends[tp.topic].get(str(tp.partition), 0)) > 0:
-                message = (
-                    "the source has records that this cluster lacks, beyond the offset of the "
-                )
-                message += "switch or failover; stop their producers and copy them by hand"
+            if (excess := end - ends[tp.topic].get(tp.partition, 0)) > 0:
                 resource = f"{tp.topic}-{tp.partition} ({counted(excess, 'record')})"
                 problems.warning("records_left_at_source", message, resource)
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from headrace.cluster.configs import (
     ClusterConfig,
@@ -20,19 +20,15 @@ from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.cluster.topics import Topics
 from headrace.links import configs
 from headrace.links.remote import batches, explain
-from headrace.links.selection import Selection, conflict_message
+from headrace.links.selection import SKIPPED_MESSAGE, Selection, conflict_message
 from headrace.source.configs import is_same
 from headrace.source.inventory import Config
 
 if TYPE_CHECKING:
-    from collections.abc import Awaitable, Callable
-
     from headrace.bridge.models import LinkView
     from headrace.cluster.kafka import Kafka
     from headrace.links.problems import Problems
-    from headrace.links.remote import Remote, SourceMetadata
-
-    Call = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
+    from headrace.links.remote import Call, Remote, SourceMetadata
 
 log = logging.getLogger(__name__)
 
@@ -50,23 +46,18 @@ class TopicSync:
         self._remote = remote
         # Why this cluster rejects a setting, or None. Each validation costs a controller write.
         self._rejections: dict[tuple[str, str], str | None] = {}
-        self._source_ids: dict[str, str] = {}
 
     def intact(self, link: LinkView, source: SourceMetadata) -> set[str]:
         """Return the mirror topics whose source topic is still the one that was mirrored.
 
         The engine also detects a recreated topic, but perhaps only after its settings were copied.
         """
-        names = {topic["name"] for topic in link["topics"]}
-        known = {name: value for name, value in self._source_ids.items() if name in names}
-        current = {name: source.topics[name].id for name in names & source.topics.keys()}
-        self._source_ids = {k: v for k, v in current.items() if v != NIL_ID} | known
         return {
             topic["name"]
             for topic in link["topics"]
-            if topic["name"] in current
+            if (current := source.topics.get(topic["name"]))
             and not (topic["error"] and topic["state"] == "mirroring")
-            and known.get(topic["name"], current[topic["name"]]) == current[topic["name"]]
+            and len({current.id, topic["source_id"]} - {NIL_ID}) <= 1
         }
 
     async def run(self, link: LinkView, source: SourceMetadata, problems: Problems) -> None:
@@ -77,15 +68,27 @@ class TopicSync:
             message = "not found at the source; it was deleted, or the link's user lacks Describe"
             problems.error("source_topic_missing", message, name)
         existing = [name for name in mirrors if name in intact]
+        for batch in batches(await self.define(link, source, existing + new, mirrors, problems)):
+            await self._add(link, list(batch), problems)
+
+    async def define(
+        self,
+        link: LinkView,
+        source: SourceMetadata,
+        names: list[str],
+        mirrors: dict[str, int],
+        problems: Problems,
+    ) -> list[NewMirror]:
+        """Copy the settings of existing `mirrors`, and return the topics to create or expand."""
+        additions = []
         properties = {p["name"]: p["value"] for p in await ClusterConfig(self._engine).describe()}
         nodes = sum(not broker.get("leaving") for broker in await Nodes(self._engine).brokers())
-        for batch in batches(existing + new):
+        for batch in batches(names):
             described, errors = await _describe(self._remote.call, list(batch))
             for name, code in errors.items():
                 cause = explain(code, "DescribeConfigs on the topic")
                 problems.error("topic_not_synced", f"cannot read its settings: {cause}", name)
             local, _ = await _describe(self._kafka.call, [n for n in described if n in mirrors])
-            additions = []
             for name, settings in described.items():
                 overrides = await self._accepted(name, settings, properties, problems)
                 if overrides is None:
@@ -106,15 +109,21 @@ class TopicSync:
                             configs=overrides,
                         )
                     )
-            await self._add(link, additions, problems)
+        return additions
 
     async def _new_topics(
         self, link: LinkView, source: SourceMetadata, problems: Problems
     ) -> list[str]:
         selection = Selection(link["include"], link["exclude"])
         unlinked = source.topics.keys() - {topic["name"] for topic in link["topics"]}
-        selected = set(filter(selection.matches, unlinked))
-        if not selected and not link["topics"]:
+        selected = set(filter(selection.matches, unlinked - set(link["retired"])))
+        for name, reason in selection.ambiguous(source.topics.keys()).items():
+            if name in selected:
+                problems.error("pattern_ambiguous", reason, name)
+                selected.remove(name)
+        if skipped := selection.skipped(unlinked):
+            problems.warning("topics_skipped", SKIPPED_MESSAGE, *skipped)
+        if not (selected or link["topics"] or link["retired"]):
             message = "no topic matches; check the patterns, and that the link's user has Describe"
             problems.warning("no_topics", message)
         local = {t["name"] for t in await Partitions(self._engine).topics()} if selected else set()
@@ -155,7 +164,11 @@ class TopicSync:
         return self._rejections[key, value]
 
     async def _alter(self, link: LinkView, name: str, changes: list[ConfigChange]) -> None:
-        if changes:
+        if not changes:
+            return
+        # The topic may have been switched while the source was slow.
+        topics = (await self._links.get(link["name"]))["topics"]
+        if any((topic["name"], topic["state"]) == (name, "mirroring") for topic in topics):
             await Configs(self._kafka).alter(ResourceType.TOPIC, name, changes)
             values = {change.name: change.value for change in changes}
             await self._links.audit(link["name"], "PUT settings", "topic", [(name, values)])

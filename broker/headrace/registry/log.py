@@ -32,6 +32,9 @@ class SchemaLog(SharedLog[State]):
     def too_large(self, reason: str) -> Exception:
         return RegistryError(TOO_LARGE, f"Schema is too large: {reason}")
 
+    def read_only(self, reason: str) -> Exception:
+        return RegistryError(NOT_PERMITTED, f"the schema registry is read-only: {reason}")
+
     async def refresh(self) -> None:
         """Read new records if possible. Reads by ID must work while the log is unavailable."""
         with suppress(EngineError, TimeoutError):

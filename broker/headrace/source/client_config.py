@@ -60,13 +60,6 @@ class Login:
     extensions: dict[str, str] = field(default_factory=dict, repr=False)
 
 
-@dataclass(frozen=True)
-class ClientConfig:
-    bootstrap_servers: str = ""
-    tls: ssl.SSLContext | None = None
-    login: Login | None = None
-
-
 def parse_addresses(name: str, text: str) -> list[Address]:
     """Parse `HOST:PORT,...`. Raise InvalidValueError."""
     if "@" in text:
@@ -105,11 +98,6 @@ class _Properties:
         return InputError(self.file, reason, line)
 
 
-def load_client_config(file: Path) -> ClientConfig:
-    """Read a client file and the stores that it names. Raise InputError or OSError."""
-    return _load(_Properties(file))
-
-
 def export_client_config(file: Path) -> tuple[str, dict[str, Any]]:
     """Return a client file's bootstrap servers, and its `security` for a link.
 
@@ -117,21 +105,10 @@ def export_client_config(file: Path) -> tuple[str, dict[str, Any]]:
     the key decrypted. Raise InputError or OSError.
     """
     properties = _Properties(file)
-    config = _load(properties)
-    tls = None
-    if config.tls is not None:
-        if config.tls.verify_mode == ssl.CERT_NONE:
-            reason = "a link always verifies certificates; set ssl.ca.location instead"
-            raise properties.error(f"{VERIFICATION}: {reason}", VERIFICATION)
-        identity = _identity(properties)
-        key = decrypt_key(file, identity, properties.get("ssl.key.password")) if identity else ""
-        tls = {
-            "ca_pem": _certificates(_trusted_pem(properties)),
-            "identity_pem": _certificates(identity) + key,
-            "verify_hostname": config.tls.check_hostname,
-        }
-    login = asdict(config.login) if config.login else None
-    return config.bootstrap_servers, {"tls": tls, "sasl": login}
+    protocol = _protocol(properties)
+    login = asdict(_login(properties)) if protocol.startswith("SASL") else None
+    tls = _tls(properties) if protocol.endswith("SSL") else None
+    return properties.get("bootstrap.servers", "metadata.broker.list"), {"tls": tls, "sasl": login}
 
 
 def _certificates(pem: str) -> str:
@@ -139,16 +116,14 @@ def _certificates(pem: str) -> str:
     return "".join(f"{block}\n" for block in dict.fromkeys(CERTIFICATE.findall(pem)))
 
 
-def _load(properties: _Properties) -> ClientConfig:
+def _protocol(properties: _Properties) -> str:
     protocol = properties.get("security.protocol").upper()
     if not protocol and any(key.startswith(("sasl.", "ssl.")) for key in properties.values):
         raise properties.error("has SASL or TLS settings, but no security.protocol")
     if protocol and protocol not in PROTOCOLS:
         reason = f"security.protocol: expected one of {', '.join(PROTOCOLS)}"
         raise properties.error(reason, "security.protocol")
-    login = _login(properties) if protocol.startswith("SASL") else None
-    tls = _tls(properties) if protocol.endswith("SSL") else None
-    return ClientConfig(properties.get("bootstrap.servers", "metadata.broker.list"), tls, login)
+    return protocol
 
 
 def _login(properties: _Properties) -> Login:
@@ -199,15 +174,16 @@ def _oauth_login(properties: _Properties) -> Login:
     return Login("OAUTHBEARER", client_id, secret, url, scope, extensions)
 
 
-def _tls(properties: _Properties) -> ssl.SSLContext:
-    context = _trust(properties)
-    # As in Java, any certificate in the trust store is an anchor, even an intermediate one.
-    context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
-    is_unverified = properties.get(VERIFICATION).lower() == "false"
-    if is_unverified or properties.get(HOSTNAME_CHECK).lower() == "none":
-        context.check_hostname = False
-    if is_unverified:
-        context.verify_mode = ssl.CERT_NONE
+def _tls(properties: _Properties) -> dict[str, Any]:
+    if properties.get(VERIFICATION).lower() == "false":
+        reason = "a link always verifies certificates; set ssl.ca.location instead"
+        raise properties.error(f"{VERIFICATION}: {reason}", VERIFICATION)
+    # Loading them here reports a mistake together with the file that has it.
+    trusted, key = _trusted_pem(properties), ""
+    try:
+        context = trust(ca_pem=trusted or None)
+    except InputError:
+        raise _no_certificate(properties) from None
     if identity := _identity(properties):
         # OpenSSL loads keys only from files. This one has no name, and is in memory if possible.
         memory = Path("/dev/shm")  # noqa: S108
@@ -220,15 +196,12 @@ def _tls(properties: _Properties) -> ssl.SSLContext:
             except ssl.SSLError:
                 reason = "cannot load the client certificate and its key; check that both are set "
                 raise properties.error(f"{reason}and match, and check ssl.key.password") from None
-    return context
-
-
-def _trust(properties: _Properties) -> ssl.SSLContext:
-    pem = _trusted_pem(properties)
-    try:
-        return trust(ca_pem=pem or None)
-    except InputError:
-        raise _no_certificate(properties) from None
+        key = decrypt_key(properties.file, identity, password)
+    return {
+        "ca_pem": _certificates(trusted),
+        "identity_pem": _certificates(identity) + key,
+        "verify_hostname": properties.get(HOSTNAME_CHECK).lower() != "none",
+    }
 
 
 def _trusted_pem(properties: _Properties) -> str:

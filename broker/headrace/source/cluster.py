@@ -1,27 +1,31 @@
-"""A client of the source cluster, with one connection per broker."""
+"""Sends requests through the engine's client, which is the one that links use."""
 
 import asyncio
-from collections import defaultdict
+import json
+import time
 from typing import Any, Self
 
-from headrace.source import messages
-from headrace.source.client_config import Address, ClientConfig
-from headrace.source.connection import Connection
-from headrace.source.errors import AuthenticationError, DisconnectedError, SourceError
-from headrace.source.messages import Api
+from headrace._engine import SourceClient
+from headrace.source.client_config import Address, Login
+from headrace.source.errors import AuthenticationError, SourceError
+from headrace.source.oauth import fetch_token
 
-CONNECT_TIMEOUT_MIN_S = 2.0
+TOKEN_REUSE_S = 30.0
+CLOSED = "the broker closed the connection"
 
 
 class SourceCluster:
     """Use as a context manager, and call `bootstrap` first. Methods raise SourceError."""
 
-    def __init__(self, servers: list[Address], config: ClientConfig, timeout_s: float) -> None:
+    def __init__(
+        self, servers: list[Address], security: dict[str, Any] | None, timeout_s: float
+    ) -> None:
+        """`security` has the fields of a link's."""
         self._servers = servers
-        self._config = config
+        self._sasl = (security or {}).get("sasl")
         self._timeout_s = timeout_s
-        self._connections: dict[Address, Connection] = {}
-        self._locks: dict[Address, asyncio.Lock] = defaultdict(asyncio.Lock)
+        self._client = SourceClient(json.dumps(security or {}), timeout_s)
+        self._token_expiry = 0.0
         # A broker that is down delays only the first request.
         self._unreachable: dict[Address, str] = {}
         self.address = servers[0]
@@ -33,65 +37,48 @@ class SourceCluster:
         return self
 
     def __exit__(self, *_: object) -> None:
-        for connection in self._connections.values():
-            connection.close()
+        self._client.close()
 
     async def bootstrap(self) -> dict[str, Any]:
         """Return the metadata of all topics from the first server that responds."""
-        share_s = max(self._timeout_s / len(self._servers), CONNECT_TIMEOUT_MIN_S)
-        # Naming no topic also rules out auto-creation on brokers that ignore the flag.
-        request = {"topics": None, "allow_auto_topic_creation": False}
         failures = []
         for address in self._servers:
             self.address = address
             try:
-                connection = await self._connect(self.address, min(share_s, self._timeout_s))
-                self.versions = connection.versions
-                metadata = await self.send(messages.METADATA, request)
+                # Naming no topic also rules out auto-creation on brokers that ignore the flag.
+                metadata: dict[str, Any] = await self.send("Metadata", {"topics": None})
+                apis = await self.send("ApiVersions", {})
             except AuthenticationError:
                 raise
             except SourceError as error:
-                needs_login = isinstance(error, DisconnectedError) and not self._config.login
+                needs_login = str(error) == CLOSED and not self._sasl
                 hint = "; the listener may require SASL credentials" if needs_login else ""
-                failures.append(f"cannot read from {self.address}: {error}{hint}")
+                failures.append(f"cannot read from {address}: {error}{hint}")
             else:
-                self.brokers = {b["id"]: Address(b["host"], b["port"]) for b in metadata["brokers"]}
+                self.versions = {key: range(low, high + 1) for key, low, high in apis}
+                brokers = metadata["brokers"]
+                self.brokers = {b["node_id"]: Address(b["host"], b["port"]) for b in brokers}
                 return metadata
         raise SourceError("\n".join(failures))
 
-    def supports(self, api: Api) -> bool:
-        return api.version in self.versions.get(api.key, ())
-
-    async def send(
-        self, api: Api, request: dict[str, Any], broker: int | None = None
-    ) -> dict[str, Any]:
+    async def send(self, api: str, request: dict[str, Any], broker: int | None = None) -> Any:
         """Send a request to a broker, by default the bootstrap server. Error codes do not raise."""
         address = self.address if broker is None else self.brokers[broker]
-        async with self._locks[address]:
-            try:
-                return await self._send(address, api, request)
-            except DisconnectedError:
-                # Brokers close idle connections and expired sessions. Reads are safe to repeat.
-                return await self._send(address, api, request)
-
-    async def _send(self, address: Address, api: Api, request: dict[str, Any]) -> dict[str, Any]:
-        connection = self._connections.get(address) or await self._connect(address, self._timeout_s)
-        if not connection.supports(api):
-            raise SourceError(f"the source does not support {api.name} version {api.version}")
-        try:
-            return await connection.send(api, request)
-        except SourceError:
-            self._connections.pop(address).close()
-            raise
-
-    async def _connect(self, address: Address, timeout_s: float) -> Connection:
         if address in self._unreachable:
             raise SourceError(self._unreachable[address])
-        connection = self._connections[address] = Connection(address, self._config, self._timeout_s)
+        if self._sasl and self._sasl["token_url"] and time.monotonic() >= self._token_expiry:
+            self._client.set_token(await fetch_token(Login(**self._sasl), self._timeout_s))
+            self._token_expiry = time.monotonic() + TOKEN_REUSE_S
         try:
-            await connection.open(timeout_s)
-        except SourceError as error:
-            self._connections.pop(address).close()
-            self._unreachable[address] = str(error)
-            raise
-        return connection
+            response = await asyncio.to_thread(self._client.call, address, api, json.dumps(request))
+        except ConnectionError as error:
+            raise self._failure(address, str(error)) from None
+        return json.loads(response)
+
+    def _failure(self, address: Address, message: str) -> SourceError:
+        """Remove the address from a message, so that equal causes can be grouped."""
+        if f" authentication failed at {address}: " in message:
+            return AuthenticationError(f"{message}; check the client configuration")
+        if (reason := message.removeprefix(f"cannot connect to {address}: ")) != message:
+            self._unreachable[address] = reason
+        return SourceError(reason.removeprefix(f"a request to {address} failed: "))

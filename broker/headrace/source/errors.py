@@ -7,13 +7,5 @@ class SourceError(HeadraceError):
     """A request to the source cluster failed."""
 
 
-class DisconnectedError(SourceError):
-    """The broker closed the connection."""
-
-
 class AuthenticationError(SourceError):
     """The login failed, and would also fail at the other brokers."""
-
-
-class MalformedError(SourceError):
-    """A response does not follow the Kafka protocol."""

@@ -9,18 +9,25 @@ from typing import Any, TypeVar
 from headrace.cluster.configs import ConfigSource, ResourceType
 from headrace.cluster.errors import KafkaError
 from headrace.cluster.kafka import EARLIEST, LATEST
-from headrace.source import messages
 from headrace.source.cluster import SourceCluster
 from headrace.source.errors import SourceError
-from headrace.source.inventory import Acl, Config, Group, Inventory, Member, Quota, Section, Topic
-from headrace.source.messages import Api
+from headrace.source.inventory import (
+    ANY_ACL,
+    Config,
+    Group,
+    Inventory,
+    Member,
+    Quota,
+    Section,
+    Topic,
+    parse_acls,
+)
 
 T = TypeVar("T")
 # Bytes by topic, partition and broker.
 Sizes = dict[tuple[str, int, int], int]
 
 RESOURCES_PER_REQUEST = 200
-ANY = 1
 UNKNOWN_TOPIC, TOPIC_DENIED, SECURITY_DISABLED = 3, 29, 54
 PERMISSIONS = {
     Section.TOPICS: "Describe on the topics",
@@ -36,6 +43,7 @@ PERMISSIONS = {
     Section.PRODUCERS: "Read on the topics",
 }
 MAYBE_HIDDEN = "unauthorized ones may be hidden; ruling that out needs Describe on the cluster"
+TRANSACTION_FIELDS = ("coordinator_epoch", "current_txn_start_offset")
 OWN_SOURCES = {ConfigSource.DYNAMIC_TOPIC_CONFIG, ConfigSource.DYNAMIC_GROUP_CONFIG}
 
 
@@ -98,7 +106,10 @@ def _denied(section: Section) -> str:
 
 def _offsets_request(partitions: dict[str, list[int]], timestamp: int) -> dict[str, Any]:
     topics = [
-        {"name": name, "partitions": [{"index": i, "timestamp": timestamp} for i in indexes]}
+        {
+            "name": name,
+            "partitions": [{"partition_index": i, "timestamp": timestamp} for i in indexes],
+        }
         for name, indexes in partitions.items()
     ]
     return {"replica_id": -1, "isolation_level": 0, "topics": topics}
@@ -111,11 +122,11 @@ class _Reader:
         self._can_describe_cluster = False
 
     async def _send(
-        self, section: Section, api: Api, request: dict[str, Any], broker: int | None = None
+        self, section: Section, api: str, request: dict[str, Any], broker: int | None = None
     ) -> dict[str, Any] | None:
         """Return the response, or record a gap and return None."""
         try:
-            response = await self._cluster.send(api, request, broker)
+            response: dict[str, Any] = await self._cluster.send(api, request, broker)
         except SourceError as error:
             where = (
                 [] if broker is None else [f"broker {broker} at {self._cluster.brokers[broker]}"]
@@ -143,28 +154,33 @@ class _Reader:
                 self._inventory.internal_topics.append(name)
             elif self._succeeded(Section.TOPICS, topic, name):
                 # A partition that is being reassigned has extra replicas.
-                factor = min((len(partition["replicas"]) for partition in partitions), default=0)
-                leaders = {partition["index"]: partition["leader"] for partition in partitions}
+                factor = min(
+                    (len(partition["replica_nodes"]) for partition in partitions), default=0
+                )
+                leaders = {p["partition_index"]: p["leader_id"] for p in partitions}
                 self._inventory.topics[name] = Topic(leaders, factor)
 
     async def replica_sizes(self) -> Sizes:
         sizes: Sizes = {}
 
         async def read(broker: int) -> None:
-            api = messages.DESCRIBE_LOG_DIRS
+            api = "DescribeLogDirs"
             if (response := await self._send(Section.SIZES, api, {"topics": None}, broker)) is None:
                 return
-            if not response["dirs"]:
+            if not response["results"]:
                 # This version has no error code: a broker denies access by listing nothing.
                 self._inventory.add_gap(Section.SIZES, _denied(Section.SIZES))
-            for directory in response["dirs"]:
+            for directory in response["results"]:
                 if self._succeeded(Section.SIZES, directory, f"broker {broker}"):
                     self._can_describe_cluster = True
                     sizes.update(
-                        ((str(topic["name"]), replica["index"], broker), replica["size"])
+                        (
+                            (str(topic["name"]), replica["partition_index"], broker),
+                            replica["partition_size"],
+                        )
                         for topic in directory["topics"]
                         for replica in topic["partitions"]
-                        if not replica["is_future"]
+                        if not replica["is_future_key"]
                     )
 
         await asyncio.gather(*map(read, self._inventory.brokers))
@@ -197,7 +213,7 @@ class _Reader:
         # A topic may also have been created since the metadata was read.
         for names in _batches(sorted(unlisted)):
             request = _offsets_request({name: [0] for name in names}, LATEST)
-            response = await self._send(Section.TOPICS, messages.LIST_OFFSETS, request)
+            response = await self._send(Section.TOPICS, "ListOffsets", request)
             for topic in response["topics"] if response else ():
                 if any(p["error_code"] == TOPIC_DENIED for p in topic["partitions"]):
                     inventory.add_gap(Section.TOPICS, _denied(Section.TOPICS), str(topic["name"]))
@@ -226,12 +242,14 @@ class _Reader:
         self, broker: int, partitions: dict[str, list[int]], timestamp: int
     ) -> dict[tuple[str, int], int]:
         request = _offsets_request(partitions, timestamp)
-        response = await self._send(Section.OFFSETS, messages.LIST_OFFSETS, request, broker)
+        response = await self._send(Section.OFFSETS, "ListOffsets", request, broker)
         return {
-            (topic["name"], partition["index"]): partition["offset"]
+            (topic["name"], partition["partition_index"]): partition["offset"]
             for topic in (response["topics"] if response else ())
             for partition in topic["partitions"]
-            if self._succeeded(Section.OFFSETS, partition, f"{topic['name']}-{partition['index']}")
+            if self._succeeded(
+                Section.OFFSETS, partition, f"{topic['name']}-{partition['partition_index']}"
+            )
         }
 
     async def read_producers(self) -> dict[str, bool]:
@@ -240,21 +258,21 @@ class _Reader:
 
         async def read(broker: int) -> None:
             led = [
-                {"name": name, "partitions": indexes}
+                {"name": name, "partition_indexes": indexes}
                 for name, topic in topics.items()
                 if (indexes := [i for i, leader in topic.leaders.items() if leader == broker])
             ]
             for batch in _batches(led):
-                api, request = messages.DESCRIBE_PRODUCERS, {"topics": batch}
+                api, request = "DescribeProducers", {"topics": batch}
                 response = await self._send(Section.PRODUCERS, api, request, broker)
                 for topic in response["topics"] if response else ():
                     name = str(topic["name"])
                     for partition in topic["partitions"]:
                         if self._succeeded(Section.PRODUCERS, partition, name):
-                            unread.get(name, set()).discard(partition["index"])
+                            unread.get(name, set()).discard(partition["partition_index"])
                         # Only transaction markers set a producer's coordinator epoch.
-                        producers = partition["producers"]
-                        if any(max(p["coordinator_epoch"], p["open_at"]) >= 0 for p in producers):
+                        producers = partition["active_producers"]
+                        if any(p[key] >= 0 for p in producers for key in TRANSACTION_FIELDS):
                             transactional.add(name)
 
         await asyncio.gather(*map(read, self._inventory.brokers))
@@ -266,30 +284,28 @@ class _Reader:
         await asyncio.gather(*map(self._read_groups_of, self._inventory.brokers))
 
     async def _read_groups_of(self, broker: int) -> None:
-        api = messages.LIST_GROUPS_WITH_TYPES
-        api = api if self._cluster.supports(api) else messages.LIST_GROUPS
-        listed = await self._send(Section.GROUPS, api, {"states": [], "types": []}, broker)
+        listed = await self._send(Section.GROUPS, "ListGroups", {}, broker)
         groups = {
-            str(group["id"]): Group(
-                (group.get("type") or "classic").lower(), group["protocol_type"] or ""
+            str(group["group_id"]): Group(
+                (group["group_type"] or "classic").lower(), group["protocol_type"] or ""
             )
             for group in (listed["groups"] if listed else ())
         }
         self._inventory.groups |= groups
         describers = {
-            "classic": messages.DESCRIBE_GROUPS,
-            "consumer": messages.CONSUMER_GROUP_DESCRIBE,
+            "classic": ("DescribeGroups", "groups"),
+            "consumer": ("ConsumerGroupDescribe", "group_ids"),
         }
-        for group_type, api in describers.items():
+        for group_type, (api, field) in describers.items():
             for names in _batches([name for name in groups if groups[name].type == group_type]):
-                request = {"groups": names, "include_operations": False}
+                request = {field: names}
                 response = await self._send(Section.GROUPS, api, request, broker)
                 for group in response["groups"] if response else ():
-                    if group["id"] in groups and self._succeeded(
-                        Section.GROUPS, group, group["id"]
+                    if group["group_id"] in groups and self._succeeded(
+                        Section.GROUPS, group, group["group_id"]
                     ):
-                        groups[group["id"]].members = [
-                            Member(member["client_id"] or "", (member["host"] or "").lstrip("/"))
+                        groups[group["group_id"]].members = [
+                            Member(member["client_id"], member["client_host"].lstrip("/"))
                             for member in group["members"]
                         ]
 
@@ -321,19 +337,22 @@ class _Reader:
         own_sources = {*ConfigSource} - {ConfigSource.DEFAULT_CONFIG} if is_broker else OWN_SOURCES
         described = {}
         for batch in _batches(names):
-            resources = [{"type": kind, "name": name, "keys": None} for name in batch]
+            resources = [
+                {"resource_type": kind, "resource_name": name, "configuration_keys": None}
+                for name in batch
+            ]
             request = {"resources": resources, "include_synonyms": False}
-            response = await self._send(section, messages.DESCRIBE_CONFIGS, request, broker)
+            response = await self._send(section, "DescribeConfigs", request, broker)
             if response is None:
                 break
             for result in response["results"]:
-                label = f"broker {broker}" if is_broker else str(result["name"])
+                label = f"broker {broker}" if is_broker else str(result["resource_name"])
                 is_deleted = result["error_code"] == UNKNOWN_TOPIC
                 if not is_deleted and self._succeeded(section, result, label):
-                    described[result["name"]] = {
+                    described[result["resource_name"]] = {
                         str(entry["name"]): Config(
                             None if entry["is_sensitive"] else entry["value"],
-                            entry["source"] in own_sources,
+                            entry["config_source"] in own_sources,
                         )
                         for entry in result["configs"]
                     }
@@ -341,25 +360,16 @@ class _Reader:
 
     async def read_access(self) -> None:
         inventory = self._inventory
-        any_acl = Acl(ANY, "", ANY, "", "", ANY, ANY)._asdict()
-        request = {name: value or None for name, value in any_acl.items()}
-        if response := await self._send(Section.ACLS, messages.DESCRIBE_ACLS, request):
-            inventory.acls = [
-                Acl(*((resource | acl)[name] for name in Acl._fields))
-                for resource in response["resources"]
-                for acl in resource["acls"]
-            ]
+        if response := await self._send(Section.ACLS, "DescribeAcls", ANY_ACL.to_filter()):
+            inventory.acls = sorted(parse_acls(response))
         request = {"components": [], "strict": False}
-        if response := await self._send(Section.QUOTAS, messages.DESCRIBE_CLIENT_QUOTAS, request):
+        if response := await self._send(Section.QUOTAS, "DescribeClientQuotas", request):
             inventory.quotas = [
                 Quota(
-                    {part["type"]: part["name"] for part in entry["entity"]},
+                    {part["entity_type"]: part["entity_name"] for part in entry["entity"]},
                     {limit["key"]: limit["value"] for limit in entry["values"]},
                 )
-                for entry in response["entries"]
+                for entry in response["entries"] or ()
             ]
-        # Null also selects all users, but Kafka then never responds if access is denied.
-        request = {"users": []}
-        if response := await self._send(Section.USERS, messages.DESCRIBE_SCRAM_USERS, request):
-            # Kafka with ZooKeeper also lists users that have only a quota.
-            inventory.scram_users = sum(bool(user["credentials"]) for user in response["users"])
+        if response := await self._send(Section.USERS, "DescribeUserScramCredentials", {}):
+            inventory.scram_users = response["user_count"]

@@ -128,8 +128,21 @@ groups:
           description: >-
             Their records are not copied, and writes that are forwarded to the source fail. Run
             `headrace link status {{ $labels.link }}` for the error.
+      - alert: HeadraceLinkSyncFailing
+        # A new controller or coordinator reports only after its first sync.
+        expr: >-
+          sum by (link) (max_over_time(headrace_link_sync_errors[1m])) > 0
+          or sum by (link) (max_over_time(headrace_link_failing_groups[1m])) > 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Link {{ $labels.link }} cannot copy topics, access or committed offsets
+          description: >-
+            They would be missing or outdated after a failover. Run `headrace link status
+            {{ $labels.link }}` for the errors.
       - alert: HeadraceLinkLagging
-        # A new partition leader starts measuring from zero, which must not restart the timer.
+        # A change of leader leaves a gap in the series, which must not restart the timer.
         expr: max by (link) (max_over_time(headrace_link_lag_seconds[2m])) > 60
         for: 10m
         labels:

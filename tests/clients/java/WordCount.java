@@ -1,3 +1,4 @@
+import java.io.FileReader;
 import java.util.Arrays;
 import java.util.Map;
 import java.util.Properties;
@@ -14,7 +15,8 @@ import org.apache.kafka.streams.state.Stores;
 /**
  * Counts words as a member of a streams group. Usage: BOOTSTRAP APPLICATION SOURCE TARGET STATE_DIR
  * [INSTANCE_ID]. Splits the lines of SOURCE, repartitions by word and writes the counts to
- * TARGET. Prints each state transition and runs until stdin closes.
+ * TARGET. Prints each state transition and runs until stdin closes. The system property
+ * `client.config` can name a file with more settings.
  */
 public class WordCount {
     public static void main(String[] args) throws Exception {
@@ -28,6 +30,11 @@ public class WordCount {
             "commit.interval.ms", "200",
             "num.stream.threads", "1",
             "consumer.auto.offset.reset", "earliest"));
+        if (System.getProperty("client.config") != null) {
+            try (FileReader file = new FileReader(System.getProperty("client.config"))) {
+                settings.load(file);
+            }
+        }
         if (args.length > 5) {
             settings.put("group.instance.id", args[5]);
         }

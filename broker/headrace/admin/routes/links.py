@@ -2,15 +2,21 @@
 
 from typing import Annotated, TypeVar
 
-from fastapi import APIRouter, Body, Path
+from fastapi import APIRouter, Body, HTTPException, Path, Request
 
+from headrace.admin.auth import authenticated_user
 from headrace.admin.dependencies import State
 from headrace.admin.errors import CONFLICT, NOT_FOUND
 from headrace.bridge import audit
 from headrace.links.models import (
     Link,
     LinkDeletion,
+    LinkFailback,
     LinkFailover,
+    LinkRecords,
+    LinkRecordsQuery,
+    LinkRejoin,
+    LinkResync,
     LinkSpec,
     LinkStatus,
     LinkSwitch,
@@ -23,14 +29,16 @@ from headrace.links.selection import LINK_NAME
 
 router = APIRouter(prefix="/v1/links", tags=["links"])
 
-Result = TypeVar("Result", LinkTransition, LinkFailover)
+Result = TypeVar("Result", LinkTransition, LinkFailover, LinkFailback)
 Name = Annotated[str, Path(description="The link's name.", pattern=LINK_NAME)]
 Topics = Annotated[LinkTopics, Body(default_factory=LinkTopics)]
 Switch = Annotated[LinkSwitch, Body(default_factory=LinkSwitch)]
 
 
-def _audit(name: str, request: LinkSpec | LinkTopics | None = None) -> None:
-    if isinstance(request, LinkTopics) and request.dry_run:
+def _audit(
+    name: str, request: LinkSpec | LinkTopics | LinkResync | LinkRejoin | None = None
+) -> None:
+    if getattr(request, "dry_run", False):
         audit.discard()
     fields = request.model_dump(exclude={"security", "name", "dry_run"}) if request else None
     if fields and isinstance(request, LinkSpec):
@@ -127,9 +135,43 @@ async def end_reverse(name: Name, body: Topics, state: State) -> LinkTransition:
 
 @router.post("/{name}/failover", responses=NOT_FOUND | CONFLICT)
 async def fail_over(name: Name, body: Topics, state: State) -> LinkFailover:
-    """Make mirror topics writable without contacting the source. This cannot be undone.
+    """Make mirror topics writable without waiting for the source. This cannot be undone.
 
     Open transactions are aborted. The response lists the records that had not been mirrored.
     """
     _audit(name, body)
     return _audit_topics(await state.links.service.failover(name, body))
+
+
+@router.post("/{name}/resync", responses=NOT_FOUND | CONFLICT)
+async def resync(name: Name, body: LinkResync, state: State) -> LinkTransition:
+    """Delete the local records of mirror topics, and mirror them anew."""
+    _audit(name, body)
+    return _audit_topics(await state.links.service.resync(name, body))
+
+
+@router.post("/{name}/failback", responses=CONFLICT)
+async def fail_back(name: Name, body: LinkRejoin, state: State) -> LinkFailback:
+    """Make the topics that another cluster has taken over read-only mirrors of it.
+
+    Creates the link if necessary, and deletes nothing. Save the records of diverged topics with
+    `unmirrored`, and then `resync` them.
+    """
+    _audit(name, body)
+    return _audit_topics(await state.links.service.failback(name, body))
+
+
+@router.post("/{name}/unmirrored")
+async def read_unmirrored(
+    name: Name, body: LinkRecordsQuery, request: Request, state: State
+) -> LinkRecords:
+    """Get a page of the committed records that the promoted cluster lacks.
+
+    Also requires READ on the topic.
+    """
+    _audit(name)
+    audit.add_resource("topic", body.topic)
+    user = authenticated_user(request)
+    if user and not await state.cluster.access.is_allowed(user, "read", "topic", body.topic):
+        raise HTTPException(403, f"{user.principal} is not allowed to read topic {body.topic}")
+    return await state.links.service.unmirrored(body)

@@ -1,6 +1,7 @@
 """Create, inspect, switch and delete links."""
 
 import sys
+import time
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -12,6 +13,7 @@ from headrace.cli.link import text
 from headrace.cli.link.spec import (
     LINKS,
     find_link,
+    link_of,
     link_path,
     read_client_file,
     read_source,
@@ -20,6 +22,7 @@ from headrace.cli.link.spec import (
 from headrace.cli.migrate.commands import ClientConfigOption, FromOption
 from headrace.cli.options import (
     AdminOption,
+    BrokersOption,
     DryRunOption,
     Format,
     FormatOption,
@@ -28,6 +31,7 @@ from headrace.cli.options import (
     file_argument,
 )
 from headrace.cli.output import emit, emit_changes, note
+from headrace.words import counted
 
 app = command_group("Mirror topics from another cluster, to migrate or for disaster recovery.")
 
@@ -50,7 +54,7 @@ TopicsOption = Annotated[
     typer.Option("--topic", metavar="TOPIC", help="Only this topic. Repeatable. Default: all."),
 ]
 YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
-ACLS = typer.Option("--acls/--no-acls", help="Copy ACLs.")
+ACLS = typer.Option("--acls/--no-acls", help="Copy ACLs and roles.")
 QUOTAS = typer.Option("--quotas/--no-quotas", help="Copy quotas.")
 
 
@@ -141,12 +145,14 @@ def update(
 
     Topics that no longer match stay mirrored until you delete or switch them.
     """
+    from headrace.cli.link.apply import update as update_link
+
     changes = to_spec(include=include, exclude=exclude, sync_acls=acls, sync_quotas=quotas)
     _, security = read_client_file(client_config)
     api = admin_client(admin, timeout)
     current = find_link(api, name)
     source = read_source(servers or ",".join(current["servers"]), None) | {"security": security}
-    changed = api.put(link_path(name), current | changes | source)["changed"]
+    changed = update_link(api, name, current | changes | source)
     emit_changes(fmt, [f"update link {name}"] if changed else [])
 
 
@@ -278,7 +284,7 @@ def failover(
     timeout: TimeoutOption = 60,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Make mirror topics writable without contacting the source. This cannot be undone.
+    """Make mirror topics writable without waiting for the source. This cannot be undone.
 
     Aborts open transactions, and lists the records that had not been mirrored. If the source is
     available, use `headrace link switch`, which loses nothing.
@@ -287,10 +293,114 @@ def failover(
     if not (yes or dry_run):
         preview = api.post(path, {"topics": topics or [], "dry_run": True})
         question = f"Fail over {text.topics(preview['topics'])}? This cannot be undone."
-        _confirm(f"{text.losses(preview)}\n{question}")
+        _confirm("\n".join([text.losses(preview["partitions"]), *text.warnings(preview), question]))
         topics = preview["topics"]
     result = api.post(path, {"topics": topics or [], "dry_run": dry_run})
     _report(fmt, result, text.failed_over(name, result, dry_run=dry_run))
+
+
+@app.command("resync")
+def resync(
+    topic: Annotated[str, typer.Argument(metavar="TOPIC", help="A mirror topic.")],
+    yes: YesOption = False,
+    admin: AdminOption = None,
+    timeout: TimeoutOption = 90,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Delete the local copy of a mirror topic, and mirror it anew.
+
+    Repairs a topic that has stopped because it differs from the source, which is not changed.
+    """
+    api, body = admin_client(admin, timeout), {"topics": [topic]}
+    path = f"{link_path(link_of(api, topic))}/resync"
+    if not yes:
+        api.post(path, body | {"dry_run": True})
+        _confirm(
+            f"Delete this cluster's records and committed offsets of {topic}, and copy them again?"
+        )
+    _report(fmt, api.post(path, body), f"mirroring topic {topic} anew")
+
+
+@app.command("failback")
+def failback(
+    name: Annotated[str, typer.Argument(metavar="NAME", help="Name of the link to create.")],
+    servers: Annotated[
+        str | None,
+        typer.Option("--from", metavar="HOST:PORT,...", help="Servers of the promoted cluster."),
+    ] = None,
+    client_config: ClientConfigOption = None,
+    save: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="A new file for the records that were not mirrored. Default: "
+            "unmirrored-TIME.jsonl.",
+            dir_okay=False,
+        ),
+    ] = None,
+    dry_run: Annotated[
+        bool, typer.Option("--dry-run", help="Only show where the logs diverged.")
+    ] = False,
+    yes: YesOption = False,
+    admin: AdminOption = None,
+    timeout: TimeoutOption = 120,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Make the old primary a standby of the promoted cluster. Run it on the old primary.
+
+    Shows where the logs diverged and saves the records that were not mirrored. After your
+    confirmation, all topics become mirrors, and those that diverged are copied anew. It is safe
+    to interrupt and repeat.
+    """
+    from headrace.cli.link.saved_records import RecordFile
+
+    api, path = admin_client(admin, timeout), link_path(name)
+    body = read_source(servers, client_config)
+    result = api.post(f"{path}/failback", body | {"dry_run": True}) | {"saved": 0, "file": None}
+    if result["topics"] and not dry_run:
+        default = Path(time.strftime("unmirrored-%Y%m%dT%H%M%SZ.jsonl", time.gmtime()))
+        file = RecordFile(api, f"{path}/unmirrored", save or default)
+        if not yes:
+            _require_terminal()
+        file.save(result["partitions"])
+        if not yes:
+            _confirm(text.failback_question(result | {"saved": file.count, "file": file.path}))
+        # Only now are the topics read-only, so that their ends are final.
+        result = api.post(f"{path}/failback", body)
+        if not file.save(result["partitions"]):
+            raise CliError(
+                "not all records could be read, so none were deleted; repeat the command"
+            )
+        result |= {"saved": file.count, "file": str(file.path) if file.count else None}
+        if result["recopied"]:
+            api.post(f"{path}/resync", {"topics": result["recopied"], "discard_diverged": True})
+    _report(fmt, result, text.failed_back(name, result, dry_run=dry_run))
+
+
+@app.command("replay")
+def replay(
+    file: Annotated[
+        Path,
+        typer.Argument(metavar="FILE", help="Saved by link failback.", exists=True, dir_okay=False),
+    ],
+    topics: TopicsOption = None,
+    from_line: Annotated[int, typer.Option(min=1, help="Skip the lines before this one.")] = 1,
+    brokers: BrokersOption = None,
+    timeout: TimeoutOption = 30,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Produce the records that a failback has saved. Run it once, on the promoted cluster.
+
+    They keep their partitions, keys, headers and timestamps, but follow the newer records. In a
+    compacted topic, they therefore replace newer values of the same keys.
+    """
+    from headrace.cli.clients.kafka import Session
+    from headrace.cli.link import saved_records
+
+    if not file.is_file():
+        raise CliError(f"{file}: expected a regular file, because it is read twice", USAGE)
+    count = saved_records.replay(file, Session(brokers, timeout), topics or [], from_line)
+    emit(fmt, {"produced": count}, f"produced {counted(count, 'record')}")
 
 
 @app.command("delete")
@@ -309,14 +419,18 @@ def delete(
     api = admin_client(admin, timeout)
     if not yes:
         servers = ",".join(find_link(api, name)["servers"])
-        _confirm(f"Delete link {name} to {servers}? Its topics can no longer be switched back.")
+        _confirm(f"Delete link {name} to {servers}? No switch back or failback is possible then.")
     result = api.delete(link_path(name))
     _report(fmt, {"deleted": name, **result}, f"deleted {name}")
 
 
-def _confirm(question: str) -> None:
+def _require_terminal() -> None:
     if not sys.stdin.isatty():
         raise CliError("this cannot be undone; pass --yes to confirm", USAGE)
+
+
+def _confirm(question: str) -> None:
+    _require_terminal()
     typer.confirm(question, abort=True, err=True)
 
 

@@ -1,6 +1,7 @@
 """`headrace link plan`: what a link would copy. The fields of `Plan` are the JSON output."""
 
 import asyncio
+import textwrap
 from dataclasses import dataclass, replace
 from typing import Literal, NamedTuple
 
@@ -15,17 +16,19 @@ from headrace.cluster.configs import ResourceType
 from headrace.links import configs
 from headrace.links.acls import AclScope, check_enforcement
 from headrace.links.problems import Problems
-from headrace.links.selection import Selection, conflict_message
+from headrace.links.selection import SKIPPED_MESSAGE, Selection, conflict_message
 from headrace.source.cluster import SourceCluster
 from headrace.source.inventory import Inventory, Section, Topic
 from headrace.source.reader import read_inventory, read_transactional_topics
 from headrace.units import format_size
+from headrace.words import abridged
 
+UNSELECTED_SHOWN = 50
 # The findings of `headrace migrate check` that also apply to a link.
 SHARED_FINDINGS = {"tiered_storage", "legacy_message_format"}
 REVERSE_RISKS = {
     "transactions": "Transactions: refused here until the switch. The first one after it stops the "
-    "reverse copy, and with it the way back.",
+    "reverse copy, and with it the way back and the records for consumers at the source.",
     "compaction": "Compaction: the reverse copy stops if records are compacted before it has "
     "copied them, for example while the source is down.",
     "LogAppendTime": "LogAppendTime: offsets are kept, but the source gives the records that are "
@@ -92,7 +95,12 @@ def _read_target(admin: str | None, timeout_s: float) -> Target | None:
 async def _plan(source: SourceCluster, selection: Selection, target: Target | None) -> Plan:
     with source:
         everything = await read_inventory(source, 0)
-        selected = {k: topic for k, topic in everything.topics.items() if selection.matches(k)}
+        ambiguous = selection.ambiguous(everything.topics.keys())
+        selected = {
+            k: t
+            for k, t in everything.topics.items()
+            if selection.matches(k) and k not in ambiguous
+        }
         inventory = replace(everything, topics=selected)
         transactional = await read_transactional_topics(source, inventory)
     async with reference_node() as reference:
@@ -101,6 +109,10 @@ async def _plan(source: SourceCluster, selection: Selection, target: Target | No
         topics = await planner.topics(transactional)
         acls, quotas = await planner.access(selection, {topic.name for topic in topics})
     planner.check_features()
+    for name, reason in ambiguous.items():
+        planner.blockers.error("pattern_ambiguous", reason, name)
+    if skipped := selection.skipped(everything.topics.keys()):
+        planner.not_copied.warning("topics_skipped", f"Topics: {SKIPPED_MESSAGE}", *skipped)
     gaps = [
         Gap(section, reason, sorted(set(resources)))
         for section in Section
@@ -116,7 +128,7 @@ async def _plan(source: SourceCluster, selection: Selection, target: Target | No
         sorted(everything.topics.keys() - selected.keys()),
         acls,
         quotas,
-        sum(group.type != "share" for group in inventory.groups.values()),
+        len(inventory.groups),
         blockers,
         _findings(planner.not_copied),
         _findings(planner.warnings),
@@ -214,7 +226,7 @@ class _Planner:
                 self.warnings.warning(finding.code, finding.message, *finding.resources)
         for name, group in sorted(inventory.groups.items()):
             if group.type == "share":
-                message = "The state of share groups; set their start offsets before you move them"
+                message = "The acknowledgments of share groups beyond their start offsets"
                 self.not_copied.warning("share_groups", message, name)
             if any(config.is_override for config in group.configs.values()):
                 self.not_copied.warning("group_configs", "The configuration of groups", name)
@@ -247,9 +259,13 @@ def render(plan: Plan) -> str:
     ]
     listing = table(("TOPIC", "PARTITIONS", "RECORDS", "SIZE", "WAY BACK"), rows)
     limits = [v for k, v in REVERSE_RISKS.items() if any(k in t.way_back_limits for t in topics)]
+    unselected = escape(abridged(plan.unselected_topics, UNSELECTED_SHOWN))
     sections = {
         "Blockers": page.format_findings(plan.blockers),
         "Topics": [f"  {line}" for line in listing.splitlines()] if rows else [],
+        "Not selected": textwrap.wrap(
+            unselected, 98, initial_indent="  ", subsequent_indent="  ", break_on_hyphens=False
+        ),
         "The way back": page.format_findings([Finding("", limit) for limit in limits]),
         "Not copied": page.format_findings(plan.not_copied),
         "Warnings": page.format_findings(plan.warnings),

@@ -29,7 +29,7 @@ def check_patterns(values: list[str] | None) -> list[str]:
 
     patterns = [pattern for value in values or () for pattern in split_list(value)]
     for pattern in patterns:
-        if not re.fullmatch(TOPIC_PATTERN, pattern):
+        if not re.fullmatch(TOPIC_PATTERN, pattern) or pattern.startswith(".*"):
             reason = "expected a topic name or a shell-style pattern such as 'orders.*'"
             raise CliError(f"{pattern}: {reason}, not a regular expression", USAGE)
     return patterns
@@ -71,3 +71,12 @@ def find_link(api: AdminApi, name: str) -> dict[str, Any]:
     if (spec := current_specs(api).get(name)) is None:
         raise CliError(f"link '{name}' not found; list links with: headrace link list", REJECTED)
     return spec
+
+
+def link_of(api: AdminApi, topic: str) -> str:
+    """Return the name of the link that mirrors a topic, or else of one that did."""
+    links = [api.get(link_path(name)) for name in current_specs(api)]
+    current = [link for link in links if any(t["name"] == topic for t in link["topics"])]
+    for link in current + [link for link in links if topic in link["retired_topics"]]:
+        return str(link["name"])
+    raise CliError(f"no link mirrors topic '{topic}'; see: headrace link list", REJECTED)

@@ -1,5 +1,6 @@
 """Format the results of link commands. Everything that comes from the source is escaped."""
 
+from datetime import UTC, datetime
 from typing import Any
 
 from headrace.cli.output import escape, pairs, table
@@ -40,7 +41,7 @@ def status(link: Json, *, by_partition: bool) -> str:
     if link["exclude"]:
         patterns += f", except {', '.join(link['exclude'])}"
     copied = ["topic settings", "committed offsets"]
-    copied += ["ACLs"] * link["sync_acls"] + ["quotas"] * link["sync_quotas"]
+    copied += ["ACLs", "roles"] * link["sync_acls"] + ["quotas"] * link["sync_quotas"]
     age_ms = link["synced_ms_ago"]
     synced = "not yet" if age_ms is None else f"{_duration(age_ms)} ago"
     summary = [
@@ -50,12 +51,15 @@ def status(link: Json, *, by_partition: bool) -> str:
         ("Cluster ID", link["source_cluster_id"]),
         ("Selection", patterns),
         ("Topics", _topic_states(link)),
-        ("Lag", f"{counted(link['lag'], 'record')}, {_duration(link['lag_ms'])}"),
+        ("Lag", _total_lag(link)),
         ("Synced", f"{synced} ({', '.join(copied)})"),
     ]
+    for label, key in (("Groups here", "moved_groups"), ("Groups at source", "source_groups")):
+        summary += [(label, abridged(link[key]))] if link.get(key) else []
     sections = [
         pairs(summary),
         _partitions(link) if by_partition else _topics(link),
+        losses(link["failover"]) if link.get("failover") else "",
         _writers(link),
         "\n".join(map(_problem, link["problems"])),
     ]
@@ -79,31 +83,112 @@ def switched(name: str, result: Json, *, dry_run: bool) -> str:
 
 def failed_over(name: str, result: Json, *, dry_run: bool) -> str:
     verb = "would fail over" if dry_run else "failed over"
-    lines = [f"{verb} {topics(result['topics'])}", losses(result)]
+    lines = [f"{verb} {topics(result['topics'])}", losses(result["partitions"])]
     if result["paused"]:
-        lines.append(f"paused link {name}; delete it with: headrace link delete {name}")
+        lines.append(
+            f"paused link {name}; keep it until the old primary has run: headrace link failback"
+        )
     return "\n".join(lines)
 
 
-def losses(result: Json) -> str:
-    """List the partitions that lack records, or for which that is unknown."""
-    partitions = result["partitions"]
+def losses(partitions: list[Json]) -> str:
+    """List where each partition was promoted, and what is known to be missing."""
+    missing = counted(sum(p["records"] or 0 for p in partitions), "record")
+    if not all(p.get("exact") for p in partitions):
+        at_least = f", but at least {missing}" if any(p["records"] for p in partitions) else ""
+        missing = f"unknown{at_least}; the source may have accepted more since the last contact"
     rows = [
-        (p["topic"], p["partition"], p["end"], p["source_end"], p["records"])
+        (
+            *(p[key] for key in ("topic", "partition", "end", "source_end")),
+            _at_least(p["records"], is_exact=p.get("exact", False)),
+            _time(p.get("contact_ms")),
+        )
         for p in partitions
-        if p["records"] != 0
     ]
-    missing = sum(p["records"] or 0 for p in partitions)
-    summary = f"not mirrored: {counted(missing, 'record')} up to the source's last known end"
-    if unknown := sum(p["records"] is None for p in partitions):
-        summary += f"; unknown for {counted(unknown, 'partition')}"
-    lines = [summary]
-    if rows:
-        lines.append(table(("TOPIC", "PARTITION", "END", "SOURCE END", "MISSING"), rows))
-    lag_ms = max((p["lag_ms"] or 0 for p in partitions), default=0)
-    period = f"in the last {_duration(lag_ms)}" if lag_ms else "after the last fetch"
-    lines.append(f"records that the source accepted {period} may be missing too")
+    headers = ("TOPIC", "PARTITION", "END", "SOURCE END", "MISSING", "LAST CONTACT")
+    lines = [f"not mirrored: {missing}", table(headers, rows)]
+    if aborted := [
+        f"{p['topic']}-{p['partition']}" for p in partitions if p.get("aborted_transactions")
+    ]:
+        lines.append(f"open transactions were aborted in {abridged(aborted)}")
     return "\n".join(lines)
+
+
+def warnings(result: Json) -> list[str]:
+    return [escape(f"warning: {warning}") for warning in result["warnings"]]
+
+
+def _divergence(result: Json) -> list[str]:
+    rows = [
+        (
+            p["topic"],
+            p["partition"],
+            p["diverged_at"],
+            p["end"],
+            max(0, p["end"] - p["diverged_at"]),
+        )
+        for p in result["partitions"]
+        if p["end"] != p["diverged_at"] or p["aborted"]
+    ]
+    headers = ("TOPIC", "PARTITION", "DIVERGED AT", "END HERE", "NOT MIRRORED")
+    lines = [table(headers, rows) if rows else "the promoted cluster has every record of this one"]
+    if result["saved"]:
+        lines.append(f"saved {counted(result['saved'], 'record')} to {result['file']}")
+    return lines
+
+
+def failback_question(result: Json) -> str:
+    question = f"Make {topics(result['topics'])} read-only mirrors"
+    if result["recopied"]:
+        question += f", and DELETE {topics(result['recopied'])} here to copy anew"
+    return "\n".join([*_divergence(result), *warnings(result), f"{question}?"])
+
+
+def failed_back(name: str, result: Json, *, dry_run: bool) -> str:
+    if not result["topics"]:
+        return "nothing to change: no topic of this cluster remains to fail back"
+    verb = "would mirror" if dry_run else "now mirrors"
+    lines = [*_divergence(result), f"standby link {name} {verb} {topics(result['topics'])}"]
+    if result["recopied"]:
+        lines.append(f"{'would copy' if dry_run else 'copying'} {topics(result['recopied'])} anew")
+    if result["saved"]:
+        command = f"headrace link replay {result['file']}"
+        lines.append(f"to restore the saved records, run on the promoted cluster: {command}")
+    return "\n".join(lines)
+
+
+def _at_least(count: int | None, *, is_exact: bool) -> int | str | None:
+    return count if is_exact else f"at least {count}" if count else "unknown"
+
+
+def _lag(entry: Json) -> int | str | None:
+    return _at_least(entry["lag"], is_exact=entry.get("lag_known", True))
+
+
+def _total_lag(link: Json) -> str:
+    if link["topics"] and not link["topic_states"].keys() - {"switched", "failed_over"}:
+        return "-"
+    records = counted(link["lag"], "record")
+    if not link.get("lag_known", True):
+        records = f"at least {records}" if link["lag"] else "unknown"
+    return f"{records}, {_duration(link['lag_ms'])}"
+
+
+def _time(unix_ms: int | None) -> str:
+    if unix_ms is None:
+        return "unknown"
+    return datetime.fromtimestamp(unix_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+
+
+def _state(topic: Json) -> str:
+    is_verifying = any(partition.get("verifying") for partition in topic["partitions"])
+    detail = " (stopped)" if topic["error"] else " (verifying)" if is_verifying else ""
+    return f"{topic['state']}{detail}"
+
+
+def _lags(topic: Json, entry: Json) -> tuple[int | str | None, ...]:
+    is_final = topic["state"] in {"switched", "failed_over"}
+    return (None, None) if is_final else (_lag(entry), _duration(entry["lag_ms"]))
 
 
 def _duration(milliseconds: int) -> str:
@@ -119,22 +204,16 @@ def _topic_states(link: Json) -> str:
 
 def _topics(link: Json) -> str:
     rows = [
-        (
-            topic["name"],
-            topic["state"] + (" (stopped)" if topic["error"] else ""),
-            topic["partition_count"],
-            topic["lag"],
-            _duration(topic["lag_ms"]),
-        )
+        (topic["name"], _state(topic), topic["partition_count"], *_lags(topic, topic))
         for topic in link["topics"]
     ]
     return table(("TOPIC", "STATE", "PARTITIONS", "LAG", "TIME LAG"), rows) if rows else ""
 
 
 def _partitions(link: Json) -> str:
-    keys = ("partition", "leader_id", "end", "source_end", "lag")
+    keys = ("partition", "leader_id", "end", "source_end")
     rows = [
-        (topic["name"], topic["state"], *(p[key] for key in keys), _duration(p["lag_ms"]))
+        (topic["name"], topic["state"], *(p[key] for key in keys), *_lags(topic, p))
         for topic in link["topics"]
         for p in topic["partitions"]
     ]

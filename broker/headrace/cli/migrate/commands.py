@@ -86,13 +86,12 @@ def check(
 
 def source_cluster(servers: str | None, file: Path | None, timeout_s: float) -> "SourceCluster":
     """Return a client for the values of --from and --client-config."""
-    from headrace.source.client_config import ClientConfig, load_client_config
+    from headrace.source.client_config import export_client_config
     from headrace.source.cluster import SourceCluster
 
     # $HEADRACE_CLIENT_CONFIG is ignored: Headrace's credentials must not go to another cluster.
-    config = load_client_config(file) if file else ClientConfig()
-    addresses = source_addresses(servers, file, config.bootstrap_servers)
-    return SourceCluster(addresses, config, timeout_s)
+    bootstrap, security = export_client_config(file) if file else ("", None)
+    return SourceCluster(source_addresses(servers, file, bootstrap), security, timeout_s)
 
 
 def source_addresses(servers: str | None, file: Path | None, in_file: str) -> "list[Address]":

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from headrace.cli.migrate.findings import Default, Finding, Findings, count
 from headrace.cli.migrate.reference import Reference, has_no_effect
 from headrace.cluster.configs import ResourceType
+from headrace.links.configs import RENAMED
 from headrace.source.configs import is_same, with_current_names
 from headrace.source.inventory import Config, Group, Inventory, Topic
 
@@ -43,8 +44,8 @@ async def _check_rejected(
 ) -> None:
     overrides: dict[str, dict[str, list[str]]] = defaultdict(lambda: defaultdict(list))
     for name, resource in resources.items():
-        for key, config in resource.configs.items():
-            if config.is_override:
+        for key, config in with_current_names(resource.configs).items():
+            if config.is_override and key != RENAMED:
                 overrides[key][config.value or ""].append(name)
     noun = kind.name.lower()
     for key, names_by_value in sorted(overrides.items()):
@@ -81,8 +82,8 @@ async def compare_defaults(
     for default in defaults:
         if default.key in RETENTION_KEYS and default.topics:
             message = f"The default {default.key} differs and applies to "
-            message += f"{count(default.topics, 'topic')}. Set it before you copy, because it "
-            message += "decides which records are deleted."
+            message += f"{count(default.topics, 'topic')}. A link keeps their value, but new "
+            message += "topics get Headrace's, which decides when records are deleted."
             findings.warnings.insert(0, Finding("inherited_retention", message))
     await _check_rejected_defaults(defaults, reference, findings)
     return sorted(defaults, key=lambda default: -default.topics)

@@ -63,7 +63,7 @@ def check_topics(inventory: Inventory, findings: Findings) -> None:
         findings.warnings,
         "log_append_time",
         lambda topic: _value(topic.configs, "message.timestamp.type") == "LogAppendTime",
-        "LogAppendTime on {} gives copied records new timestamps.",
+        "LogAppendTime on {} gives records new timestamps when they are copied back.",
     )
 
 
@@ -122,10 +122,14 @@ def check_applications(inventory: Inventory, reference: Reference, findings: Fin
         message = "Kafka Connect is in use. Headrace does not include it, so keep your workers."
         findings.warnings.append(Finding("kafka_connect", message, workers))
     if "_schemas" in inventory.topics or any(g.protocol_type == "sr" for g in groups.values()):
-        message = "A schema registry is in use. Copy its schemas with `headrace registry import`."
+        message = "A schema registry is in use. "
+        if "_schemas" in inventory.topics:
+            message += "A link mirrors its topic, so keep Headrace's registry empty."
+        else:
+            message += "Copy its schemas with `headrace registry import`."
         findings.warnings.append(Finding("schema_registry", message))
     if "__transaction_state" in inventory.internal_topics:
-        message = "Transactions have been used. Copy with isolation.level=read_committed."
+        message = "Transactions have been used. Their producers can move only at the switch."
         findings.warnings.append(Finding("transactions", message))
 
 

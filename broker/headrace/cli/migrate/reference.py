@@ -22,7 +22,7 @@ from headrace.errors import InvalidArgumentError, RefusedError
 from headrace.node.engine_config import engine_config
 from headrace.settings import Settings
 from headrace.settings.addresses import Mechanism
-from headrace.source.client_config import Address, ClientConfig
+from headrace.source.client_config import Address
 from headrace.source.cluster import SourceCluster
 from headrace.source.inventory import Acl, Quota
 from headrace.textfile import MIB
@@ -60,7 +60,7 @@ class Reference:
         self.topic_configs = await describe(ResourceType.TOPIC, topic)
         node_id = self._engine.status()["node_id"]
         self.broker_configs = await describe(ResourceType.BROKER, str(node_id))
-        with SourceCluster([address], ClientConfig(), READY_TIMEOUT_S) as cluster:
+        with SourceCluster([address], None, READY_TIMEOUT_S) as cluster:
             await cluster.bootstrap()
             self.api_versions = cluster.versions
 

@@ -135,7 +135,7 @@ def produce(
     record. Exits with status 1 or 3 if a record cannot be delivered. At an invalid line, the lines
     before it are delivered and the command exits with status 2.
     """
-    conf = _producer_conf(acks, compression, timeout)
+    conf = producer_conf(acks, compression, timeout)
     _check_encoding(encoding)
     splitter = _LineSplitter(_unescape(delimiter), key, tombstones)
     encode = _encoder(schema, registry, timeout) if schema is not None else None
@@ -145,7 +145,7 @@ def produce(
     session = Session(brokers, timeout)
     producer = session.call(lambda: session.producer(**conf))
     _require_topic(session, producer, topic)
-    batch_bytes = _batch_bytes(session, topic)
+    batch_bytes = max_batch_bytes(session, topic)
     if batch_bytes < BATCH_BYTES:
         conf["batch.size"] = batch_bytes
         producer = session.call(lambda: session.producer(**conf))
@@ -162,7 +162,7 @@ def produce(
             for number, record_key, value in _read_records(file, encoding, splitter, encode):
                 report = partial(deliveries, number)
                 record = {"key": record_key, "value": value, "on_delivery": report, **common_fields}
-                _enqueue(producer, topic, record)
+                enqueue(producer, topic, record)
                 if len(record_key or b"") + len(value or b"") > batch_bytes:
                     # Flush now, so that no later line is sent if the broker rejects this record.
                     producer.flush(timeout + FLUSH_EXTRA_S)
@@ -177,7 +177,7 @@ def produce(
         raise CliError(f"{invalid_line}; stopped after producing {count}", USAGE)
 
 
-def _producer_conf(acks: str, compression: str, timeout_s: float) -> dict[str, Any]:
+def producer_conf(acks: str, compression: str, timeout_s: float) -> dict[str, Any]:
     if acks not in {"all", "-1", "1", "0"}:
         raise CliError(f"--acks {acks}: expected all, 1 or 0", USAGE)
     return {
@@ -214,7 +214,7 @@ def _finish(session: Session, producer: Any, topic: str, deliveries: "_DeliveryT
         raise CliError(message, FAILED)
 
 
-def _batch_bytes(session: Session, topic: str) -> int:
+def max_batch_bytes(session: Session, topic: str) -> int:
     """Return a batch size that the topic accepts, if the user may read its configuration."""
     from confluent_kafka import KafkaException, TopicCollection
     from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
@@ -341,7 +341,7 @@ def _require_topic(session: Session, producer: Any, topic: str) -> None:
         time.sleep(POLL_INTERVAL_S)
 
 
-def _enqueue(producer: Any, topic: str, record: dict[str, Any]) -> None:
+def enqueue(producer: Any, topic: str, record: dict[str, Any]) -> None:
     """Enqueue a record, blocking while the producer's queue is full."""
     import confluent_kafka
 

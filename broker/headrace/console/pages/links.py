@@ -211,7 +211,7 @@ async def _change(context: RequestContext, form: Form) -> Response:
         message += f" Writes were paused for {pause_ms:,} ms."
     if key != "failover" and not result.warnings:
         return context.redirect(f"/links/{name}", message)
-    # No other page has these details, and they do not fit into a flash message.
+    # These details do not fit into a flash message.
     return context.render(
         "link_result.html", title="Result", key=key, name=name, message=message, result=result
     )

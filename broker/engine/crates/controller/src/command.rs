@@ -11,6 +11,7 @@ use uuid::Uuid;
 use super::access::{AccessCommand, AccessReply};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::{LinkSettings, Report, Transition};
+use super::ownership::topics::Takeover;
 use super::properties::ConfigEntry;
 pub use super::properties::{ConfigOp, ConfigOpKind};
 use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId};
@@ -300,6 +301,41 @@ pub enum LinkCommand {
     },
     /// Never fails. Without reports, it only brings the proposer's image up to date.
     Report(Vec<Report>),
+    Ownership {
+        name: String,
+        change: OwnershipChange,
+    },
+}
+
+/// A change to what a link owns. Groups name each topic by its ID and `Mirror::version`, and topics
+/// that have changed since are skipped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OwnershipChange {
+    ClaimGroup {
+        group: String,
+        topics: Vec<(Uuid, u64)>,
+    },
+    /// Forgets the group if no topic remains. `version` is the claim's.
+    ReleaseGroup {
+        group: String,
+        version: u64,
+        topics: Vec<(Uuid, u64)>,
+    },
+    ReleaseAccess(Vec<String>),
+    SetOmissions(Vec<String>),
+    /// Replaces the mirror topic with the ID `replaces`, or a retired one, with an empty mirror.
+    Resync {
+        replaces: Option<Uuid>,
+        topic: NewTopic,
+        source_id: Uuid,
+        avoid: Vec<NodeId>,
+    },
+    /// Makes topics mirrors of the cluster that took them over, which had `copied` this access.
+    Rejoin {
+        topics: Vec<Takeover>,
+        copied: Vec<String>,
+    },
 }
 
 /// One partition of a [`ControllerCommand::AlterReassignments`].

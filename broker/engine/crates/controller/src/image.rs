@@ -202,6 +202,9 @@ pub struct Topic {
     pub config: TopicConfig,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub mirror: Option<Mirror>,
+    /// Its link has been deleted, but its logs still have the source's producer IDs.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub was_mirror: bool,
 }
 
 impl Topic {

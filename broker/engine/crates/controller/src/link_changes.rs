@@ -1,21 +1,12 @@
 //! Applies link commands.
-//!
-//! The owner of a topic changes in two phases. A command puts the topic into a transitional state,
-//! in which its leaders hold writes. Each leader reports when its partition has drained, and the
-//! last report completes the change.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use uuid::Uuid;
 
-use super::command::{
-    ControllerReply, LinkCommand, NewPartitions, NewTopic, TopicRef, TopicResult,
-};
+use super::command::{ControllerReply, LinkCommand, NewPartitions, NewTopic, TopicResult};
 use super::error::{reject, ControllerError, ErrorCode};
-use super::links::{
-    Event, Link, LinkSettings, Mirror, MirrorState, Report, Transition, LINKED_PRODUCER_IDS_FROM,
-};
+use super::links::{Link, LinkSettings, Mirror, LINKED_PRODUCER_IDS_FROM, OWNERS_SINCE_LEVEL};
 use super::{names, State};
 use crate::image::{NodeId, Topic};
 
@@ -44,24 +35,30 @@ impl State {
             LinkCommand::SetCopied { name, copied } => self.link_mut(&name)?.copied = copied,
             LinkCommand::AddTopics { name, topics, avoid } => {
                 self.require_link(&name)?;
+                self.hand_over_access(&name);
                 let add = |(new, source_id)| self.add_mirror(&name, new, source_id, &avoid);
                 return Ok(ControllerReply::Topics(topics.into_iter().flat_map(add).collect()));
             }
             LinkCommand::Transition { name, topics, action } => {
                 self.transition(&name, topics, action)?;
             }
-            LinkCommand::Report(reports) => reports.into_iter().for_each(|r| self.apply_report(r)),
+            LinkCommand::Report(reports) => self.apply_reports(reports),
+            LinkCommand::Ownership { name, change } => self.change_ownership(&name, change)?,
         }
         Ok(ControllerReply::Done)
     }
 
-    fn require_link(&self, name: &str) -> Result<&Arc<Link>, ControllerError> {
+    pub(super) fn require_link(&self, name: &str) -> Result<&Arc<Link>, ControllerError> {
         self.image.links.get(name).ok_or_else(|| not_found(name))
     }
 
-    fn link_mut(&mut self, name: &str) -> Result<&mut Link, ControllerError> {
+    pub(super) fn link_mut(&mut self, name: &str) -> Result<&mut Link, ControllerError> {
         let link = Arc::make_mut(&mut self.image.links).get_mut(name);
         link.map(Arc::make_mut).ok_or_else(|| not_found(name))
+    }
+
+    pub(super) fn records_owners(&self) -> bool {
+        self.image.feature_level >= OWNERS_SINCE_LEVEL
     }
 
     fn mirrors_of(&self, link: &str) -> Vec<Arc<Topic>> {
@@ -69,12 +66,13 @@ impl State {
     }
 
     /// Stores a changed mirror under a new version.
-    fn change_mirror(&mut self, topic: &Topic, change: impl FnOnce(&mut Mirror)) {
+    pub(super) fn change_mirror(&mut self, topic: &Topic, change: impl FnOnce(&mut Mirror)) {
         let mut topic = topic.clone();
         if let Some(mirror) = &mut topic.mirror {
             change(mirror);
             mirror.version = self.image.version;
             mirror.drained.clear();
+            mirror.checkpoints.values_mut().for_each(|checkpoint| checkpoint.is_settled = false);
         }
         self.image.put_topic(topic);
     }
@@ -108,7 +106,16 @@ impl State {
         }
         let producer_id = image.next_producer_id;
         image.next_producer_id += 1;
-        let link = Link { settings: settings.into(), producer_id, paused: false, copied: vec![] };
+        let link = Link {
+            settings: settings.into(),
+            producer_id,
+            paused: false,
+            copied: Vec::new(),
+            local_access: Default::default(),
+            groups: Default::default(),
+            retired: Default::default(),
+            omissions: Vec::new(),
+        };
         Arc::make_mut(&mut image.links).insert(name, Arc::new(link));
         Ok(())
     }
@@ -136,14 +143,15 @@ impl State {
             );
             return reject(ErrorCode::POLICY_VIOLATION, reason);
         }
+        let was_mirror = self.records_owners();
         for topic in self.mirrors_of(name) {
-            self.image.put_topic(Topic { mirror: None, ..Topic::clone(&topic) });
+            self.image.put_topic(Topic { mirror: None, was_mirror, ..Topic::clone(&topic) });
         }
         Arc::make_mut(&mut self.image.links).remove(name);
         Ok(())
     }
 
-    fn add_mirror(
+    pub(super) fn add_mirror(
         &mut self,
         link: &str,
         new: NewTopic,
@@ -156,17 +164,12 @@ impl State {
             let error = ControllerError::new(ErrorCode::INVALID_TOPIC_EXCEPTION, reason);
             return Some(TopicResult::rejected(name, Uuid::nil(), error));
         }
-        let mut mirror = Mirror {
-            link: link.to_owned(),
-            source_id,
-            state: MirrorState::Mirroring,
-            version: self.image.version,
-            reverse: false,
-            drained: BTreeMap::new(),
-            ends: BTreeMap::new(),
-            error: None,
-            notice: None,
-        };
+        if self.require_link(link).is_ok_and(|link| link.retired.contains(&name)) {
+            let reason = format!("topic {name:?} was deleted here after its switch");
+            let error = ControllerError::new(ErrorCode::POLICY_VIOLATION, reason);
+            return Some(TopicResult::rejected(name, Uuid::nil(), error));
+        }
+        let mut mirror = self.new_mirror(link, source_id);
         let is_same =
             |m: &Mirror| (&*m.link, m.source_id, m.state) == (link, source_id, mirror.state);
         let existing = self.image.topic(&name).filter(|topic| topic.mirror.iter().any(is_same));
@@ -190,68 +193,13 @@ impl State {
         Some(result)
     }
 
-    fn transition(
-        &mut self,
-        name: &str,
-        topics: Vec<String>,
-        action: Transition,
-    ) -> Result<(), ControllerError> {
-        let link = self.require_link(name)?;
-        let mut changes = Vec::new();
-        for topic in topics {
-            let topic = self.require_topic(&TopicRef::Name(topic))?;
-            let mirror = topic.mirror.as_ref().filter(|mirror| mirror.link == name);
-            let next = mirror.map_or(Err("it is not a mirror of this link".to_owned()), |mirror| {
-                next_state(link, mirror, action)
-            });
-            match next {
-                Ok(state) => changes.push((topic, state)),
-                Err(reason) => {
-                    let reason = format!("cannot change topic {:?}: {reason}", topic.name);
-                    return reject(ErrorCode::POLICY_VIOLATION, reason);
-                }
-            }
-        }
-        for (topic, state) in changes {
-            self.change_mirror(&topic, |mirror| {
-                (mirror.state, mirror.reverse) = (state, action == Transition::Switch);
-                (mirror.error, mirror.notice) = (None, None);
-                if action == Transition::EndReverse {
-                    // The source has moved past them.
-                    mirror.ends.clear();
-                }
-            });
-        }
-        Ok(())
-    }
-
-    fn apply_report(&mut self, Report { topic_id, version, event }: Report) {
-        use MirrorState as S;
-        let Some(topic) = self.image.topic_by_id(topic_id).cloned() else { return };
-        let Some(mirror) = topic.mirror.as_ref().filter(|m| m.version == version) else { return };
-        let (before, after) = match mirror.state {
-            S::Switching => (S::Mirroring, if mirror.reverse { S::Reversed } else { S::Switched }),
-            S::Returning => (S::Reversed, S::Mirroring),
-            S::FailingOver => (S::FailingOver, S::FailedOver),
-            stable => (stable, stable),
-        };
-        match event {
-            Event::Drained { partition, end } if before != after => {
-                let mut drained = mirror.drained.clone();
-                drained.insert(partition, end);
-                if drained.len() == topic.partitions.len() {
-                    return self.change_mirror(&topic, |m| (m.state, m.ends) = (after, drained));
-                }
-                let mirror = Some(Mirror { drained, ..mirror.clone() });
-                self.image.put_topic(Topic { mirror, ..Topic::clone(&topic) });
-            }
-            Event::Canceled(reason) if before != mirror.state => {
-                self.change_mirror(&topic, |m| (m.state, m.notice) = (before, Some(reason)));
-            }
-            Event::Failed(reason) if matches!(before, S::Mirroring | S::Reversed) => {
-                self.change_mirror(&topic, |m| (m.state, m.error) = (before, Some(reason)));
-            }
-            _ => {}
+    pub(super) fn new_mirror(&self, link: &str, source_id: Uuid) -> Mirror {
+        Mirror {
+            link: link.to_owned(),
+            source_id,
+            version: self.image.version,
+            records_group_owners: self.records_owners(),
+            ..Mirror::default()
         }
     }
 }
@@ -259,20 +207,4 @@ impl State {
 fn not_found(link: &str) -> ControllerError {
     let reason = format!("link {link:?} not found; list links with: headrace link list");
     ControllerError::new(ErrorCode::RESOURCE_NOT_FOUND, reason)
-}
-
-fn next_state(link: &Link, mirror: &Mirror, action: Transition) -> Result<MirrorState, String> {
-    use {MirrorState as S, Transition as T};
-    let next = match (action, mirror.state) {
-        (T::Failover, S::Mirroring | S::Switching) => return Ok(S::FailingOver),
-        (T::EndReverse, S::Reversed) => return Ok(S::Switched),
-        (T::Switch | T::SwitchWithoutReverse, S::Mirroring) => S::Switching,
-        (T::SwitchBack, S::Reversed) => S::Returning,
-        (_, state) => return Err(format!("its state is {}", serde_json::json!(state))),
-    };
-    match &mirror.error {
-        Some(error) => Err(format!("copying has stopped: {error}")),
-        None if link.paused => Err("the link is paused; resume it first".to_owned()),
-        None => Ok(next),
-    }
 }

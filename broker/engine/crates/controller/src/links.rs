@@ -1,6 +1,6 @@
 //! Links and mirror topics, as stored in the metadata.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use schemars::JsonSchema;
@@ -10,6 +10,9 @@ use uuid::Uuid;
 /// A cluster with a link allocates producer IDs from a random point above this one. Other clusters
 /// count from zero or from a point of their own, so their IDs can share a partition.
 pub const LINKED_PRODUCER_IDS_FROM: i64 = 1 << 48;
+
+/// The feature level from which the metadata has more than the owners of topics.
+pub const OWNERS_SINCE_LEVEL: i32 = 4;
 
 /// Text that is redacted in debug output.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -82,15 +85,47 @@ pub struct Link {
     /// Makes reverse copies of non-idempotent batches idempotent. Unique to this link.
     pub producer_id: i64,
     pub paused: bool,
-    /// The ACLs and quotas that the control plane copied, in its own notation.
+    /// The ACLs, roles and quotas that the control plane copied, each as `KIND:JSON`.
     pub copied: Vec<String>,
+    /// The subjects whose access this cluster owns.
+    #[serde(default)]
+    pub local_access: BTreeSet<String>,
+    /// The groups that have moved to this cluster.
+    #[serde(default)]
+    pub groups: BTreeMap<Arc<str>, Arc<GroupClaim>>,
+    /// The topics that were deleted here after their switch. They are not mirrored again.
+    #[serde(default)]
+    pub retired: BTreeSet<String>,
+    /// What the control plane could not copy when it last reached the source, in its own notation.
+    #[serde(default)]
+    pub omissions: Vec<String>,
+}
+
+impl Link {
+    pub fn has_claimed(&self, group: &str, topic_id: Uuid) -> bool {
+        self.groups.get(group).is_some_and(|claim| claim.topics.contains(&topic_id))
+    }
+
+    /// Returns the groups whose offsets in a topic belong to this cluster.
+    pub fn groups_of(&self, topic_id: Uuid) -> impl Iterator<Item = &Arc<str>> {
+        self.groups.iter().filter(move |(_, c)| c.topics.contains(&topic_id)).map(|(name, _)| name)
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct GroupClaim {
+    /// The controller log index of the last claim. A release of an earlier one is ignored.
+    pub version: u64,
+    /// The topics in which this cluster owns the group's offsets.
+    pub topics: BTreeSet<Uuid>,
 }
 
 /// Which cluster owns a mirror topic.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum MirrorState {
     /// The source owns the topic.
+    #[default]
     Mirroring,
     /// Writes are held until every partition has caught up with the source.
     Switching,
@@ -104,11 +139,15 @@ pub enum MirrorState {
     FailingOver,
     /// Like `Switched`, but without the source's cooperation. Final.
     FailedOver,
+    /// The source has taken the topic over. Writes are refused, and open transactions end.
+    Rejoining,
+    /// The topic has records that its new source lacks, and is read-only until it is resynced.
+    Diverged,
 }
 
 impl MirrorState {
     pub fn is_owned_by_source(self) -> bool {
-        matches!(self, MirrorState::Mirroring | MirrorState::Switching)
+        matches!(self, Self::Mirroring | Self::Switching | Self::Rejoining | Self::Diverged)
     }
 
     pub fn is_final(self) -> bool {
@@ -122,7 +161,8 @@ impl MirrorState {
 }
 
 /// Marks a topic as a link's mirror of the source topic with the same name.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
 pub struct Mirror {
     pub link: String,
     /// Nil if the source has no topic IDs.
@@ -130,7 +170,7 @@ pub struct Mirror {
     pub state: MirrorState,
     /// The controller log index of the last state change. Reports about older states are ignored.
     pub version: u64,
-    /// The state that follows `Switching`.
+    /// Whether the last switch was with a reverse copy.
     pub reverse: bool,
     /// The end offsets of the partitions that are ready for the current change of owner.
     pub drained: BTreeMap<i32, i64>,
@@ -140,6 +180,47 @@ pub struct Mirror {
     pub error: Option<String>,
     /// Why the last change of owner was canceled.
     pub notice: Option<String>,
+    /// False if the owner last changed before [`OWNERS_SINCE_LEVEL`].
+    pub records_group_owners: bool,
+    pub checkpoints: BTreeMap<i32, Checkpoint>,
+    /// The offsets below which partitions have compaction gaps that may have held tombstones.
+    pub unverified: BTreeMap<i32, i64>,
+    /// Where the logs parted in a failover.
+    pub forks: BTreeMap<i32, Fork>,
+    /// Why the logs may have differed even before that.
+    pub doubt: Option<String>,
+    /// Counts failbacks, which shows the later of two clusters' takeovers.
+    pub generation: u32,
+}
+
+/// What a partition's leader last knew about the source. Times are Unix milliseconds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checkpoint {
+    /// Both logs are equal up to here.
+    pub common_end: i64,
+    /// The source's high watermark.
+    pub source_end: Option<i64>,
+    /// When the source last responded to the copy.
+    pub contact_ms: Option<i64>,
+    /// Every record that was written before this time has been copied.
+    pub complete_ms: Option<i64>,
+    /// Both offsets were determined after copying had ended.
+    pub is_settled: bool,
+}
+
+/// The point at which a partition's two logs part.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Fork {
+    pub end: i64,
+    /// The producer ID and first offset of each transaction that the failover aborted.
+    pub aborted: Vec<(i64, i64)>,
+}
+
+impl Fork {
+    /// Returns the first offset whose record the new owner may lack.
+    pub fn start(&self) -> i64 {
+        self.aborted.iter().map(|(_, first)| *first).fold(self.end, i64::min)
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -170,4 +251,12 @@ pub enum Event {
     Canceled(String),
     /// Copying cannot continue without making the logs differ.
     Failed(String),
+    /// By partition.
+    Checkpoints(Vec<(i32, Checkpoint)>),
+    /// The partition is about to mirror compaction gaps below `end`.
+    Unverified { partition: i32, end: i64 },
+    /// The partition lacks no tombstone below `end`.
+    Verified { partition: i32, end: i64 },
+    /// The partition has stopped mirroring, and is about to abort its open transactions.
+    Forked { partition: i32, fork: Fork },
 }

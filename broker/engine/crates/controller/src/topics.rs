@@ -175,6 +175,7 @@ impl State {
             config: TopicConfig::effective(&overrides, &self.image.local_config.overrides),
             overrides,
             mirror: None,
+            was_mirror: false,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
         result.groups = self.append_partitions(topic, replicas, !new.assignments.is_empty());
@@ -343,13 +344,18 @@ impl State {
                 format!("'{}' is internal and cannot be deleted", topic.name),
             );
         }
+        self.remove_topic(&topic);
+        Ok(topic)
+    }
+
+    pub(super) fn remove_topic(&mut self, topic: &Topic) {
+        self.forget_mirror(topic);
         Arc::make_mut(&mut self.image.topics).remove(&topic.name);
         Arc::make_mut(&mut self.image.ids).remove(&topic.id);
         let owners = Arc::make_mut(&mut self.image.groups);
         for partition in &topic.partitions {
             owners.remove(&partition.group);
         }
-        Ok(topic)
     }
 
     pub(super) fn require_topic(

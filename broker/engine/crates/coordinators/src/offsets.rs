@@ -62,6 +62,14 @@ impl GroupCoordinators {
         }
     }
 
+    /// Commits offsets whatever the group's members are. Topics need their names and IDs.
+    pub async fn import_offsets(&self, request: OffsetCommitRequest) -> OffsetCommitResponse {
+        match self.route(&Caller::default(), Request::ImportOffsets(request)).await {
+            Response::OffsetCommit(response) => response,
+            _ => OffsetCommitResponse::default(),
+        }
+    }
+
     /// Returns the committed offsets of the groups and topics that `authorize` allows.
     pub async fn offset_fetch(
         &self,

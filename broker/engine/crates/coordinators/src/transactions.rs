@@ -164,6 +164,7 @@ impl StateMachine for Coordinator {
     fn config(image: &Arc<Image>, clock_is_trusted: bool) -> Config {
         let config = image.local_config();
         Config {
+            min_producer_id: image.low_producer_ids().end,
             max_timeout_ms: config.transaction_max_timeout_ms,
             id_expiration_ms: match clock_is_trusted {
                 true => i64::from(config.transactional_id_expiration_ms),

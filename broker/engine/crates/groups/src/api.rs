@@ -55,6 +55,8 @@ pub enum Request {
     Leave(LeaveGroupRequest),
     /// Topic names must be resolved; topic IDs may be nil.
     OffsetCommit(OffsetCommitRequest),
+    /// A commit by a link, which is accepted even if the group has members.
+    ImportOffsets(OffsetCommitRequest),
     /// Topic names must be resolved.
     OffsetFetch(OffsetFetchRequestGroup),
     /// Like [`Request::OffsetFetch`], but returns `UNSTABLE_OFFSET_COMMIT` for partitions with a

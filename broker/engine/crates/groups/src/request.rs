@@ -25,7 +25,9 @@ impl Request {
             Request::Sync(request) => Some(&request.group_id),
             Request::Heartbeat(request) => Some(&request.group_id),
             Request::Leave(request) => Some(&request.group_id),
-            Request::OffsetCommit(request) => Some(&request.group_id),
+            Request::OffsetCommit(request) | Request::ImportOffsets(request) => {
+                Some(&request.group_id)
+            }
             Request::OffsetFetch(request) => Some(&request.group_id),
             Request::Describe(group)
             | Request::Delete(group)
@@ -49,7 +51,9 @@ impl Request {
             Request::Join(request) if request.member_id.is_empty() => {
                 self.error_response(version, ErrorCode::InconsistentGroupProtocol)
             }
-            Request::OffsetCommit(request) if request.generation_id_or_member_epoch < 0 => {
+            Request::OffsetCommit(request) | Request::ImportOffsets(request)
+                if request.generation_id_or_member_epoch < 0 =>
+            {
                 self.error_response(version, code)
             }
             Request::TxnOffsetCommit(commit)
@@ -74,7 +78,9 @@ impl Request {
             Request::Sync(_) => Response::Sync(sync_error(code)),
             Request::Heartbeat(_) => Response::Heartbeat(heartbeat(code)),
             Request::Leave(_) => Response::Leave(leave_error(code)),
-            Request::OffsetCommit(request) => commit_response(request, repeat(code)),
+            Request::OffsetCommit(request) | Request::ImportOffsets(request) => {
+                commit_response(request, repeat(code))
+            }
             Request::OffsetFetch(request) | Request::StableOffsetFetch(request) => {
                 Response::OffsetFetch(OffsetFetchResponseGroup {
                     group_id: request.group_id.clone(),

@@ -140,7 +140,10 @@ impl KafkaService {
         // A slice would share the frame, and a produced batch could not be stamped in place.
         cx.client_id = header.client_id.map(|id| id.detach());
         // Only Produce is pipelined. Other requests must observe the effects of earlier ones.
-        let pipelined = api == ApiKey::Produce && handlers::produce::can_pipeline(version, &body);
+        // A link relies on Kafka's rule that nothing follows a failed request with acks=0.
+        let pipelined = api == ApiKey::Produce
+            && cx.client_id.as_deref() != Some(headrace_links::CLIENT_ID)
+            && handlers::produce::can_pipeline(version, &body);
         let metered = cx.quota(QuotaType::Request).map(|_| cx.clone());
         let pending = decode(cx, &mut body).map_err(malformed)?;
         let pending = match metered {

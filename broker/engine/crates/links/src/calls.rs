@@ -1,57 +1,104 @@
 //! Read-only requests to the source as JSON, using the protocol's field names.
 
+use std::time::Duration;
+
+use headrace_cluster::controller::links::{LinkMode, LinkSecurity, LinkSettings};
+use headrace_cluster::HostPort;
+use headrace_env::Env;
 use headrace_wire::messages as m;
 use headrace_wire::Request;
 use serde::de::DeserializeOwned;
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{json, Value};
 
 use crate::error::{LinkError, Result};
-use crate::source::Source;
+use crate::source::{Source, TokenSource};
 
 /// The broker of the source that handles a request.
 pub enum Target {
     Any,
     Broker(i32),
-    GroupCoordinator(String),
+    Address(HostPort),
+}
+
+/// A link's client without a link, to inspect a cluster before one is created.
+pub struct SourceClient(Source);
+
+impl SourceClient {
+    pub fn new(security: LinkSecurity, env: Env, tokens: TokenSource, timeout: Duration) -> Self {
+        let settings = LinkSettings {
+            mode: LinkMode::Standby,
+            servers: Vec::new(),
+            security,
+            source_cluster_id: None,
+            include: Vec::new(),
+            exclude: Vec::new(),
+            sync_acls: false,
+            sync_quotas: false,
+        };
+        SourceClient(Source::new(settings.into(), env, tokens, timeout))
+    }
+
+    /// Sends a JSON request and returns the JSON response.
+    ///
+    /// # Errors
+    /// Fails if the API is unknown or the broker does not respond.
+    pub async fn call(&self, address: HostPort, api: &str, request: Value) -> Result<String> {
+        call(&self.0, api, Target::Address(address), request).await
+    }
 }
 
 pub(crate) async fn call(source: &Source, api: &str, to: Target, request: Value) -> Result<String> {
     match api {
+        "ApiVersions" => {
+            let apis = send(source, to, &m::ApiVersionsRequest::default()).await?.api_keys;
+            to_json(&Vec::from_iter(apis.iter().map(|a| [a.api_key, a.min_version, a.max_version])))
+        }
         "Metadata" => {
-            let request: m::MetadataRequest = parse(request)?;
-            let request = m::MetadataRequest { allow_auto_topic_creation: false, ..request };
-            let response = source.send_any(&request).await?;
+            let request =
+                m::MetadataRequest { allow_auto_topic_creation: false, ..parse(request)? };
+            let response = send(source, to, &request).await?;
             source.check_cluster(&response)?;
             to_json(&response)
         }
-        "DescribeAcls" => send::<m::DescribeAclsRequest>(source, to, request).await,
-        "DescribeClientQuotas" => send::<m::DescribeClientQuotasRequest>(source, to, request).await,
-        "DescribeConfigs" => send::<m::DescribeConfigsRequest>(source, to, request).await,
-        "ListGroups" => send::<m::ListGroupsRequest>(source, to, request).await,
-        "ListOffsets" => send::<m::ListOffsetsRequest>(source, to, request).await,
-        "OffsetFetch" => send::<m::OffsetFetchRequest>(source, to, request).await,
+        "DescribeUserScramCredentials" => {
+            // Null also selects all users, but Kafka then never responds if access is denied.
+            let request = m::DescribeUserScramCredentialsRequest { users: Some(Vec::new()) };
+            let response = send(source, to, &request).await?;
+            // Kafka with ZooKeeper also lists users that have only a quota.
+            let users = response.results.iter().filter(|user| !user.credential_infos.is_empty());
+            to_json(&json!({ "error_code": response.error_code, "user_count": users.count() }))
+        }
+        "ConsumerGroupDescribe" => {
+            relay::<m::ConsumerGroupDescribeRequest>(source, to, request).await
+        }
+        "DescribeAcls" => relay::<m::DescribeAclsRequest>(source, to, request).await,
+        "DescribeClientQuotas" => {
+            relay::<m::DescribeClientQuotasRequest>(source, to, request).await
+        }
+        "DescribeConfigs" => relay::<m::DescribeConfigsRequest>(source, to, request).await,
+        "DescribeGroups" => relay::<m::DescribeGroupsRequest>(source, to, request).await,
+        "DescribeLogDirs" => relay::<m::DescribeLogDirsRequest>(source, to, request).await,
+        "DescribeProducers" => relay::<m::DescribeProducersRequest>(source, to, request).await,
+        "ListGroups" => relay::<m::ListGroupsRequest>(source, to, request).await,
+        "ListOffsets" => relay::<m::ListOffsetsRequest>(source, to, request).await,
         _ => Err(LinkError::NotSent(format!("unknown API {api:?}"))),
     }
 }
 
-async fn send<Q>(source: &Source, target: Target, request: Value) -> Result<String>
+async fn relay<Q>(source: &Source, target: Target, request: Value) -> Result<String>
 where
     Q: Request<Response: Serialize> + DeserializeOwned,
 {
-    let request: Q = parse(request)?;
-    let response = match target {
-        Target::Any => source.send_any(&request).await?,
-        Target::Broker(broker) => source.send(broker, &request).await?,
-        Target::GroupCoordinator(group) => {
-            let code_of = |response: &Q::Response| {
-                let json = serde_json::to_value(response).unwrap_or_default();
-                i16::from(json["error_code"] != 0)
-            };
-            source.send_to_coordinator(&group, &request, code_of).await?
-        }
-    };
-    to_json(&response)
+    to_json(&send(source, target, &parse::<Q>(request)?).await?)
+}
+
+async fn send<Q: Request>(source: &Source, target: Target, request: &Q) -> Result<Q::Response> {
+    match target {
+        Target::Any => source.send_any(request).await,
+        Target::Broker(broker) => source.send(broker, request).await,
+        Target::Address(address) => source.send_to(&address, request).await,
+    }
 }
 
 fn parse<Q: DeserializeOwned>(request: Value) -> Result<Q> {

@@ -20,12 +20,14 @@ pub(crate) struct Cursor {
     /// Batches below this offset were written here first, so their copies can differ in encoding.
     mirrored_from: i64,
     source_start: i64,
+    /// The first offset in the last response that may have held a transaction marker.
+    pub hole: Option<i64>,
 }
 
 impl Cursor {
     pub fn new(end: i64, last_batch: Option<BatchHeader>, mirrored_from: i64) -> Cursor {
         let unverified = last_batch.filter(|header| header.record_count > 0);
-        Cursor { end, unverified, mirrored_from, source_start: 0 }
+        Cursor { end, unverified, mirrored_from, source_start: 0, hole: None }
     }
 
     pub fn is_verified(&self) -> bool {
@@ -48,12 +50,16 @@ impl Cursor {
         high_watermark: i64,
     ) -> Result<Vec<(BatchHeader, Bytes)>> {
         let mut appends = Vec::new();
+        self.hole = None;
         while let Some((header, batch)) = next_batch(&mut records)? {
             if let Some(local) = self.unverified.take() {
                 self.verify(&local, &header)?;
             }
             if header.next_offset() <= self.end {
                 continue;
+            }
+            if header.base_offset > self.end || (header.is_control() && header.record_count == 0) {
+                self.hole.get_or_insert(self.end);
             }
             if !is_needed(&header, &batch) {
                 self.fill(header.next_offset(), &mut appends);
@@ -65,7 +71,8 @@ impl Cursor {
                 appends.push((header, batch));
             }
         }
-        if high_watermark == self.source_start {
+        if high_watermark == self.source_start && self.end < high_watermark {
+            self.hole.get_or_insert(self.end);
             self.fill(high_watermark, &mut appends);
         }
         Ok(appends)
@@ -109,7 +116,7 @@ fn is_needed(header: &BatchHeader, batch: &Bytes) -> bool {
 }
 
 /// Returns `None` at the end of the response, which may cut a batch short.
-fn next_batch(records: &mut Bytes) -> Result<Option<(BatchHeader, Bytes)>> {
+pub(crate) fn next_batch(records: &mut Bytes) -> Result<Option<(BatchHeader, Bytes)>> {
     if let Some(magic) = records.get(MAGIC_POSITION).filter(|&&magic| magic != MAGIC as u8) {
         return Err(LinkError::Fatal(format!(
             "the source has records in format v{magic}, which predates Kafka 0.11; delete them \
@@ -135,7 +142,7 @@ pub(crate) const MAX_OFFSET: i64 = 1 << 48;
 pub(crate) fn diverged(offset: i64) -> LinkError {
     LinkError::Fatal(format!(
         "the source truncated its log and no longer has the mirrored records at offset {offset}; \
-         to keep them, fail over the topic; to follow the source, delete the local topic"
+         to keep them, fail over the topic; to follow the source, use: headrace link resync"
     ))
 }
 

@@ -23,6 +23,13 @@ pub enum LinkError {
     Local(#[from] PartitionError),
 }
 
+impl LinkError {
+    /// Returns whether the source would reject the request again.
+    pub(crate) fn is_permanent(&self) -> bool {
+        matches!(self, LinkError::Rejected(code) if !code.retriable())
+    }
+}
+
 pub type Result<T> = std::result::Result<T, LinkError>;
 
 fn hint(code: ErrorCode) -> &'static str {

@@ -9,7 +9,7 @@ use headrace_wire::messages::{FetchRequest, FetchResponse};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep_until, timeout, Instant};
 
-use crate::error::{check, incomplete, Result};
+use crate::error::{check, incomplete, single, Result};
 use crate::lock;
 use crate::source::{Leader, Remote, Source};
 
@@ -92,6 +92,23 @@ async fn run(source: Arc<Source>, broker: i32, mut queue: mpsc::UnboundedReceive
             sleep_until(sent + MIN_INTERVAL).await;
         }
     }
+}
+
+/// Fetches from one partition, apart from the others and without waiting for records.
+pub(crate) async fn fetch_once(
+    source: &Source,
+    remote: &Remote,
+    offset: i64,
+) -> Result<PartitionData> {
+    let (leader, reply) = (source.leader(remote).await?, oneshot::channel().0);
+    let job = Job { remote: remote.clone(), leader, offset, is_urgent: true, reply };
+    let request = FetchRequest { max_wait_ms: 0, ..request(&[job]) };
+    let data = source.send(leader.broker, &request).await.and_then(|response| {
+        check(response.error_code)?;
+        let data = single(single(response.responses)?.partitions)?;
+        check(data.error_code).map(|()| data)
+    });
+    data.inspect_err(|_| source.forget_leader(remote))
 }
 
 fn size(response: &FetchResponse) -> usize {

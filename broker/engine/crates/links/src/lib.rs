@@ -2,11 +2,15 @@
 //! changes a topic's owner without losing a record. See the README for the invariants.
 
 mod calls;
+mod checkpoints;
 mod client;
 mod cursor;
 mod direct_writers;
 mod error;
+mod exports;
+mod failback;
 mod fetcher;
+mod gaps;
 mod groups;
 mod local;
 mod mirror;
@@ -17,24 +21,30 @@ mod reverse;
 mod session;
 mod source;
 mod status;
+mod translation;
 mod writer;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use headrace_cluster::controller::links::LinkSettings;
+use headrace_cluster::controller::links::{Fork, LinkSettings};
+use headrace_cluster::controller::ownership::groups::Translation;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionError, PartitionHandle};
-use headrace_coordinators::ServiceDeps;
+use headrace_coordinators::{GroupCoordinators, ServiceDeps};
 
-pub use calls::Target;
+pub use calls::{SourceClient, Target};
+pub use client::GroupSyncReport;
 pub use error::LinkError;
-pub use groups::SourceGroups;
+pub use exports::export;
+pub use failback::Page;
+pub use groups::{CommitPermit, GroupOffsets, LinkedGroups, Refusal};
 pub use partition::LinkedPartition;
-pub use source::TokenSource;
+pub use source::{TokenSource, CLIENT_ID};
 pub use status::LinkPartitionStatus;
+pub use translation::TRANSLATION_TIMESTAMPS;
 
 use registry::Registry;
-use source::Source;
+use source::{Source, REQUEST_TIMEOUT};
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -42,17 +52,22 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 /// The links of one node. Cheap to clone.
 #[derive(Clone)]
-pub struct Links(Arc<Registry>);
+pub struct Links {
+    registry: Arc<Registry>,
+    pub groups: LinkedGroups,
+}
 
 impl Links {
     /// Starts watching for linked partitions that this node leads. The node may not be ready yet.
-    pub fn start(deps: &ServiceDeps, tokens: TokenSource) -> Links {
-        Links(Registry::start(deps, tokens))
+    pub fn start(deps: &ServiceDeps, groups: GroupCoordinators, tokens: TokenSource) -> Links {
+        let registry = Registry::start(deps, tokens);
+        registry.spawn(checkpoints::run(Arc::clone(&registry)));
+        Links { groups: LinkedGroups::start(&registry, groups), registry }
     }
 
     /// Stops copying without blocking. Pending writes get `NotLeader`.
     pub fn shutdown(&self) {
-        self.0.stop.send_replace(true);
+        self.registry.stop.send_replace(true);
     }
 
     /// Returns the partition through which writes must go, or `None` to append to the replica.
@@ -67,19 +82,36 @@ impl Links {
         handle: &PartitionHandle,
     ) -> Result<Option<Arc<LinkedPartition>>, PartitionError> {
         let Some(mirror) = &topic.mirror else { return Ok(None) };
-        match self.0.partition(image, topic, index, handle) {
+        match self.registry.partition(image, topic, index, handle) {
             None if !mirror.state.is_final() => Err(PartitionError::NotLeader { leader: None }),
             partition => Ok(partition),
         }
     }
 
-    /// Returns the sources that share committed offsets for any of `topics`.
-    pub fn groups<'a>(
+    /// Responds to one of the [`TRANSLATION_TIMESTAMPS`].
+    ///
+    /// # Errors
+    /// `NotLeader`.
+    pub async fn translate(
         &self,
-        image: &Image,
-        topics: impl Iterator<Item = &'a Arc<Topic>>,
-    ) -> Vec<SourceGroups> {
-        groups::select(&self.0, image, topics)
+        (topic, index): (&Topic, i32),
+        handle: &PartitionHandle,
+        timestamp: i64,
+    ) -> Result<Translation, PartitionError> {
+        translation::respond(&self.registry, (topic.id, index), handle, timestamp).await
+    }
+
+    /// Reads a partition's records from offset `from` that the other side of a fork lacks.
+    ///
+    /// # Errors
+    /// The partition is unavailable.
+    pub async fn read_unmirrored(
+        &self,
+        partition: (&str, i32),
+        fork: &Fork,
+        from: i64,
+    ) -> Result<Page, LinkError> {
+        failback::read(&self.registry.deps, partition, fork, from).await
     }
 
     /// Connects with new settings and returns the source's cluster ID.
@@ -87,7 +119,12 @@ impl Links {
     /// # Errors
     /// Fails if no server responds or the login is refused.
     pub async fn probe(&self, settings: LinkSettings) -> Result<Option<String>, LinkError> {
-        let source = Source::new(settings.into(), self.0.deps.env.clone(), self.0.tokens.clone());
+        let source = Source::new(
+            settings.into(),
+            self.registry.deps.env.clone(),
+            self.registry.tokens.clone(),
+            REQUEST_TIMEOUT,
+        );
         let metadata = source.metadata(&Default::default()).await?;
         Ok(metadata.cluster_id.map(|id| id.to_string()))
     }
@@ -103,20 +140,20 @@ impl Links {
         target: Target,
         request: serde_json::Value,
     ) -> Result<String, LinkError> {
-        let image = self.0.deps.node.image();
+        let image = self.registry.deps.node.image();
         let link = image.links().get(name);
         let link = link.ok_or_else(|| LinkError::NotSent(format!("link {name:?} not found")))?;
-        let client = self.0.client(name, link);
+        let client = self.registry.client(name, link);
         client.source.configure(&link.settings);
         calls::call(&client.source, api, target, request).await
     }
 
     pub fn status(&self) -> Vec<LinkPartitionStatus> {
-        status::collect(&self.0)
+        status::collect(&self.registry)
     }
 
     /// Returns Prometheus text without the final `# EOF`.
     pub fn metrics_text(&self) -> String {
-        status::metrics_text(&self.0)
+        status::metrics_text(&self.registry)
     }
 }

@@ -1,12 +1,21 @@
-//! Reads of the local replica.
+//! Reads of the local replica, and requests to the nodes of this cluster.
 
 use std::net::Ipv4Addr;
+use std::ops::Range;
 
 use bytes::Bytes;
-use headrace_cluster::{Isolation, Offsets, PartitionError, PartitionHandle};
-use headrace_coordinators::DiskReads;
+use headrace_cluster::image::Topic;
+use headrace_cluster::{Isolation, NodeId, Offsets, PartitionError, PartitionHandle};
+use headrace_coordinators::{DiskReads, ServiceDeps};
+use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::BatchHeader;
-use headrace_wire::records::batches;
+use headrace_wire::records::{batches, Record, RecordIter};
+use headrace_wire::{ErrorCode, Request};
+
+use crate::error::{error_code, LinkError};
+use crate::source::usable_versions;
+
+const SCAN_BYTES: usize = 1 << 20;
 
 /// Waits until the offsets satisfy `condition`. Never returns if the replica is removed first.
 pub(crate) async fn wait(
@@ -43,4 +52,61 @@ pub(crate) async fn read(
     };
     let parsed: Result<_, _> = read.batches.into_iter().flat_map(batches).collect();
     parsed.map_err(|error| PartitionError::Storage(error.to_string()))
+}
+
+/// Visits the records that a `read_committed` consumer gets in a range of stable offsets.
+pub(crate) async fn scan(
+    handle: &PartitionHandle,
+    disk: &DiskReads,
+    mut range: Range<i64>,
+    mut visit: impl FnMut(Record),
+) -> Result<(), PartitionError> {
+    let corrupt = |error: &dyn std::fmt::Display| PartitionError::Storage(error.to_string());
+    while !range.is_empty() {
+        let (handle, offset) = (handle.clone(), range.start);
+        let read = move || handle.read_replica(offset, SCAN_BYTES, Isolation::ReadCommitted);
+        let read = disk.run(Ipv4Addr::UNSPECIFIED.into(), read).await?;
+        let aborted = read.aborted.iter().map(|txn| (txn.first_offset, txn.producer_id));
+        let mut committed = AbortedFilter::new(aborted);
+        for batch in read.batches.into_iter().flat_map(batches) {
+            let (header, batch) = batch.map_err(|error| corrupt(&error))?;
+            if header.base_offset < range.end && committed.accepts(&header) {
+                for record in RecordIter::new(header, &batch).map_err(|error| corrupt(&error))? {
+                    let record = record.map_err(|error| corrupt(&error))?;
+                    if range.contains(&record.offset) {
+                        visit(record);
+                    }
+                }
+            }
+        }
+        if read.next_offset <= offset {
+            return Err(PartitionError::NotLeader { leader: None });
+        }
+        range.start = read.next_offset;
+    }
+    Ok(())
+}
+
+pub(crate) fn leader(deps: &ServiceDeps, topic: &Topic, index: i32) -> Option<NodeId> {
+    let partition = topic.partitions.get(usize::try_from(index).ok()?)?;
+    Some(deps.node.leader(partition.group)?.leader)
+}
+
+pub(crate) async fn send<Q: Request>(
+    deps: &ServiceDeps,
+    node: Option<NodeId>,
+    request: &Q,
+) -> Result<Q::Response, LinkError> {
+    let leaderless = || LinkError::NotSent("a partition of this cluster has no leader".to_owned());
+    let (node, version) = (node.ok_or_else(leaderless)?, *usable_versions(Q::KEY).end());
+    let response = deps.peers.send(node, version, request).await;
+    response.map_err(|error| LinkError::Unknown(format!("node {node} of this cluster: {error}")))
+}
+
+/// Converts the error code of a node's response.
+pub(crate) fn check(code: i16) -> Result<(), LinkError> {
+    match error_code(code) {
+        ErrorCode::None => Ok(()),
+        code => Err(LinkError::NotSent(format!("this cluster responded with {}", code.name()))),
+    }
 }

@@ -13,9 +13,10 @@ use tokio::time::Instant;
 
 use crate::cursor::{diverged, Cursor, MAX_OFFSET};
 use crate::error::{check, incomplete, LinkError, Result};
-use crate::local;
 use crate::partition::LinkedPartition;
+use crate::reporter::Reporter;
 use crate::source::{Bound, Leader};
+use crate::{gaps, local};
 
 /// Well below the shard's limits for one partition and for its queue.
 const APPENDS_IN_FLIGHT: usize = 128;
@@ -25,18 +26,20 @@ const APPENDS_IN_FLIGHT: usize = 128;
 pub(crate) async fn run(
     partition: &LinkedPartition,
     deps: &ServiceDeps,
+    reporter: &Reporter,
     mirrored_from: i64,
 ) -> Result<Infallible> {
     let LinkedPartition { client, remote, handle, .. } = partition;
-    let (disk, clock) = (&*deps.disk, &deps.env.clock);
+    let disk = &*deps.disk;
     let leader = client.source.leader(remote).await?;
     let end = local::committed_end(handle, 0).await;
     let last_batch = match end > handle.offsets().log_start {
         true => local::read(handle, disk, end - 1, 1).await?.first().map(|(header, _)| *header),
         false => None,
     };
-    let written_ms = last_batch.map_or(i64::MAX, |header| header.max_timestamp_ms);
-    partition.state().complete_ms.get_or_insert(written_ms.min(clock.now_ms()));
+    let producers = handle.producers().await?;
+    partition.state().has_transactions =
+        producers.iter().any(|p| p.coordinator_epoch >= 0 || p.txn_start_offset.is_some());
     let mut cursor = Cursor::new(end, last_batch, mirrored_from);
     let (mut previous_turn, mut log_start) = (None, handle.offsets().log_start);
     loop {
@@ -53,12 +56,18 @@ pub(crate) async fn run(
         check(data.error_code)?;
         let PartitionData { high_watermark, log_start_offset, records, .. } = data;
         let batches = cursor.advance(records.unwrap_or_default().into_bytes(), high_watermark)?;
-        observe(partition, &batches, high_watermark);
-        report_late_compaction(partition, deps, &batches, log_start_offset);
-        append(partition, batches).await?;
-        if cursor.is_verified() && cursor.end >= high_watermark {
-            partition.state().complete_ms = Some(clock.now_ms());
+        if let Some(hole) = cursor.hole {
+            gaps::check_markers(partition, deps, &batches, (hole, log_start_offset)).await?;
         }
+        let recorded = log_start_offset.max(*partition.unverified.borrow());
+        if batches
+            .iter()
+            .any(|(h, _)| h.next_offset() > recorded && h.record_count <= h.last_offset_delta)
+        {
+            gaps::record(partition, deps, reporter, high_watermark.max(cursor.end)).await;
+        }
+        observe(partition, &batches, high_watermark);
+        append(partition, batches).await?;
         if cursor.is_verified() {
             partition.record_progress(cursor.end, high_watermark, cursor.end >= high_watermark);
         } else if client.source.offset(remote, leader, Bound::LogEnd).await? < cursor.end {
@@ -95,46 +104,12 @@ async fn reposition(
     }
 }
 
-/// Reports records that the source compacted away while the mirror was behind for longer than
-/// `delete.retention.ms`. They may include tombstones for keys that the mirror still has.
-fn report_late_compaction(
-    partition: &LinkedPartition,
-    deps: &ServiceDeps,
-    batches: &[(BatchHeader, Bytes)],
-    source_start: i64,
-) {
-    let removed: i64 = (batches.iter().map(|(header, _)| header))
-        .filter(|header| header.base_offset >= source_start)
-        .map(|header| i64::from(header.last_offset_delta) + 1 - i64::from(header.record_count))
-        .sum();
-    if removed <= 0 {
-        return;
-    }
-    let (image, remote) = (deps.node.image(), &partition.remote);
-    let Some(config) = image.topic(&remote.topic).map(|topic| &topic.config) else { return };
-    let (mut state, delete_retention_ms) =
-        (partition.state(), config.compaction.delete_retention_ms);
-    let behind_ms = state.complete_ms.map_or(0, |ms| deps.env.clock.now_ms().saturating_sub(ms));
-    if !config.cleanup_policy.compact || behind_ms <= delete_retention_ms {
-        return;
-    }
-    state.skipped += removed;
-    if !std::mem::replace(&mut state.may_lack_tombstones, true) {
-        tracing::warn!(
-            link = partition.client.name,
-            partition = %remote,
-            behind_ms,
-            delete_retention_ms,
-            "the mirror may have missed tombstones; delete the local topic to mirror it again"
-        );
-    }
-}
-
 /// Looks for direct writers among the batches that are newer than this leader's first fetch.
 fn observe(partition: &LinkedPartition, batches: &[(BatchHeader, Bytes)], source_end: i64) {
     let (mut state, now) = (partition.state(), Instant::now());
     let (_, from) = *state.observed.get_or_insert((now, source_end));
     for (header, _) in batches {
+        state.has_transactions |= header.is_transactional();
         if header.base_offset >= from && header.record_count > 0 && !header.is_control() {
             state.direct_writers.record_mirrored(header, now);
         }

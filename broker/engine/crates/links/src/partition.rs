@@ -6,11 +6,15 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::{Acks, AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
+use headrace_cluster::controller::links::{Checkpoint, Mirror};
+use headrace_cluster::{
+    Acks, AppendOptions, Appended, BoxFuture, Node, PartitionError, PartitionHandle,
+};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{timeout, Instant};
+use uuid::Uuid;
 
 use crate::client::LinkClient;
 use crate::direct_writers::DirectWriters;
@@ -27,6 +31,9 @@ const FORWARDING_WINDOW: Duration = Duration::from_secs(60);
 
 /// Longer than a deposed leader of the source keeps responding.
 const STALE_LEADER_LIMIT: Duration = Duration::from_secs(10);
+
+/// A mirror that works gets several responses in this time.
+const CONTACT_LIMIT: Duration = Duration::from_secs(3);
 
 type Outcome = Result<Appended, PartitionError>;
 
@@ -65,22 +72,35 @@ pub(crate) struct State {
     /// The offset after the last local append, which may not be committed yet.
     pub local_end: i64,
     pub last_pause: Option<Duration>,
-    /// The source's high watermark, as last seen.
-    pub source_end: Option<i64>,
-    /// When there was last nothing to copy.
+    /// Whether this node knows all metadata that an earlier leader acted on.
+    pub is_informed: bool,
+    /// Begins as the stored one.
+    pub checkpoint: Checkpoint,
+    /// When the source last responded to this leader.
+    pub last_contact: Option<Instant>,
+    /// When there was last nothing to copy, or else when this leader began.
     pub caught_up: Instant,
+    pub has_caught_up: bool,
     pub error: Option<String>,
     /// Since when the source's log has appeared too short.
     suspected_since: Option<Instant>,
     /// Offsets that the source deleted before they were mirrored.
     pub skipped: i64,
-    /// The wall-clock time up to which the mirror has all of the source's records. A new leader
-    /// estimates it from the last batch.
-    pub complete_ms: Option<i64>,
-    pub may_lack_tombstones: bool,
+    pub has_transactions: bool,
     pub direct_writers: DirectWriters,
     /// Since when, and from which offset, direct writers have been observed.
     pub observed: Option<(Instant, i64)>,
+}
+
+impl State {
+    /// Returns whether the source's end offset is current.
+    pub fn is_in_contact(&self, mirror: &Mirror) -> bool {
+        // An idle reverse copy has no need to contact the source.
+        let is_recent =
+            |at: Instant| !mirror.state.is_owned_by_source() || at.elapsed() < CONTACT_LIMIT;
+        let has_stopped = self.error.is_some() || mirror.error.is_some() || mirror.state.is_final();
+        !has_stopped && self.last_contact.is_some_and(is_recent)
+    }
 }
 
 /// Exists for one leader epoch.
@@ -89,6 +109,10 @@ pub struct LinkedPartition {
     pub(crate) remote: Remote,
     pub(crate) handle: PartitionHandle,
     pub(crate) epoch: i32,
+    pub(crate) topic_id: Uuid,
+    node: Node,
+    /// The offset below which compaction gaps remain to be verified, or 0.
+    pub(crate) unverified: watch::Sender<i64>,
     pub(crate) agreement: watch::Sender<Agreement>,
     /// The number of writes that were routed and have not completed.
     pub(crate) in_flight: watch::Sender<usize>,
@@ -113,7 +137,12 @@ fn is_sequence_error(code: i16) -> bool {
 }
 
 impl LinkedPartition {
-    pub(crate) fn new(client: Arc<LinkClient>, remote: Remote, handle: PartitionHandle) -> Self {
+    pub(crate) fn new(
+        client: Arc<LinkClient>,
+        (topic_id, remote): (Uuid, Remote),
+        handle: PartitionHandle,
+        node: Node,
+    ) -> Self {
         let state = State {
             route: Route::Hold,
             held: VecDeque::new(),
@@ -121,23 +150,46 @@ impl LinkedPartition {
             last_forwarded: None,
             local_end: 0,
             last_pause: None,
-            source_end: None,
+            is_informed: false,
+            checkpoint: Checkpoint::default(),
+            last_contact: None,
+            has_caught_up: false,
             caught_up: Instant::now(),
             error: None,
             suspected_since: None,
             skipped: 0,
-            complete_ms: None,
-            may_lack_tombstones: false,
+            has_transactions: false,
             direct_writers: DirectWriters::default(),
             observed: None,
         };
-        let (agreement, in_flight) = Default::default();
+        let (agreement, in_flight, unverified) = Default::default();
         let epoch = handle.offsets().epoch;
-        LinkedPartition { client, remote, handle, epoch, agreement, in_flight, state: state.into() }
+        LinkedPartition {
+            client,
+            remote,
+            handle,
+            epoch,
+            topic_id,
+            node,
+            unverified,
+            agreement,
+            in_flight,
+            state: state.into(),
+        }
     }
 
     pub(crate) fn state(&self) -> MutexGuard<'_, State> {
         lock(&self.state)
+    }
+
+    pub(crate) fn now_ms(&self) -> i64 {
+        self.node.cluster_time().now_ms
+    }
+
+    /// Returns an offset up to which both logs are equal, once the session has started.
+    pub(crate) fn known_common_end(&self) -> Option<i64> {
+        let state = self.state();
+        state.is_informed.then_some(state.checkpoint.common_end)
     }
 
     /// Returns whether this node still leads the partition in the same epoch.
@@ -342,10 +394,17 @@ impl LinkedPartition {
     /// Records a response from the source.
     pub(crate) fn record_progress(&self, agreed_end: i64, source_end: i64, is_caught_up: bool) {
         self.agreement.send_modify(|a| (a.end, a.round) = (Some(agreed_end), a.round + 1));
-        let mut state = self.state();
-        (state.source_end, state.suspected_since) = (Some(source_end), None);
+        let (now_ms, mut state) = (self.now_ms(), self.state());
+        (state.last_contact, state.suspected_since) = (Some(Instant::now()), None);
+        state.checkpoint = Checkpoint {
+            common_end: agreed_end,
+            source_end: Some(source_end),
+            contact_ms: Some(now_ms),
+            complete_ms: is_caught_up.then_some(now_ms).or(state.checkpoint.complete_ms),
+            is_settled: false,
+        };
         if is_caught_up {
-            state.caught_up = Instant::now();
+            (state.caught_up, state.has_caught_up) = (Instant::now(), true);
         }
         if state.error.take().is_some() {
             tracing::info!(link = self.client.name, partition = %self.remote, "link recovered");

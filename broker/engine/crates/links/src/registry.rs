@@ -1,10 +1,12 @@
 //! The clients and partition sessions of this node, kept in line with the metadata.
 
 use std::collections::BTreeMap;
+use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use headrace_cluster::controller::links::Link;
+use headrace_cluster::controller::ownership::topics::is_unsettled;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionHandle, ReplicaGroupId};
 use headrace_coordinators::ServiceDeps;
@@ -13,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::client::LinkClient;
 use crate::lock;
-use crate::partition::LinkedPartition;
+use crate::partition::{LinkedPartition, Route};
 use crate::reporter::Reporter;
 use crate::session::Session;
 use crate::source::{Remote, TokenSource};
@@ -24,6 +26,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 struct Running {
     partition: Arc<LinkedPartition>,
     task: JoinHandle<()>,
+    generation: u32,
 }
 
 impl Drop for Running {
@@ -36,7 +39,7 @@ pub(crate) struct Registry {
     pub deps: ServiceDeps,
     pub tokens: TokenSource,
     pub stop: watch::Sender<bool>,
-    reporter: Reporter,
+    pub reporter: Reporter,
     clients: Mutex<BTreeMap<String, Arc<LinkClient>>>,
     sessions: Mutex<BTreeMap<ReplicaGroupId, Running>>,
 }
@@ -53,6 +56,17 @@ impl Registry {
         });
         deps.runtime.spawn(Arc::clone(&registry).watch());
         registry
+    }
+
+    /// Runs a task until it ends or the node stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        let mut stop = self.stop.subscribe();
+        self.deps.runtime.spawn(async move {
+            tokio::select! {
+                () = task => {}
+                _ = stop.wait_for(|is_stopped| *is_stopped) => {}
+            }
+        })
     }
 
     pub fn client(&self, name: &str, link: &Link) -> Arc<LinkClient> {
@@ -85,32 +99,47 @@ impl Registry {
     ) -> Option<Arc<LinkedPartition>> {
         let mut sessions = lock(&self.sessions);
         let running = sessions.get(&handle.group()).filter(|running| !running.task.is_finished());
+        // A failback gives the topic another source.
+        let generation = topic.mirror.as_ref().map_or(0, |mirror| mirror.generation);
+        let running = running.filter(|running| running.generation >= generation);
         if let Some(running) = running.filter(|running| running.partition.is_current(handle)) {
             return Some(Arc::clone(&running.partition));
         }
         sessions.remove(&handle.group());
-        let mirror = topic.mirror.as_ref().filter(|mirror| !mirror.state.is_final())?;
+        let mirror =
+            topic.mirror.as_ref().filter(|m| !m.state.is_final() || is_unsettled(m, index))?;
         let link = image.links().get(&mirror.link)?;
         if !handle.offsets().is_leader || *self.stop.borrow() {
             return None;
         }
         let remote = Remote { topic: Arc::clone(&topic.name), index, topic_id: mirror.source_id };
         let client = self.client(&mirror.link, link);
-        let partition = Arc::new(LinkedPartition::new(client, remote, handle.clone()));
+        let partition = LinkedPartition::new(
+            client,
+            (topic.id, remote),
+            handle.clone(),
+            self.deps.node.clone(),
+        );
+        let partition = Arc::new(partition);
+        if mirror.state.is_final() {
+            partition.set_route(Route::Local);
+        }
         let session = Session {
             partition: Arc::clone(&partition),
-            topic_id: topic.id,
             deps: self.deps.clone(),
             reporter: self.reporter.clone(),
         };
         let task = self.deps.runtime.spawn(session.run());
-        sessions.insert(handle.group(), Running { partition: Arc::clone(&partition), task });
+        sessions.insert(
+            handle.group(),
+            Running { partition: Arc::clone(&partition), task, generation },
+        );
         Some(partition)
     }
 
     fn reconcile(&self) {
         let (node, image) = (&self.deps.node, self.deps.node.image());
-        lock(&self.sessions).retain(|group, Running { partition, task }| {
+        lock(&self.sessions).retain(|group, Running { partition, task, .. }| {
             !task.is_finished() && node.partition(*group).is_some_and(|h| partition.is_current(&h))
         });
         lock(&self.clients).retain(|name, client| {

@@ -1,18 +1,21 @@
 //! Sends partition leaders' reports to the controller, many in one command.
 
+use std::future::Future;
 use std::time::Duration;
 
-use headrace_cluster::controller::command::LinkCommand;
+use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
 use headrace_cluster::controller::links::Report;
 use headrace_cluster::{ControllerCommand, ControllerError, Node};
 use tokio::sync::{mpsc, oneshot};
 
-const MAX_REPORTS_PER_COMMAND: usize = 1024;
+use crate::error::{LinkError, Result};
+
+const MAX_REPORTS_PER_COMMAND: usize = 256;
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
 type Job = (Option<Report>, oneshot::Sender<()>);
 
-/// Each partition has at most one live job, which bounds the queue. Cheap to clone.
+/// Callers wait for their jobs, which bounds the queue. Cheap to clone.
 #[derive(Clone)]
 pub(crate) struct Reporter(mpsc::UnboundedSender<Job>);
 
@@ -23,13 +26,33 @@ impl Reporter {
         Reporter(sender)
     }
 
-    /// Returns once this node has applied the report, and thus every earlier command.
-    pub async fn send(&self, report: Option<Report>) {
+    /// Queues the report. Resolves once this node has applied it, and thus every earlier command.
+    pub fn send(&self, report: Option<Report>) -> impl Future<Output = ()> {
         let (reply, response) = oneshot::channel();
         let _ = self.0.send((report, reply));
-        if response.await.is_err() {
-            // The node is stopping.
-            std::future::pending::<()>().await;
+        async {
+            if response.await.is_err() {
+                // The node is stopping.
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+}
+
+/// Repeats a change until its outcome is known.
+pub(crate) async fn change_ownership(
+    node: &Node,
+    link: &str,
+    change: OwnershipChange,
+) -> Result<()> {
+    let command = ControllerCommand::Link(LinkCommand::Ownership { name: link.to_owned(), change });
+    loop {
+        match node.controller_request(command.clone()).await {
+            Ok(_) => return Ok(()),
+            Err(ControllerError::NoLeader | ControllerError::TimedOut) => {
+                tokio::time::sleep(RETRY_INTERVAL).await;
+            }
+            Err(error) => return Err(LinkError::NotSent(error.to_string())),
         }
     }
 }

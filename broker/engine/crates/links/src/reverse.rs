@@ -15,16 +15,18 @@ use headrace_wire::messages::DescribeProducersRequest;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{check, incomplete, single, LinkError, Result};
-use crate::local;
 use crate::partition::LinkedPartition;
 use crate::source::Bound;
 use crate::writer::write_pipelined;
+use crate::{gaps, local};
 
 const READ_BYTES: usize = 4 << 20;
 const BATCHES_IN_FLIGHT: usize = 256;
 /// How often an idle partition checks that no other client has written to the source.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(10);
 const SETTLE_INTERVAL: Duration = Duration::from_millis(20);
+/// The time that the last batches of a canceled copy get to arrive.
+const ARRIVAL_WAIT: Duration = Duration::from_millis(250);
 const SETTLE_ATTEMPTS: usize = 100;
 
 /// Runs until the first failure. `switched_at` is the partition's end offset at the switch.
@@ -37,7 +39,8 @@ pub(crate) async fn run(
     loop {
         let (mut next, mut sequence) = position(partition).await?;
         verify(partition, disk, switched_at, next).await?;
-        let mut is_confirmed = false;
+        // The first batch goes alone, because only the last of a window reveals its error.
+        let (mut is_confirmed, mut max_bytes) = (false, 1);
         loop {
             let is_caught_up = next >= handle.offsets().high_watermark;
             partition.record_progress(next, next, is_caught_up);
@@ -47,7 +50,8 @@ pub(crate) async fn run(
             }
             // The lag begins now, and not at the start of the wait.
             partition.record_progress(next, next, is_caught_up);
-            let batches = read(partition, disk, next, READ_BYTES).await?;
+            let batches =
+                read(partition, disk, next, std::mem::replace(&mut max_bytes, READ_BYTES)).await?;
             let mut remaining = &batches[..];
             while !remaining.is_empty() {
                 let window;
@@ -61,8 +65,8 @@ pub(crate) async fn run(
 
 /// Returns how many batches to send at once.
 ///
-/// The source can report an outdated sequence number. It would then reject one batch and might
-/// accept the next in its place, so nothing follows the first batch that uses the number.
+/// The source can report an outdated sequence number. It could then take one batch for a duplicate
+/// and accept the next in its place, so nothing follows the first batch that uses the number.
 fn window_len(batches: &[(BatchHeader, Bytes)], is_confirmed: &mut bool) -> usize {
     let window = &batches[..batches.len().min(BATCHES_IN_FLIGHT)];
     let first_use = window.iter().position(|(header, _)| header.producer_id < 0);
@@ -134,11 +138,41 @@ async fn verify(
     check(data.error_code)?;
     let records = data.records.unwrap_or_default().into_bytes();
     let copy = BatchHeader::parse(&records).map_err(|_| incomplete())?;
-    let producer_id = if local.producer_id < 0 { client.producer_id } else { local.producer_id };
-    let is_same = (copy.base_offset, copy.producer_id) == (local.base_offset, producer_id);
-    match is_same || local.is_emptied() {
+    match is_copy(partition, &local, &copy) || local.is_emptied() {
         true => Ok(()),
         false => Err(foreign()),
+    }
+}
+
+fn is_copy(partition: &LinkedPartition, local: &BatchHeader, copy: &BatchHeader) -> bool {
+    let producer = |h: &BatchHeader| (h.producer_id, h.producer_epoch, h.base_sequence);
+    (copy.base_offset, copy.last_offset()) == (local.base_offset, local.last_offset())
+        && match local.producer_id < 0 {
+            true => copy.producer_id == partition.client.producer_id,
+            false => producer(copy) == producer(local),
+        }
+}
+
+/// Returns how far the source has this partition's batches, given that it has those below `end`.
+pub(crate) async fn common_end(
+    partition: &LinkedPartition,
+    disk: &DiskReads,
+    mut end: i64,
+) -> Result<i64> {
+    sleep(ARRIVAL_WAIT).await;
+    loop {
+        let copies = match gaps::read_source(partition, end).await {
+            Err(LinkError::Rejected(headrace_wire::ErrorCode::OffsetOutOfRange)) => return Ok(end),
+            copies => copies?,
+        };
+        let originals = match local::read(&partition.handle, disk, end, READ_BYTES).await {
+            Err(PartitionError::OutOfRange { .. }) => return Ok(end),
+            originals => originals?,
+        };
+        let pairs = originals.iter().zip(&copies);
+        let equal = pairs.take_while(|((local, _), (copy, _))| is_copy(partition, local, copy));
+        let Some(((last, _), _)) = equal.last() else { return Ok(end) };
+        end = last.next_offset();
     }
 }
 
@@ -169,27 +203,22 @@ async fn copy(
         prepared.push(prepare(partition, header, batch, next, sequence)?);
         next = header.next_offset();
     }
-    let responses = match &prepared[..] {
+    let response = match &prepared[..] {
         // Shares a request with other partitions.
         [batch] => {
-            let written = client.writer.write(remote, batch.clone(), true).await;
-            vec![written.map_err(|_| incomplete())??]
+            client.writer.write(remote, batch.clone(), true).await.map_err(|_| incomplete())??
         }
         _ => write_pipelined(&client.source, remote, prepared).await?,
     };
-    for ((header, _), response) in batches.iter().zip(responses) {
-        check(response.error_code)?;
-        let (offset, written) = (header.base_offset, response.base_offset);
-        if written < offset {
-            // The source lost batches that were not replicated yet. The next run compares the logs.
-            return Err(LinkError::Unknown(format!(
-                "offset {offset} became {written} at the source"
-            )));
-        }
-        if written > offset {
-            let cause = format!("offset {offset} became {written}, so another client wrote to it");
-            return Err(stopped(partition, &cause));
-        }
+    check(response.error_code)?;
+    let (offset, written) = (single(batches.last())?.0.base_offset, response.base_offset);
+    if written < offset {
+        // The source lost batches that were not replicated yet. The next run compares the logs.
+        return Err(LinkError::Unknown(format!("offset {offset} became {written} at the source")));
+    }
+    if written > offset {
+        let cause = format!("offset {offset} became {written}, so another client wrote to it");
+        return Err(stopped(partition, &cause));
     }
     Ok(next)
 }

@@ -5,18 +5,21 @@ use std::future::{pending, Future};
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::controller::links::{Event, LinkMode, MirrorState, Report};
+use headrace_cluster::controller::links::{
+    Checkpoint, Event, Fork, LinkMode, Mirror, MirrorState, Report, OWNERS_SINCE_LEVEL,
+};
+use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
 use headrace_cluster::{Acks, AppendOptions, PartitionError};
 use headrace_coordinators::ServiceDeps;
 use headrace_wire::marker::Marker;
 use headrace_wire::ErrorCode;
 use tokio::time::{sleep, sleep_until, Instant};
-use uuid::Uuid;
 
 use crate::error::{retry, LinkError, Result};
 use crate::partition::{rejection, Agreement, LinkedPartition, Route};
 use crate::reporter::Reporter;
-use crate::{local, mirror, reverse};
+use crate::source::Bound;
+use crate::{gaps, local, mirror, reverse};
 
 /// How long a change of owner may hold writes before it is canceled.
 const HOLD_LIMIT: Duration = Duration::from_secs(5);
@@ -24,6 +27,8 @@ const HOLD_LIMIT: Duration = Duration::from_secs(5);
 const DRAINED_GRACE: Duration = Duration::from_secs(1);
 const MIN_BACKOFF: Duration = Duration::from_millis(20);
 const MAX_BACKOFF: Duration = Duration::from_secs(1);
+/// How often a partition that has stopped copying tries to compare the logs a last time.
+const SETTLE_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The part of the metadata that determines what a partition does.
 #[derive(Clone, Debug, PartialEq)]
@@ -41,7 +46,6 @@ struct Plan {
 
 pub(crate) struct Session {
     pub partition: Arc<LinkedPartition>,
-    pub topic_id: Uuid,
     pub deps: ServiceDeps,
     pub reporter: Reporter,
 }
@@ -59,6 +63,13 @@ impl Session {
     pub async fn run(self) {
         // The previous leader may have acted on newer metadata than this node has.
         self.reporter.send(None).await;
+        let index = self.partition.remote.index;
+        if let Some(stored) =
+            self.stored(|mirror| mirror.checkpoints.get(&index).copied()).flatten()
+        {
+            self.partition.state().checkpoint = Checkpoint { is_settled: false, ..stored };
+        }
+        self.partition.state().is_informed = true;
         let mut changes = self.deps.node.image_changes();
         while let Some(plan) = self.plan() {
             let (link, partition) = (&self.partition.client.name, &self.partition.remote);
@@ -74,14 +85,22 @@ impl Session {
                 return;
             }
         }
-        if self.deps.node.image().topic_by_id(self.topic_id).is_some() {
+        if self.deps.node.image().topic_by_id(self.partition.topic_id).is_some() {
             self.take_over();
         }
     }
 
+    fn stored<T>(&self, read: impl FnOnce(&Mirror) -> T) -> Option<T> {
+        self.deps.node.image().topic_by_id(self.partition.topic_id)?.mirror.as_ref().map(read)
+    }
+
+    fn records_owners(&self) -> bool {
+        self.deps.node.image().feature_level() >= OWNERS_SINCE_LEVEL
+    }
+
     fn plan(&self) -> Option<Plan> {
         let image = self.deps.node.image();
-        let mirror = image.topic_by_id(self.topic_id)?.mirror.as_ref()?;
+        let mirror = image.topic_by_id(self.partition.topic_id)?.mirror.as_ref()?;
         let (link, index) = (image.links().get(&mirror.link)?, self.partition.remote.index);
         Some(Plan {
             state: mirror.state,
@@ -108,22 +127,22 @@ impl Session {
 
     async fn follow(&self, plan: &Plan) -> Infallible {
         let (partition, disk) = (&self.partition, &*self.deps.disk);
-        let mirror = self.repeat(plan, || mirror::run(partition, &self.deps, plan.changed_at));
+        let index = partition.remote.index;
         let reverse = self.repeat(plan, || reverse::run(partition, disk, plan.changed_at));
         match plan.state {
             MirrorState::Mirroring => {
                 self.reset(plan.stopped.is_some());
                 partition.set_route(self.mirror_route(plan));
-                mirror.await
+                self.mirror(plan).await
             }
             MirrorState::Switching => {
                 self.reset(false);
                 partition.set_route(Route::Hold);
-                tokio::join!(mirror, self.hand_over(plan, self.drain_source())).0
+                self.hand_over(plan, self.stop_mirroring(plan)).await
             }
             MirrorState::Reversed => {
                 self.take_over();
-                reverse.await
+                tokio::join!(reverse, self.settle(plan)).0
             }
             MirrorState::Returning => {
                 self.reset(true);
@@ -133,15 +152,90 @@ impl Session {
             MirrorState::FailingOver if !plan.has_failed_over => {
                 self.reset(true);
                 partition.set_route(Route::Hold);
-                let end = retry(|| self.abort_transactions()).await;
-                self.report(plan, Event::Drained { partition: partition.remote.index, end }).await
+                let end = retry(|| self.abort_transactions(plan)).await;
+                self.report(plan, Event::Drained { partition: index, end }).await
+            }
+            MirrorState::Rejoining => {
+                partition.set_route(self.mirror_route(plan));
+                let end = retry(|| self.end_transactions()).await;
+                self.report(plan, Event::Drained { partition: index, end }).await
+            }
+            MirrorState::Diverged => {
+                partition.set_route(self.mirror_route(plan));
+                pending().await
             }
             MirrorState::FailingOver | MirrorState::FailedOver | MirrorState::Switched => {
                 self.take_over();
                 partition.state().error = None;
-                pending().await
+                self.settle(plan).await
             }
         }
+    }
+
+    async fn mirror(&self, plan: &Plan) -> Infallible {
+        let Session { partition, deps, reporter } = self;
+        if plan.stopped.is_some() {
+            return pending().await;
+        }
+        let copy = self.repeat(plan, || mirror::run(partition, deps, reporter, plan.changed_at));
+        // An earlier leader or plan may have recorded gaps, also after this one began.
+        let follow_gaps = async {
+            let mut changes = deps.node.image_changes();
+            loop {
+                let stored = self.stored(|m| m.unverified.get(&partition.remote.index).copied());
+                let stored = stored.flatten().unwrap_or(0);
+                partition.unverified.send_modify(|end| *end = stored.max(*end));
+                if changes.changed().await.is_err() {
+                    return pending::<Infallible>().await;
+                }
+            }
+        };
+        let reason = tokio::select! {
+            biased;
+            never = follow_gaps => match never {},
+            never = copy => match never {},
+            reason = Box::pin(gaps::verify(partition, deps, reporter)) => reason,
+        };
+        self.stop(plan, reason).await
+    }
+
+    async fn stop(&self, plan: &Plan, reason: String) -> Infallible {
+        let partition = &self.partition.remote;
+        tracing::error!(%partition, reason, "link stopped copying a topic");
+        self.report(plan, Event::Failed(format!("partition {}: {reason}", partition.index))).await
+    }
+
+    /// Once copying has ended, records where the logs part and where the source's ends.
+    async fn settle(&self, plan: &Plan) -> Infallible {
+        let LinkedPartition { client, remote, .. } = &*self.partition;
+        let recorded =
+            |m: &Mirror| is_unsettled(m, remote.index).then(|| common_end(m, remote.index));
+        while let Some(recorded) = self.stored(recorded).flatten() {
+            let known = self.partition.state().checkpoint;
+            let compare = async {
+                let common_end = match plan.state {
+                    MirrorState::FailedOver => recorded,
+                    _ => {
+                        let from = recorded.max(known.common_end);
+                        reverse::common_end(&self.partition, &self.deps.disk, from).await?
+                    }
+                };
+                // Also finds a topic that was recreated.
+                client.source.forget_leader(remote);
+                let leader = client.source.leader(remote).await?;
+                let end = client.source.offset(remote, leader, Bound::HighWatermark).await?;
+                let (common_end, source_end) = (common_end.min(end), Some(end));
+                Ok::<_, LinkError>(Checkpoint { common_end, source_end, is_settled: true, ..known })
+            };
+            match compare.await {
+                Ok(settled) if self.records_owners() => {
+                    self.send(plan, Event::Checkpoints(vec![(remote.index, settled)])).await;
+                }
+                _ => {}
+            }
+            sleep(SETTLE_INTERVAL).await;
+        }
+        pending().await
     }
 
     fn mirror_route(&self, plan: &Plan) -> Route {
@@ -173,10 +267,7 @@ impl Session {
             let Err(error) = Box::pin(copy()).await;
             self.partition.record_error(&error);
             if let LinkError::Fatal(reason) = error {
-                let partition = &self.partition.remote;
-                tracing::error!(%partition, reason, "link stopped copying a topic");
-                let reason = format!("partition {}: {reason}", partition.index);
-                return self.report(plan, Event::Failed(reason)).await;
+                return self.stop(plan, reason).await;
             }
             let has_progressed = self.partition.agreement.borrow().round > round + 1;
             backoff = if has_progressed { MIN_BACKOFF } else { (backoff * 2).min(MAX_BACKOFF) };
@@ -185,11 +276,28 @@ impl Session {
         pending().await
     }
 
+    async fn send(&self, plan: &Plan, event: Event) {
+        let report = Report { topic_id: self.partition.topic_id, version: plan.version, event };
+        self.reporter.send(Some(report)).await;
+    }
+
     /// Reports an event, and waits for the plan to change.
     async fn report(&self, plan: &Plan, event: Event) -> Infallible {
-        let report = Report { topic_id: self.topic_id, version: plan.version, event };
-        self.reporter.send(Some(report)).await;
+        self.send(plan, event).await;
         pending().await
+    }
+
+    /// Explains why a change of owner is not complete although this partition has drained.
+    fn holdup(&self, plan: &Plan) -> String {
+        let image = self.deps.node.image();
+        let link = image.links().get(&self.partition.client.name);
+        match link.and_then(|link| link.groups_of(self.partition.topic_id).next()) {
+            Some(group) if plan.state == MirrorState::Returning => format!(
+                "the offsets of group {group:?} did not reach the source; the link's user needs \
+                 Read on the group there"
+            ),
+            _ => "a partition has no leader, or its leader did not respond".to_owned(),
+        }
     }
 
     /// Reports the partition as drained, or cancels the change of owner if it takes too long.
@@ -202,7 +310,7 @@ impl Session {
                     never = report => return never,
                     () = sleep_until(deadline + DRAINED_GRACE) => {}
                 }
-                "a partition has no leader, or its leader did not respond".to_owned()
+                self.holdup(plan)
             }
             Err(_) => {
                 let offsets = self.partition.handle.offsets();
@@ -210,6 +318,9 @@ impl Session {
                     Some(error) => error,
                     None if offsets.last_stable < offsets.high_watermark => {
                         format!("a transaction has been open since offset {}", offsets.last_stable)
+                    }
+                    None if *self.partition.unverified.borrow() > 0 => {
+                        "its compacted records are still being verified".to_owned()
                     }
                     None => "it did not catch up".to_owned(),
                 };
@@ -230,8 +341,30 @@ impl Session {
         let _ = self.partition.agreement.subscribe().wait_for(|a| a.end >= Some(end)).await;
     }
 
+    /// Mirrors until the partition has drained. Anything that it copied later from a stray writer
+    /// would lie beyond the reported end, and could leave a transaction open.
+    async fn stop_mirroring(&self, plan: &Plan) -> i64 {
+        let LinkedPartition { handle, epoch, remote, .. } = &*self.partition;
+        if let Some(end) = self.stored(|m| m.drained.get(&remote.index).copied()).flatten() {
+            return end;
+        }
+        loop {
+            tokio::select! {
+                biased;
+                never = self.mirror(plan) => match never {},
+                () = self.drain_source() => {}
+            }
+            // Orders this after the mirror's last appends.
+            retry(|| async { Ok(handle.confirm_leadership(*epoch).await?) }).await;
+            let end = local::committed_end(handle, 0).await;
+            if handle.offsets().last_stable == end && *self.partition.unverified.borrow() == 0 {
+                return end;
+            }
+        }
+    }
+
     /// Waits until the mirror has everything that the source has, and no open transaction.
-    async fn drain_source(&self) -> i64 {
+    async fn drain_source(&self) {
         let LinkedPartition { client, remote, handle, .. } = &*self.partition;
         self.await_writes().await;
         loop {
@@ -245,8 +378,10 @@ impl Session {
             }
             // The source may discard an uncommitted tail, so its end is read again.
             if tokio::time::timeout(MAX_BACKOFF, self.await_agreement(end)).await.is_ok() {
+                drop(self.partition.unverified.subscribe().wait_for(|end| *end == 0).await);
                 let is_stable = |o: &headrace_cluster::Offsets| o.last_stable == o.log_end;
-                return local::wait(handle, is_stable).await.log_end;
+                local::wait(handle, is_stable).await;
+                return;
             }
         }
     }
@@ -260,12 +395,32 @@ impl Session {
         end
     }
 
+    /// Waits for the last writes and the markers of this cluster's transactions.
+    async fn end_transactions(&self) -> Result<i64> {
+        let LinkedPartition { handle, epoch, .. } = &*self.partition;
+        self.await_writes().await;
+        handle.confirm_leadership(*epoch).await?;
+        Ok(local::wait(handle, |offsets| offsets.last_stable == offsets.log_end).await.log_end)
+    }
+
     /// Aborts the transactions whose coordinator was at the source, and returns the previous end.
-    async fn abort_transactions(&self) -> Result<i64> {
+    async fn abort_transactions(&self, plan: &Plan) -> Result<i64> {
         let LinkedPartition { handle, epoch, .. } = &*self.partition;
         // Orders this after the mirror's last appends.
         handle.confirm_leadership(*epoch).await?;
         let end = local::committed_end(handle, 0).await;
+        if self.records_owners() {
+            // The first report applies, so a successor does not count the markers below.
+            let open = handle.producers().await?.into_iter();
+            let aborted = open.filter_map(|p| Some((p.producer_id, p.txn_start_offset?))).collect();
+            let (partition, known) =
+                (self.partition.remote.index, self.partition.state().checkpoint);
+            let checkpoint = Checkpoint { common_end: end, ..known };
+            tokio::join!(
+                self.send(plan, Event::Checkpoints(vec![(partition, checkpoint)])),
+                self.send(plan, Event::Forked { partition, fork: Fork { end, aborted } }),
+            );
+        }
         // The list of producers reflects uncommitted markers, so only the last stable offset is
         // proof.
         let stable = || local::wait(handle, |offsets| offsets.last_stable == offsets.log_end);

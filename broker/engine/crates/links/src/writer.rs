@@ -213,23 +213,23 @@ impl Queue {
 
 /// Writes consecutive batches of one partition in a single round trip, without retries.
 ///
-/// A broker handles a connection's next request only after it has responded, so only the last
-/// request waits for replication. Its acknowledgment covers all earlier batches.
+/// All but the last use `acks=0`. A broker closes the connection if it rejects such a request, so no
+/// later batch takes the offsets of a rejected one. The last response covers all batches.
 pub(crate) async fn write_pipelined(
     source: &Source,
     remote: &Remote,
     batches: Vec<Bytes>,
-) -> Result<Vec<PartitionProduceResponse>> {
+) -> Written {
     let count = batches.len();
     let requests = batches.into_iter().enumerate().map(|(index, batch)| {
-        let acks = if index + 1 == count { -1 } else { 1 };
+        let acks = if index + 1 == count { -1 } else { 0 };
         let mut request = ProduceRequest { acks, ..produce_request() };
         add_batch(&mut request, remote, batch);
         request
     });
     let (requests, leader): (Vec<_>, _) = (requests.collect(), source.leader(remote).await?);
-    let responses = source.pipeline(leader.broker, &requests).await?;
-    responses.into_iter().map(|r| single(single(r.responses)?.partition_responses)).collect()
+    let response = source.pipeline(leader.broker, &requests).await?;
+    single(single(response.responses)?.partition_responses)
 }
 
 fn produce_request() -> ProduceRequest {

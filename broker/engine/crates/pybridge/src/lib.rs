@@ -11,6 +11,7 @@ mod logging;
 mod ops;
 mod protobuf;
 mod queue;
+mod source_client;
 mod transforms;
 
 use pyo3::exceptions::{PyException, PyValueError};
@@ -174,5 +175,6 @@ fn _engine(module: &Bound<'_, PyModule>) -> PyResult<()> {
     module.add_function(wrap_pyfunction!(transforms::run_transform, module)?)?;
     module.add_function(wrap_pyfunction!(transforms::try_transform, module)?)?;
     module.add_function(wrap_pyfunction!(result_schema, module)?)?;
+    module.add_class::<source_client::SourceClient>()?;
     module.add_class::<Engine>()
 }

@@ -12,6 +12,7 @@ mod transforms;
 pub use headrace_kafka::{
     cluster_id, ListenerConfig, Metrics, SchemaLookup, SchemaVerdict, ServerConfig,
 };
+pub use headrace_links::Links;
 pub use schemas::Schemas;
 pub use server::{Server, ServerError};
 pub use shared_log::{Change, Page, SharedLog};

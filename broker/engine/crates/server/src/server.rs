@@ -74,7 +74,11 @@ impl Server {
         let events = Box::new(EventQueue::start(AUDIT_LOG, &deps));
         let audit = Audit::new(deps.node.clone(), Arc::clone(&deps.env.clock), events);
         let peer_requests = Arc::<PeerRequests>::default();
-        let links = Links::start(&deps, token_source(Arc::clone(&peer_requests)));
+        let links = Links::start(
+            &deps,
+            coordinators.groups.clone(),
+            token_source(Arc::clone(&peer_requests)),
+        );
         let broker =
             Broker::new(config, principal_mapper, deps.clone(), coordinators.clone(), links, audit);
         let broker = Arc::new(broker);

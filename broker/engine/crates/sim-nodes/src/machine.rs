@@ -13,7 +13,7 @@ use headrace_cluster::{
 };
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, Env, Random, Threads};
-use headrace_server::{ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
+use headrace_server::{Links, ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
 use headrace_sim_runtime::network::{ip, Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_between};
@@ -58,6 +58,7 @@ pub enum Stop {
 
 struct Running {
     node: Node,
+    links: Links,
     main: JoinHandle<()>,
     terminate: Arc<Notify>,
     process: Process,
@@ -152,6 +153,10 @@ impl Machine {
 
     pub fn node(&self) -> Option<&Node> {
         self.running.as_ref().map(|running| &running.node)
+    }
+
+    pub fn links(&self) -> Option<Links> {
+        self.running.as_ref().map(|running| running.links.clone())
     }
 
     /// Returns what the damage policy has decided in all of this machine's processes.
@@ -308,10 +313,11 @@ impl Machine {
             .expect("a valid configuration");
         let terminate = Arc::new(Notify::new());
         handle.spawn(answer_schema_lookups(server.schemas()));
+        let links = server.links();
         let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
         self.lost_page_cache = false;
         let temporary_files = BTreeMap::new();
-        self.running = Some(Running { node, main, terminate, process, temporary_files });
+        self.running = Some(Running { node, links, main, terminate, process, temporary_files });
         Ok(())
     }
 }

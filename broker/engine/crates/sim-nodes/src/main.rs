@@ -3,8 +3,8 @@
 mod clients;
 mod damage;
 mod faults;
+mod links;
 mod machine;
-mod migration;
 mod operator;
 mod placement;
 mod recorder;
@@ -14,21 +14,14 @@ mod second_node;
 mod world;
 
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicBool, Ordering};
 
-use headrace_history::{check, summarize, Anomaly, Outcome};
+use headrace_history::{check, summarize, Outcome};
 use headrace_sim_runtime::system;
-use tracing::{Event, Subscriber};
-use tracing_subscriber::filter::filter_fn;
-use tracing_subscriber::layer::{Context, SubscriberExt};
+use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
-use tracing_subscriber::Layer;
 
 use recorder::Recorder;
 use world::World;
-
-/// Whether a link has warned that it may have missed tombstones.
-static MISSED_TOMBSTONES: AtomicBool = AtomicBool::new(false);
 
 fn main() -> ExitCode {
     let mut arguments = std::env::args().skip(1).peekable();
@@ -38,11 +31,11 @@ fn main() -> ExitCode {
         return ExitCode::from(2);
     };
     system::start(seed);
-    start_logging();
+    tracing_subscriber::registry().with(system::log_layer()).init();
 
     let recorder = Recorder::default();
     let outcome = if has_link {
-        migration::run(&mut World::new(recorder.clone(), &[migration::SOURCE, migration::TARGET]))
+        links::run(&mut World::new(recorder.clone(), &[links::SOURCE, links::TARGET]))
     } else {
         let hosts = 0..system::pick(&[3, 3, 3, 4, 5]);
         World::new(recorder.clone(), &[hosts]).run()
@@ -53,13 +46,7 @@ fn main() -> ExitCode {
     if let Some(path) = arguments.next() {
         std::fs::write(path, &text).expect("the history file is writable");
     }
-    let mut violations = check(&history);
-    // Like any consumer, a link misses the tombstones that expire while it lags. It must say so.
-    let (found, is_reported) = (violations.len(), MISSED_TOMBSTONES.load(Ordering::Relaxed));
-    violations.retain(|v| !(is_reported && v.anomaly == Anomaly::ResurrectedKey));
-    if violations.len() < found {
-        println!("the link missed tombstones and reported it");
-    }
+    let violations = check(&history);
     let (Ok(description) | Err(description)) = &outcome;
     let succeeded = history.iter().filter(|op| op.outcome == Outcome::Ok).count();
     println!(
@@ -70,23 +57,4 @@ fn main() -> ExitCode {
         crc32c::crc32c(text.as_bytes()),
     );
     ExitCode::from(u8::from(outcome.is_err() || !violations.is_empty()))
-}
-
-fn start_logging() {
-    let is_tombstone_warning = filter_fn(|metadata| {
-        metadata.target() == "headrace_links::mirror"
-            && metadata.fields().field("delete_retention_ms").is_some()
-    });
-    tracing_subscriber::registry()
-        .with(system::log_layer())
-        .with(TombstoneWarnings.with_filter(is_tombstone_warning))
-        .init();
-}
-
-struct TombstoneWarnings;
-
-impl<S: Subscriber> Layer<S> for TombstoneWarnings {
-    fn on_event(&self, _: &Event<'_>, _: Context<'_, S>) {
-        MISSED_TOMBSTONES.store(true, Ordering::Relaxed);
-    }
 }

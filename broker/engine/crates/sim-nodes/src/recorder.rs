@@ -143,6 +143,10 @@ impl Recorder {
         self.state().faults_ended
     }
 
+    pub fn edit(&self, change: impl FnOnce(&mut Vec<Operation>)) {
+        change(&mut self.state().operations);
+    }
+
     pub fn take(&self) -> Vec<Operation> {
         std::mem::take(&mut self.state().operations)
     }

@@ -18,11 +18,17 @@ pub struct Config {
     pub max_timeout_ms: i32,
     /// `transactional.id.expiration.ms`
     pub id_expiration_ms: i64,
+    /// Lower producer IDs are replaced when a new instance starts.
+    pub min_producer_id: i64,
 }
 
 impl Default for Config {
     fn default() -> Self {
-        Config { max_timeout_ms: 900_000, id_expiration_ms: 7 * 24 * 60 * 60 * 1000 }
+        Config {
+            max_timeout_ms: 900_000,
+            id_expiration_ms: 7 * 24 * 60 * 60 * 1000,
+            min_producer_id: 0,
+        }
     }
 }
 

@@ -48,6 +48,7 @@ impl Coordinator {
         now_ms: i64,
         caller: &GroupRequestContext,
         request: OffsetCommitRequest,
+        checks_membership: bool,
     ) {
         let id: &str = &request.group_id;
         let is_member = request.generation_id_or_member_epoch >= 0;
@@ -69,6 +70,7 @@ impl Coordinator {
         };
         let Some(group) = self.groups.get_mut(id) else { return };
         let validation = match (group.consumer_state(), group.streams_state()) {
+            _ if !checks_membership && !group.is(GroupState::Dead) => Ok(()),
             (Some(state), _) => state.check_commit(caller.version, &request),
             (None, Some(state)) => state.check_commit(caller.version, &request),
             (None, None) => group.check_commit(&request),

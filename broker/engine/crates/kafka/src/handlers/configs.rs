@@ -84,6 +84,9 @@ fn describe(
                 // An empty name selects the explicitly set cluster-wide defaults.
                 let mut entries = properties::describe_cluster(image.layers(None));
                 entries.retain(|entry| entry.source == ConfigSource::Cluster);
+                if let Some([key]) = resource.configuration_keys.as_deref() {
+                    entries.extend(exported_entries(cx, image, key)?);
+                }
                 return Ok(entries);
             }
             let id = broker_id(image, name)?;
@@ -103,6 +106,27 @@ fn describe(
         }
         other => Err(unknown_type(other)),
     }
+}
+
+/// Returns the pieces of a key that only the links of other clusters request.
+fn exported_entries(
+    cx: &RequestContext,
+    image: &Image,
+    key: &str,
+) -> Result<Vec<ConfigEntry>, ApiError> {
+    let Some(pieces) = headrace_links::export(image, key) else { return Ok(Vec::new()) };
+    // They contain ACLs.
+    cx.authorize(Operation::Describe, Resource::Cluster)?;
+    let entry = |value| ConfigEntry {
+        name: key.to_owned(),
+        synonyms: Vec::new(),
+        value,
+        source: ConfigSource::Cluster,
+        read_only: true,
+        kind: ConfigType::String,
+        doc: String::new(),
+    };
+    Ok(pieces.into_iter().map(entry).collect())
 }
 
 fn require_name(name: &str) -> Result<&str, ApiError> {

@@ -154,7 +154,7 @@ pub(crate) async fn join_group(cx: RequestContext, request: JoinGroupRequest) ->
     let mut allowed = cx.authorize(Operation::Read, Resource::Group(&request.group_id));
     if allowed.is_ok() && request.member_id.is_empty() {
         let topics = linked_groups::subscription(&request);
-        let admitted = linked_groups::admit(&cx, &request.group_id, Some(&topics)).await;
+        let admitted = linked_groups::admit(&cx, &request.group_id, topics.as_deref()).await;
         allowed = admitted.map_err(|error| error.code);
     }
     if let Err(error) = allowed {
@@ -188,31 +188,35 @@ pub(crate) async fn offset_commit(
             |()| name.map_or(Ok(()), |name| cx.authorize(Operation::Read, Resource::Topic(name)));
         group.and_then(topic).err()
     };
-    let mut rejected = Vec::new();
-    let mut allowed = Vec::with_capacity(request.topics.len());
-    for topic in std::mem::take(&mut request.topics) {
-        let Some(error) = error_for(&topic) else {
-            allowed.push(topic);
-            continue;
-        };
+    let failure = |topic: OffsetCommitRequestTopic, error| {
         let partitions = topic.partitions.iter().map(|p| OffsetCommitResponsePartition {
             partition_index: p.partition_index,
             error_code: cx.code(error),
         });
-        rejected.push(OffsetCommitResponseTopic {
-            partitions: partitions.collect(),
-            name: topic.name,
-            topic_id: topic.topic_id,
-        });
+        let (partitions, name, topic_id) = (partitions.collect(), topic.name, topic.topic_id);
+        OffsetCommitResponseTopic { partitions, name, topic_id }
+    };
+    let mut rejected = Vec::new();
+    let mut allowed = Vec::with_capacity(request.topics.len());
+    for topic in std::mem::take(&mut request.topics) {
+        match error_for(&topic) {
+            Some(error) => rejected.push(failure(topic, error)),
+            None => allowed.push(topic),
+        }
+    }
+    let topics = allowed.iter().map(|topic| (&*topic.name, topic.topic_id)).collect();
+    let permit = linked_groups::begin_commit(&cx, &request.group_id, topics).await;
+    if let Err(error) = permit {
+        rejected.extend(allowed.drain(..).map(|topic| failure(topic, error)));
     }
     if allowed.is_empty() && !rejected.is_empty() {
         return OffsetCommitResponse { topics: rejected, ..Default::default() };
     }
     request.topics = allowed;
-    let shared = linked_groups::applies(&cx, &image).then(|| request.clone());
+    let linked = permit.ok().flatten().map(|permit| (permit, request.clone()));
     let mut response = cx.broker.groups.offset_commit(cx.caller(), request).await;
-    if let Some(request) = shared {
-        Box::pin(linked_groups::commit(&cx, &image, request, &mut response)).await;
+    if let Some((permit, request)) = linked {
+        Box::pin(linked_groups::forward(&image, &permit, &request, &mut response)).await;
     }
     let codes = response.topics.iter().flat_map(|topic| &topic.partitions);
     codes.for_each(|partition| cx.count_error(partition.error_code));
@@ -240,12 +244,10 @@ pub(crate) async fn offset_fetch(
         false => Err(ErrorCode::TopicAuthorizationFailed),
     };
     let authorize = AuthorizeDescribe { group: &group, topic: &topic };
-    let shared = linked_groups::applies(&cx, &image).then(|| linked_groups::with_topics(&request));
+    let replacements = linked_groups::prepare_fetch(&cx, &request).await;
     let librdkafka_request = librdkafka::matches(&cx).then(|| request.clone());
     let mut response = cx.broker.groups.offset_fetch(cx.caller(), request, authorize).await;
-    if let Some(groups) = shared {
-        Box::pin(linked_groups::overlay(&cx, &groups, &mut response)).await;
-    }
+    linked_groups::replace(&image, &replacements, &mut response);
     if let Some(request) = librdkafka_request {
         librdkafka::request_retry(request, &mut response);
     }

@@ -139,6 +139,13 @@ async fn find(
             let timestamp_ms = timestamp_ms.unwrap_or(-1);
             Ok(Some(TimestampedOffset { offset: records, timestamp_ms, epoch: offsets.epoch }))
         }
+        time if headrace_links::TRANSLATION_TIMESTAMPS.contains(&time) && cx.session.is_node() => {
+            let translation =
+                cx.broker.links.translate((topic, partition.partition_index), &handle, time);
+            let translation = translation.await.map_err(failed)?;
+            let (offset, timestamp_ms) = (translation.offset, translation.is_pending.into());
+            Ok(Some(TimestampedOffset { offset, timestamp_ms, epoch: offsets.epoch }))
+        }
         EARLIEST | EARLIEST_LOCAL => untimed(offsets.log_start, handle.log_start_epoch()),
         MAX_TIMESTAMP => cx.on_disk(move || handle.max_timestamp()).await.map_err(failed),
         LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(None),

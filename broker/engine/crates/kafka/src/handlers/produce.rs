@@ -207,8 +207,7 @@ fn check_batch<'i>(
     if transactional && params.transactional_id.is_none() {
         return Err(ErrorCode::TransactionalIdAuthorizationFailed.into());
     }
-    if topic.mirror.is_some()
-        && !transactional
+    if (topic.mirror.is_some() || topic.was_mirror)
         && image.low_producer_ids().contains(&header.producer_id)
     {
         // The partition could mistake its batches for duplicates of another producer's.

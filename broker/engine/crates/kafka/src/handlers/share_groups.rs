@@ -24,7 +24,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 use uuid::Uuid;
 
-use super::lookup;
+use super::{linked_groups, lookup};
 use crate::context::RequestContext;
 use crate::error::ApiError;
 
@@ -58,6 +58,9 @@ async fn heartbeat(
     let group = request.group_id.clone();
     cx.authorize(Operation::Read, Resource::Group(&group))?;
     cx.authorize_topics(Operation::Describe, request.subscribed_topic_names.iter().flatten())?;
+    if let (Some(topics), JOIN_EPOCH) = (&request.subscribed_topic_names, request.member_epoch) {
+        linked_groups::admit(cx, &group, Some(topics)).await?;
+    }
     let (image, caller, may_create) = (cx.image(), cx.caller(), request.member_epoch == JOIN_EPOCH);
     let config = ShareConfig::for_group(&image, &group).group;
     let heartbeat = Heartbeat {

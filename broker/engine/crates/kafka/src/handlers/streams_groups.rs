@@ -16,6 +16,7 @@ use headrace_wire::messages::{
 use headrace_wire::{ErrorCode, Str};
 
 use super::groups::split_authorized;
+use super::linked_groups;
 use super::topics::{authorize_creation, create_missing};
 use crate::context::RequestContext;
 use crate::error::ApiError;
@@ -27,7 +28,7 @@ pub(crate) async fn heartbeat(
     cx: RequestContext,
     request: StreamsGroupHeartbeatRequest,
 ) -> StreamsGroupHeartbeatResponse {
-    if let Err(error) = check(&cx, &request) {
+    if let Err(error) = admit(&cx, &request).await {
         return StreamsGroupHeartbeatResponse {
             error_code: cx.code(error.code),
             error_message: error.text(),
@@ -57,6 +58,18 @@ fn reports_missing_topics(
     status: &headrace_wire::messages::streams_group_heartbeat::Status,
 ) -> bool {
     status.status_code == MISSING_INTERNAL_TOPICS
+}
+
+async fn admit(
+    cx: &RequestContext,
+    request: &StreamsGroupHeartbeatRequest,
+) -> Result<(), ApiError> {
+    check(cx, request)?;
+    let Some(topology) = request.topology.as_ref().filter(|_| request.member_epoch == 0) else {
+        return Ok(());
+    };
+    let topics: Vec<Str> = required_topics(topology).into_iter().cloned().collect();
+    linked_groups::admit(cx, &request.group_id, Some(&topics)).await
 }
 
 fn check(cx: &RequestContext, request: &StreamsGroupHeartbeatRequest) -> Result<(), ApiError> {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use headrace_access::{Operation, Resource};
+use headrace_cluster::controller::links::MirrorState;
 use headrace_cluster::controller::names::CONSUMER_OFFSETS;
 use headrace_cluster::image::Image;
 use headrace_cluster::{Acks, AppendOptions, BoxFuture, ProducerChecks};
@@ -118,7 +119,8 @@ fn append_marker(
                 .await
         }));
     }
-    if metadata.mirror.as_ref().is_some_and(|mirror| mirror.state.is_owned_by_source()) {
+    let state = metadata.mirror.as_ref().map(|mirror| mirror.state);
+    if state.is_some_and(|state| state.is_owned_by_source() && state != MirrorState::Rejoining) {
         // The partition rejected the transaction's records, and a marker would shift its offsets.
         return Ok(Box::pin(async { ErrorCode::None }));
     }

@@ -10,8 +10,8 @@ use headrace_wire::messages::txn_offset_commit::{
 use headrace_wire::messages::{TxnOffsetCommitRequest, TxnOffsetCommitResponse};
 use headrace_wire::{ErrorCode, Str};
 
-use super::lookup;
 use super::txn_verify::{self, Verification};
+use super::{linked_groups, lookup};
 use crate::context::RequestContext;
 
 /// The first version that implicitly adds the offsets partition to the transaction (KIP-890).
@@ -41,12 +41,6 @@ pub(crate) async fn txn_offset_commit(
         let authorized = cx.authorize(Operation::Read, Resource::Topic(&topic.name));
         let metadata = authorized
             .and_then(|()| image.topic(&topic.name).ok_or(ErrorCode::UnknownTopicOrPartition));
-        let sources = cx.broker.links.groups(&image, metadata.into_iter());
-        // The source stores these offsets, and cannot take part in the transaction.
-        let metadata = match sources.iter().any(|source| source.is_authoritative) {
-            true if !cx.session.is_node() => Err(ErrorCode::PolicyViolation),
-            _ => metadata,
-        };
         let metadata = match metadata {
             Ok(metadata) => metadata,
             Err(code) => {
@@ -81,7 +75,15 @@ async fn commit(
     if request.topics.is_empty() {
         return TxnOffsetCommitResponse::default();
     }
-    let verified = match verify(cx, &request).await {
+    let topics = topic_ids.iter().map(|id| ("", *id)).collect();
+    let permit = linked_groups::begin_commit(cx, &request.group_id, topics).await;
+    let verified = match &permit {
+        // The source stores these offsets, and cannot take part in the transaction.
+        Ok(Some(permit)) if !permit.forwarded().is_empty() => Err(ErrorCode::PolicyViolation),
+        Ok(_) => verify(cx, &request).await,
+        Err(code) => Err(*code),
+    };
+    let verified = match verified {
         Ok(verified) => verified,
         Err(code) => {
             let topics =

@@ -10,15 +10,16 @@ use headrace_wire::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader}
 use headrace_wire::{api, ApiKey, EncodeError, Message, Reader, Request, Str, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 
-use crate::error::{check, single, LinkError, Result};
+use crate::error::{check, LinkError, Result};
 
-const CLIENT_ID: &str = "headrace-link";
+pub const CLIENT_ID: &str = "headrace-link";
+pub(super) const CLOSED: &str = "the broker closed the connection";
 const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// The first two bytes of a TLS alert.
 const TLS_ALERT: usize = 0x1503;
 
 /// The versions that a link can use. Later ones identify topics by ID or batch groups.
-fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
+pub(crate) fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
     match key {
         ApiKey::Produce => 7..=9,
         ApiKey::Fetch => 10..=13,
@@ -28,10 +29,10 @@ fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
         ApiKey::OffsetFetch => 2..=7,
         ApiKey::FindCoordinator => 0..=3,
         ApiKey::DescribeGroups => 0..=5,
-        ApiKey::ListGroups => 0..=4,
+        ApiKey::ListGroups => 0..=5,
         ApiKey::DescribeConfigs => 1..=4,
         ApiKey::DescribeAcls => 1..=3,
-        ApiKey::SaslHandshake => 1..=1,
+        ApiKey::SaslHandshake | ApiKey::DescribeLogDirs | ApiKey::ShareGroupDescribe => 1..=1,
         ApiKey::SaslAuthenticate | ApiKey::DescribeClientQuotas => 0..=1,
         _ => 0..=0,
     }
@@ -68,16 +69,16 @@ impl Connection {
     }
 
     pub async fn send<Q: Request>(&mut self, request: &Q) -> Result<Q::Response> {
-        single(self.pipeline(std::slice::from_ref(request)).await?)
+        self.pipeline(std::slice::from_ref(request)).await
     }
 
-    /// Sends all requests before reading a response, so the responses must be small.
+    /// Sends requests of which only the last has a response.
     ///
     /// Fails with UNSUPPORTED_VERSION if the broker has no usable version of the API.
-    pub async fn pipeline<Q: Request>(&mut self, requests: &[Q]) -> Result<Vec<Q::Response>> {
+    pub async fn pipeline<Q: Request>(&mut self, requests: &[Q]) -> Result<Q::Response> {
         let unsupported = LinkError::Rejected(headrace_wire::ErrorCode::UnsupportedVersion);
         let version = self.version(Q::KEY).ok_or(unsupported)?;
-        let (mut chunks, mut correlation_ids) = (Vec::new(), Vec::new());
+        let mut chunks = Vec::new();
         for request in requests {
             let mut out = Writer::new();
             let frame = self.write_header(&mut out, Q::KEY, version).and_then(|()| {
@@ -86,16 +87,12 @@ impl Connection {
             });
             let invalid = |error| LinkError::NotSent(format!("{}: {error}", Q::NAME));
             chunks.extend(frame.map_err(invalid)?);
-            correlation_ids.push(self.correlation_id);
         }
         self.write(chunks).await.map_err(|error| self.failure(&error))?;
-        let mut responses = Vec::new();
-        for id in correlation_ids {
-            let mut body = self.receive(id, api::response_header_version(Q::KEY, version)).await?;
-            let response = Q::Response::decode(&mut body, version);
-            responses.push(response.map_err(|error| self.failure(&error))?);
-        }
-        Ok(responses)
+        let header_version = api::response_header_version(Q::KEY, version);
+        let mut body = self.receive(self.correlation_id, header_version).await?;
+        let truncated = |error| format!("the response is truncated or malformed: {error}");
+        Q::Response::decode(&mut body, version).map_err(|error| self.failure(&truncated(error)))
     }
 
     fn write_header(
@@ -125,7 +122,7 @@ impl Connection {
     /// Returns the next response, positioned after its header.
     async fn receive(&mut self, correlation_id: i32, header_version: i16) -> Result<Reader> {
         let response = self.read_frame().await.map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => self.failure(&"the broker closed the connection"),
+            io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => self.failure(&CLOSED),
             _ => self.failure(&error),
         })?;
         let mut body = Reader::with_budget(response, MAX_RESPONSE_BYTES);

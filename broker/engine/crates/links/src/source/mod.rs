@@ -10,6 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use headrace_cluster::controller::links::LinkSettings;
+use headrace_cluster::image::Topic;
 use headrace_cluster::HostPort;
 use headrace_env::Env;
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -23,7 +24,10 @@ use uuid::Uuid;
 
 use crate::error::{check, single, LinkError, Result};
 use crate::lock;
+pub(crate) use connection::usable_versions;
+pub use connection::CLIENT_ID;
 use pool::Pool;
+pub(crate) use pool::REQUEST_TIMEOUT;
 pub use sasl::TokenSource;
 
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -41,6 +45,14 @@ pub(crate) struct Remote {
 impl Remote {
     pub fn name(&self) -> Str {
         Str::from(&*self.topic)
+    }
+
+    /// Returns the error for a mirror that differs from this partition.
+    pub fn needs_resync(&self, cause: &str) -> LinkError {
+        LinkError::Fatal(format!(
+            "{cause}; mirror it anew with: headrace link resync {}",
+            self.topic
+        ))
     }
 }
 
@@ -93,9 +105,14 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub fn new(settings: Arc<LinkSettings>, env: Env, tokens: TokenSource) -> Source {
+    pub fn new(
+        settings: Arc<LinkSettings>,
+        env: Env,
+        tokens: TokenSource,
+        timeout: Duration,
+    ) -> Source {
         Source {
-            pool: Mutex::new(Arc::new(Pool::new(settings, env, tokens))),
+            pool: Mutex::new(Arc::new(Pool::new(settings, env, tokens, timeout))),
             cache: Mutex::default(),
             last_refresh: tokio::sync::Mutex::default(),
             preferred_server: AtomicUsize::new(0),
@@ -140,15 +157,42 @@ impl Source {
     }
 
     pub async fn send<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response> {
-        single(self.pipeline(broker, std::slice::from_ref(request)).await?)
+        self.pipeline(broker, std::slice::from_ref(request)).await
     }
 
-    /// Sends requests that the broker must handle in order.
-    pub async fn pipeline<Q: Request>(
+    pub async fn send_to<Q: Request>(
         &self,
-        broker: i32,
-        requests: &[Q],
-    ) -> Result<Vec<Q::Response>> {
+        address: &HostPort,
+        request: &Q,
+    ) -> Result<Q::Response> {
+        self.pool().send(address, request).await
+    }
+
+    pub async fn brokers(&self) -> Result<Vec<i32>> {
+        self.refresh().await?;
+        Ok(lock(&self.cache).brokers.keys().copied().collect())
+    }
+
+    /// Returns the local IDs of the mirrors whose source topic is deleted, recreated or hidden.
+    pub async fn missing(&self, topics: &[Arc<Topic>]) -> Result<BTreeSet<Uuid>> {
+        if topics.is_empty() {
+            return Ok(BTreeSet::new());
+        }
+        let names = topics.iter().map(|topic| Arc::clone(&topic.name)).collect();
+        let response = self.metadata(&names).await?;
+        self.check_cluster(&response)?;
+        let found = response.topics.iter().filter(|topic| !topic.partitions.is_empty());
+        let ids: BTreeMap<_, _> =
+            found.map(|topic| (topic.name.as_deref(), topic.topic_id)).collect();
+        let is_intact = |topic: &Topic| {
+            let ids = ids.get(&Some(&*topic.name)).zip(topic.mirror.as_ref().map(|m| &m.source_id));
+            ids.is_some_and(|(now, before)| now == before || now.is_nil() || before.is_nil())
+        };
+        Ok(topics.iter().filter(|topic| !is_intact(topic)).map(|topic| topic.id).collect())
+    }
+
+    /// Sends requests that the broker must handle in order. Only the last has a response.
+    pub async fn pipeline<Q: Request>(&self, broker: i32, requests: &[Q]) -> Result<Q::Response> {
         let known = || lock(&self.cache).brokers.get(&broker).cloned();
         if known().is_none() {
             self.refresh().await?;
@@ -216,11 +260,7 @@ impl Source {
         let topic = cache.topics.get(&*remote.topic).ok_or(unknown.clone())?;
         check(topic.error_code)?;
         if !remote.topic_id.is_nil() && !topic.id.is_nil() && topic.id != remote.topic_id {
-            return Err(LinkError::Fatal(format!(
-                "topic {:?} was deleted and recreated at the source; to mirror the new topic, \
-                 delete the local one",
-                remote.topic
-            )));
+            return Err(remote.needs_resync("the topic was deleted and recreated at the source"));
         }
         let &(broker, epoch) = topic.partitions.get(&remote.index).ok_or(unknown)?;
         Ok(Leader { broker, epoch, topic_id: topic.id })

@@ -12,13 +12,12 @@ use headrace_wire::Request;
 use tokio::sync::Semaphore;
 use tokio::time::{timeout, Instant};
 
-use super::connection::Connection;
+use super::connection::{Connection, CLOSED};
 use super::sasl::{log_in, TokenSource};
-use crate::error::{single, LinkError, Result};
+use crate::error::{LinkError, Result};
 use crate::lock;
 
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Below the idle timeouts of common load balancers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a failed connection attempt also stands for later ones.
@@ -52,23 +51,30 @@ pub(super) struct Pool {
     tls: Option<std::result::Result<Connector, String>>,
     env: Env,
     tokens: TokenSource,
+    /// For a request. Connecting may take half as long.
+    timeout: Duration,
     brokers: Mutex<BTreeMap<HostPort, Arc<Broker>>>,
 }
 
 impl Pool {
-    pub fn new(settings: Arc<LinkSettings>, env: Env, tokens: TokenSource) -> Pool {
+    pub fn new(
+        settings: Arc<LinkSettings>,
+        env: Env,
+        tokens: TokenSource,
+        timeout: Duration,
+    ) -> Pool {
         let tls = settings.security.tls.as_ref();
         let tls = tls.map(|t| Connector::new(&t.ca_pem, &t.identity_pem.0, t.verify_hostname));
-        Pool { settings, tls, env, tokens, brokers: Mutex::default() }
+        Pool { settings, tls, env, tokens, timeout, brokers: Mutex::default() }
     }
 
     /// Returns a pool without connections for other settings.
     pub fn with_settings(&self, settings: Arc<LinkSettings>) -> Pool {
-        Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens))
+        Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens), self.timeout)
     }
 
     pub async fn send<Q: Request>(&self, address: &HostPort, request: &Q) -> Result<Q::Response> {
-        single(self.pipeline(address, std::slice::from_ref(request)).await?)
+        self.pipeline(address, std::slice::from_ref(request)).await
     }
 
     /// Sends requests on one connection, so that the broker handles them in order.
@@ -76,17 +82,17 @@ impl Pool {
         &self,
         address: &HostPort,
         requests: &[Q],
-    ) -> Result<Vec<Q::Response>> {
+    ) -> Result<Q::Response> {
         let broker = self.broker(address);
         let _slot = broker.slots.acquire().await;
         let mut pooled = self.check_out(address, &broker).await?;
         let response =
-            timeout(REQUEST_TIMEOUT, pooled.connection.pipeline(requests)).await.map_err(|_| {
+            timeout(self.timeout, pooled.connection.pipeline(requests)).await.map_err(|_| {
                 // The other connections are probably dead too.
                 lock(&broker.idle).clear();
                 LinkError::Unknown(format!(
-                    "{address} did not respond within {} s",
-                    REQUEST_TIMEOUT.as_secs()
+                    "a request to {address} failed: no response within {} s",
+                    self.timeout.as_secs_f64()
                 ))
             })?;
         if !matches!(response, Err(LinkError::Unknown(_))) {
@@ -112,8 +118,10 @@ impl Pool {
         if let Some((_, error)) = last_failure.filter(|(at, _)| at.elapsed() < RECONNECT_BACKOFF) {
             return Err(error);
         }
-        let connected = timeout(CONNECT_TIMEOUT, Box::pin(self.connect(address))).await;
-        let timed_out = || format!("cannot connect to {address}: timed out; check the firewall");
+        let connected = timeout(self.timeout / 2, Box::pin(self.connect(address))).await;
+        let timed_out = || {
+            format!("cannot connect to {address}: no response; check the address and the firewall")
+        };
         connected.unwrap_or_else(|_| Err(timed_out())).map_err(|reason| {
             let error = LinkError::NotSent(reason);
             *lock(&broker.last_failure) = Some((Instant::now(), error.clone()));
@@ -124,17 +132,26 @@ impl Pool {
     async fn connect(&self, address: &HostPort) -> std::result::Result<Pooled, String> {
         // A request that arrives after its timeout could land behind a switch.
         let socket = self.env.network.connect(&address.host, address.port, OnClose::Discard).await;
-        let socket = socket.map_err(|error| format!("cannot connect to {address}: {error}"))?;
+        let socket = socket.map_err(|error| match error.raw_os_error() {
+            Some(_) => format!("cannot connect to {address}: {}", error.kind()),
+            None => format!("cannot connect to {address}: {error}"),
+        })?;
         let stream = match &self.tls {
             None => Stream::from(socket),
-            Some(connector) => connector
-                .clone()?
-                .connect(&address.host, socket)
-                .await
-                .map_err(|error| format!("the TLS handshake with {address} failed: {error}"))?,
+            Some(connector) => {
+                connector.clone()?.connect(&address.host, socket).await.map_err(|error| {
+                    format!("cannot connect to {address}: {}", explain_handshake(&error))
+                })?
+            }
         };
         let connection = Connection::open(stream, address.to_string()).await;
-        let mut connection = connection.map_err(|error| error.to_string())?;
+        let mut connection = connection.map_err(|error| match (error.to_string(), &self.tls) {
+            (reason, Some(_)) => format!("{reason}; check the client certificate"),
+            (reason, None) if reason.ends_with(CLOSED) => {
+                format!("{reason}; check the port, and whether it requires TLS (security.protocol)")
+            }
+            (reason, None) => reason,
+        })?;
         let (started, mut expires) = (Instant::now(), None);
         if let Some(sasl) = &self.settings.security.sasl {
             let lifetime = log_in(&mut connection, sasl, &self.tokens, &self.env.threads).await;
@@ -144,5 +161,17 @@ impl Pool {
             expires = lifetime.and_then(|lifetime| started.checked_add(lifetime.mul_f64(0.8)));
         }
         Ok(Pooled { connection, expires, last_used: started })
+    }
+}
+
+fn explain_handshake(error: &std::io::Error) -> String {
+    match error.to_string().strip_prefix("invalid peer certificate: ") {
+        Some(cause) => format!(
+            "cannot verify the broker's certificate: {cause}; check the host name and \
+             ssl.truststore.location or ssl.ca.location"
+        ),
+        None => format!(
+            "the TLS handshake failed ({error}); check security.protocol and the client certificate"
+        ),
     }
 }

@@ -2,10 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use headrace_cluster::controller::command::{LinkCommand, NewTopic};
+use headrace_cluster::controller::command::{LinkCommand, NewTopic, OwnershipChange};
 use headrace_cluster::controller::links::{
-    Link, LinkMode, LinkSecurity, LinkSettings, MirrorState, Transition,
+    Link, LinkMode, LinkSecurity, LinkSettings, Mirror, MirrorState, Transition,
 };
+use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
+use headrace_cluster::image::Topic;
 use headrace_cluster::{ControllerCommand, ControllerReply, HostPort, Image};
 use headrace_links::Target;
 use headrace_server::cluster_id;
@@ -33,8 +35,13 @@ pub struct LinkView {
     sync_acls: bool,
     sync_quotas: bool,
     paused: bool,
-    /// The ACLs and quotas that the control plane copied.
+    /// The ACLs, roles and quotas that the control plane copied.
     copied: Vec<String>,
+    /// What it could not copy when it last reached the source.
+    omissions: Vec<String>,
+    moved_groups: Vec<String>,
+    /// The topics that were deleted here after their switch.
+    retired: Vec<String>,
     topics: Vec<MirrorTopicView>,
 }
 
@@ -50,6 +57,50 @@ pub struct MirrorTopicView {
     notice: Option<String>,
     /// The end offsets at the last change of owner, by partition.
     ends: BTreeMap<String, i64>,
+    /// Nil if the source has no topic IDs.
+    source_id: String,
+    /// The error that had stopped the topic before its failover.
+    doubt: Option<String>,
+    /// Whether it has compaction gaps that may have held tombstones.
+    unverified: bool,
+    /// By partition, once copying has ended.
+    forks: Vec<ForkView>,
+}
+
+/// Where a partition's logs in the two clusters part. Times are Unix milliseconds.
+#[derive(Serialize, JsonSchema)]
+pub struct ForkView {
+    partition: i32,
+    end: i64,
+    /// Whether the logs may be equal beyond `end`.
+    is_lower_bound: bool,
+    source_end: Option<i64>,
+    /// Whether the source reported its end after copying had ended.
+    is_settled: bool,
+    contact_ms: Option<i64>,
+    /// The transactions that the failover aborted.
+    aborted: usize,
+}
+
+fn forks(topic: &Topic, mirror: &Mirror) -> Vec<ForkView> {
+    let has_ended = |index: &i32| match mirror.state {
+        MirrorState::FailingOver => mirror.forks.contains_key(index),
+        MirrorState::Reversed => mirror.error.is_some(),
+        state => state.is_final() && mirror.ends.contains_key(index),
+    };
+    let fork = |partition| {
+        let checkpoint = mirror.checkpoints.get(&partition).copied().unwrap_or_default();
+        ForkView {
+            partition,
+            end: common_end(mirror, partition),
+            is_lower_bound: mirror.forks.is_empty() && is_unsettled(mirror, partition),
+            source_end: checkpoint.source_end,
+            is_settled: checkpoint.is_settled,
+            contact_ms: checkpoint.contact_ms,
+            aborted: mirror.forks.get(&partition).map_or(0, |fork| fork.aborted.len()),
+        }
+    };
+    (0..).take(topic.partitions.len()).filter(has_ended).map(fork).collect()
 }
 
 fn view(image: &Image, name: &str, link: &Link) -> LinkView {
@@ -62,6 +113,10 @@ fn view(image: &Image, name: &str, link: &Link) -> LinkView {
         error: mirror.error.clone(),
         notice: mirror.notice.clone(),
         ends: mirror.ends.iter().map(|(index, end)| (index.to_string(), *end)).collect(),
+        source_id: mirror.source_id.to_string(),
+        doubt: mirror.doubt.clone(),
+        unverified: !mirror.unverified.is_empty(),
+        forks: forks(topic, mirror),
     });
     LinkView {
         name: name.to_owned(),
@@ -81,6 +136,9 @@ fn view(image: &Image, name: &str, link: &Link) -> LinkView {
         sync_quotas: link.settings.sync_quotas,
         paused: link.paused,
         copied: link.copied.clone(),
+        omissions: link.omissions.clone(),
+        moved_groups: link.groups.keys().map(ToString::to_string).collect(),
+        retired: link.retired.iter().cloned().collect(),
         topics: topics.collect(),
     }
 }
@@ -217,23 +275,42 @@ pub struct AddTopics {
     topics: Vec<SourceTopic>,
 }
 
-/// Creates or expands mirror topics, and returns each one's name and error.
-pub async fn add_topics(context: &Context, AddTopics { name, topics }: AddTopics) -> Outcome {
-    let (node, image) = (&context.node, context.node.image());
-    let topics = topics.into_iter().map(|topic| {
+impl SourceTopic {
+    fn into_mirror(self, image: &Image) -> (NewTopic, Uuid) {
         let new = NewTopic {
-            partitions: topic.partitions,
-            replication_factor: match topic.replication_factor {
+            partitions: self.partitions,
+            replication_factor: match self.replication_factor {
                 -1 => image.automatic_replication_factor().unwrap_or(-1),
                 factor => factor,
             },
-            configs: topic.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
-            ..NewTopic::with_defaults(topic.name, Uuid::new_v4())
+            configs: self.configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+            ..NewTopic::with_defaults(self.name, Uuid::new_v4())
         };
-        (new, topic.source_id)
-    });
-    let avoid = image.nodes().map(|info| info.id).filter(|&id| !node.is_alive(id)).collect();
-    let command = LinkCommand::AddTopics { name, topics: topics.collect(), avoid };
+        (new, self.source_id)
+    }
+}
+
+fn dead_nodes(context: &Context) -> Vec<i32> {
+    let (node, image) = (&context.node, context.node.image());
+    image.nodes().map(|info| info.id).filter(|&id| !node.is_alive(id)).collect()
+}
+
+/// Replaces mirror topics with empty ones.
+pub async fn resync(context: &Context, AddTopics { name, topics }: AddTopics) -> Outcome {
+    let image = context.node.image();
+    for (topic, source_id) in topics.into_iter().map(|topic| topic.into_mirror(&image)) {
+        let (replaces, avoid) = (image.topic(&topic.name).map(|old| old.id), dead_nodes(context));
+        let resync = OwnershipChange::Resync { replaces, topic, source_id, avoid };
+        super::link_owners::change(context, &name, resync).await?;
+    }
+    to_json(&())
+}
+
+/// Creates or expands mirror topics, and returns each one's name and error.
+pub async fn add_topics(context: &Context, AddTopics { name, topics }: AddTopics) -> Outcome {
+    let (node, image) = (&context.node, context.node.image());
+    let topics = topics.into_iter().map(|topic| topic.into_mirror(&image)).collect();
+    let command = LinkCommand::AddTopics { name, topics, avoid: dead_nodes(context) };
     let results = match node.controller_request(ControllerCommand::Link(command)).await? {
         ControllerReply::Topics(results) => results.into_iter(),
         other => return Err(unexpected(&other)),
@@ -257,13 +334,11 @@ pub struct Call {
     request: serde_json::Value,
     #[serde(default)]
     broker: Option<i32>,
-    #[serde(default)]
-    group: Option<String>,
 }
 
 /// Sends a read-only Kafka request to the source.
-pub async fn call(context: &Context, Call { name, api, request, broker, group }: Call) -> Outcome {
-    let target = broker.map(Target::Broker).or(group.map(Target::GroupCoordinator));
+pub async fn call(context: &Context, Call { name, api, request, broker }: Call) -> Outcome {
+    let target = broker.map(Target::Broker);
     let response = context.links.call(&name, &api, target.unwrap_or(Target::Any), request).await;
     response.map_err(|error| Failure::new(Code::Refused, error.to_string()))
 }

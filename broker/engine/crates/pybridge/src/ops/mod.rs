@@ -5,6 +5,7 @@ mod access;
 mod changes;
 mod client;
 mod controller;
+mod link_owners;
 mod links;
 mod lists;
 mod quotas;
@@ -153,6 +154,13 @@ operations! {
     "link_add_topics" => links::add_topics,
     "link_transition" => links::transition,
     "link_status" => links::status,
+    "link_resync" => links::resync,
+    "link_groups" => link_owners::groups,
+    "link_local_access" => link_owners::local_access,
+    "link_omissions" => link_owners::set_omissions,
+    "link_plan_rejoin" => link_owners::plan_rejoin,
+    "link_rejoin" => link_owners::rejoin,
+    "link_unmirrored" => link_owners::unmirrored,
     "link_call" => links::call,
     "kafka" => client::call,
     "produce" => client::produce,

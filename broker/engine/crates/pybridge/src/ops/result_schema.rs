@@ -11,6 +11,7 @@ pub fn result_schema() -> String {
     generator.subschema_for::<access::AccessDecision>();
     generator.subschema_for::<access::AccessStatus>();
     generator.subschema_for::<links::LinkView>();
+    generator.subschema_for::<headrace_links::GroupSyncReport>();
     generator.subschema_for::<headrace_links::LinkPartitionStatus>();
     generator.subschema_for::<lists::NodeUsage>();
     generator.subschema_for::<lists::TopicsPage>();

@@ -64,6 +64,7 @@ fn failure((code, text): (ErrorCode, String)) -> Failure {
     let kind = match code {
         ErrorCode::OffsetOutOfRange => Code::NotFound,
         ErrorCode::MessageTooLarge | ErrorCode::InvalidRecord => Code::InvalidArgument,
+        ErrorCode::PolicyViolation => return Failure::new(Code::Refused, text),
         ErrorCode::RequestTimedOut => Code::TimedOut,
         _ => Code::NoLeader,
     };

@@ -8,7 +8,7 @@ use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use headrace_wire::messages::{FetchRequest, ListOffsetsRequest};
-use headrace_wire::records::{batches, RecordIter};
+use headrace_wire::records::{batches, Record, RecordIter};
 use headrace_wire::ErrorCode;
 
 use super::{Client, TopicPartition, RETENTION_BYTES, VALIDATED};
@@ -167,13 +167,15 @@ async fn fetch(
         if filter.accepts(&header) {
             for record in RecordIter::new(header, &bytes).expect("a valid batch") {
                 let record = record.expect("a valid record");
-                let id = record.headers[0].value.as_deref().and_then(|id| id.try_into().ok());
-                read.records.extend(
-                    (record.offset >= from)
-                        .then_some((record.offset, u64::from_be_bytes(id.expect("an ID")))),
-                );
+                read.records
+                    .extend((record.offset >= from).then(|| (record.offset, record_id(&record))));
             }
         }
     }
     Some(data)
+}
+
+pub fn record_id(record: &Record) -> u64 {
+    let id = record.headers[0].value.as_deref().and_then(|id| id.try_into().ok());
+    u64::from_be_bytes(id.expect("an ID"))
 }

@@ -7,6 +7,7 @@ mod classic_group;
 mod connection;
 pub mod consumer;
 mod consumer_group;
+pub mod moving_group;
 pub mod offsets;
 pub mod probe;
 mod producer;
@@ -25,7 +26,7 @@ use producer::Failures;
 use headrace_sim_runtime::system::{between, sample};
 
 /// Written by all producers and consumed by the groups.
-const EVENTS: &str = "events";
+pub const EVENTS: &str = "events";
 /// Compacted.
 pub const TABLE: &str = "table";
 /// Validates schema IDs, so that some appends wait for the registry. Retention may limit its size.
@@ -112,5 +113,15 @@ pub fn direct_writers() -> Vec<(&'static str, Run)> {
         ("source-plain", |client| Box::pin(producer::run_plain(client, Failures::KeepOrder))),
         ("source-idempotent", |client| Box::pin(producer::run_idempotent(client))),
         ("source-transactional", |client| Box::pin(transactional::run(client, "two", V2))),
+    ]
+}
+
+/// Returns the producers that start on a standby once it has taken over.
+pub fn promoted() -> Vec<(&'static str, Run)> {
+    use transactional::Protocol::V2;
+    vec![
+        ("plain", |client| Box::pin(producer::run_plain(client, Failures::KeepOrder))),
+        ("idempotent", |client| Box::pin(producer::run_idempotent(client))),
+        ("transactional", |client| Box::pin(transactional::run(client, "one", V2))),
     ]
 }

@@ -46,7 +46,12 @@ impl Member {
         self.commit(client, partition, read.unwrap_or(from)).await
     }
 
-    async fn commit(&self, client: &mut Client, partition: TopicPartition, offset: i64) -> bool {
+    pub(super) async fn commit(
+        &self,
+        client: &mut Client,
+        partition: TopicPartition,
+        offset: i64,
+    ) -> bool {
         let node = client.coordinator(Coordinator::Group(self.group)).await;
         let id = client.recorder.next_id().to_string();
         let commit = Commit {
@@ -124,6 +129,27 @@ pub async fn audit(mut client: Client) {
     }
 }
 
+fn fetch_request(group: &str) -> OffsetFetchRequest {
+    let topic = OffsetFetchRequestTopic {
+        name: EVENTS.into(),
+        partition_indexes: (0..TOPICS[0].1).collect(),
+    };
+    OffsetFetchRequest {
+        group_id: group.into(),
+        topics: Some(vec![topic]),
+        require_stable: true,
+        ..Default::default()
+    }
+}
+
+/// Returns that consumer's offsets, outside of the history.
+pub async fn of_standalone(mut client: Client) -> BTreeMap<i32, i64> {
+    let (coordinator, request) = (Coordinator::Group(STANDALONE), fetch_request(STANDALONE));
+    let response = client.call_coordinator(coordinator, (7, &request), |r| r.error_code).await;
+    let partitions = response.expect("no permanent error").topics.remove(0).partitions;
+    partitions.iter().map(|p| (p.partition_index, p.committed_offset)).collect()
+}
+
 /// Returns the group's stable offsets for all partitions of the events topic.
 pub async fn fetch(client: &mut Client, member: &Member) -> Option<BTreeMap<i32, i64>> {
     let node = client.coordinator(Coordinator::Group(member.group)).await;
@@ -132,16 +158,7 @@ pub async fn fetch(client: &mut Client, member: &Member) -> Option<BTreeMap<i32,
     if member.send_commit(client, node, unrelated, (0, String::new())).await != Outcome::Ok {
         return None;
     }
-    let topic = OffsetFetchRequestTopic {
-        name: EVENTS.into(),
-        partition_indexes: (0..TOPICS[0].1).collect(),
-    };
-    let request = OffsetFetchRequest {
-        group_id: member.group.into(),
-        topics: Some(vec![topic]),
-        require_stable: true,
-        ..Default::default()
-    };
+    let request = fetch_request(member.group);
     let response =
         client.call(node, 7, &request).await.filter(|response| response.error_code == 0)?;
     let partitions = &response.topics[0].partitions;

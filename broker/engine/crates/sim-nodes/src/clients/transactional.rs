@@ -72,6 +72,18 @@ pub async fn run_rival(mut client: Client, transactional_id: &'static str, proto
     }
 }
 
+/// Commits an offset in a transaction of its own, and returns whether that succeeded.
+pub(super) async fn commit_only(
+    client: &mut Client,
+    group: &'static str,
+    offset: (TopicPartition, i64),
+) -> bool {
+    let transaction = client.recorder.next_id();
+    let Ok(mut producer) = Producer::init(client, group, Protocol::V2).await else { return false };
+    let is_stored = producer.commit_offset(transaction, offset).await.is_ok();
+    producer.end(transaction, is_stored).await == Ok(true)
+}
+
 impl<'a> Producer<'a> {
     async fn init(
         client: &'a mut Client,
@@ -118,14 +130,18 @@ impl<'a> Producer<'a> {
             sleep_between(0, if one_in(100) { 6_000 } else { 150 }).await;
         }
         if one_in(2) || self.client.recorder.faults_ended() {
-            self.commit_offset(transaction).await?;
+            let offset = (TopicPartition::events(pick(&[0, 1])), transaction as i64);
+            self.commit_offset(transaction, offset).await?;
         }
         if one_in(50) {
             // The application crashes and leaves the transaction open.
             sleep_between(0, 5_000).await;
             return Err(ErrorCode::ProducerFenced);
         }
-        let committed = !one_in(3);
+        self.end(transaction, !one_in(3)).await
+    }
+
+    async fn end(&mut self, transaction: u64, committed: bool) -> Result<bool, ErrorCode> {
         let action = Action::CommitTransaction { transaction, instance: self.instance };
         let pending = committed.then(|| self.client.recorder.begin(self.client.name, action));
         let request = EndTxnRequest {
@@ -198,7 +214,11 @@ impl<'a> Producer<'a> {
         added.await.map(drop)
     }
 
-    async fn commit_offset(&mut self, transaction: u64) -> Result<(), ErrorCode> {
+    async fn commit_offset(
+        &mut self,
+        transaction: u64,
+        (partition, committed_offset): (TopicPartition, i64),
+    ) -> Result<(), ErrorCode> {
         let (name, producer_id, producer_epoch) =
             (self.transactional_id, self.identity.id, self.identity.epoch);
         if self.protocol == Protocol::V1 {
@@ -212,11 +232,10 @@ impl<'a> Producer<'a> {
                 .call_coordinator(Coordinator::Transaction(name), (3, &request), |r| r.error_code)
                 .await?;
         }
-        let (partition, id) =
-            (TopicPartition::events(pick(&[0, 1])), self.client.recorder.next_id());
+        let id = self.client.recorder.next_id();
         let offset = TxnOffsetCommitRequestPartition {
             partition_index: partition.index,
-            committed_offset: id as i64,
+            committed_offset,
             committed_metadata: Some(id.to_string().into()),
             ..Default::default()
         };
@@ -235,7 +254,7 @@ impl<'a> Producer<'a> {
         let commit = Commit {
             group: name.into(),
             partition: partition.to_string(),
-            value: format!("{id}/{id}"),
+            value: format!("{committed_offset}/{id}"),
             generation: None,
             transaction: Some(transaction),
         };

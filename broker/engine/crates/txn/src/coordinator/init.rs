@@ -45,7 +45,8 @@ impl Coordinator {
                 Some(Response::Rejected(ErrorCode::ConcurrentTransactions))
             }
             State::Empty | State::CompleteCommit | State::CompleteAbort => {
-                match next_metadata(metadata, now_ms, &params) {
+                let is_retired = metadata.producer_id < self.config.min_producer_id;
+                match next_metadata(metadata, now_ms, &params, is_retired) {
                     Ok(next) => self.write(id, Some(next), Completion::Init { token }),
                     Err(response) => Some(response),
                 }
@@ -62,7 +63,12 @@ fn is_valid_producer(metadata: &Metadata, expected: Producer) -> bool {
         || (expected.id == metadata.previous_producer_id && expected.epoch >= LAST_EPOCH)
 }
 
-fn next_metadata(metadata: &Metadata, now_ms: i64, params: &Params) -> Result<Metadata, Response> {
+fn next_metadata(
+    metadata: &Metadata,
+    now_ms: i64,
+    params: &Params,
+    is_retired: bool,
+) -> Result<Metadata, Response> {
     let expected = params.expected.map(|producer| producer.epoch);
     let next = Metadata {
         timeout_ms: params.timeout_ms,
@@ -73,7 +79,8 @@ fn next_metadata(metadata: &Metadata, now_ms: i64, params: &Params) -> Result<Me
         client_version: 0,
         ..metadata.clone()
     };
-    if metadata.is_exhausted() && expected.is_none_or(|epoch| epoch == metadata.epoch) {
+    let is_current = expected.is_none_or(|epoch| epoch == metadata.epoch);
+    if (metadata.is_exhausted() && is_current) || (is_retired && expected.is_none()) {
         let fresh_id = params.fresh_id.ok_or(Response::NeedsProducerId)?;
         return Ok(Metadata {
             producer_id: fresh_id,

@@ -1,0 +1,142 @@
+//! Operations on the owners of a link's groups and access, and on failback.
+
+use base64::prelude::{Engine as _, BASE64_STANDARD as BASE64};
+use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
+use headrace_cluster::controller::links::{Fork, OWNERS_SINCE_LEVEL};
+use headrace_cluster::controller::ownership::access;
+use headrace_cluster::controller::ownership::topics::Takeover;
+use headrace_cluster::ControllerCommand;
+use serde::Deserialize;
+use serde_json::json;
+
+use super::controller::execute;
+use super::{to_json, Context, Outcome};
+use crate::errors::{Code, Failure};
+
+pub(super) async fn change(context: &Context, name: &str, change: OwnershipChange) -> Outcome {
+    // Older nodes could not even parse the command.
+    if context.node.image().feature_level() < OWNERS_SINCE_LEVEL {
+        let reason = "this operation becomes available once all nodes run this release or later";
+        return Err(Failure::new(Code::Refused, reason));
+    }
+    let command = LinkCommand::Ownership { name: name.to_owned(), change };
+    execute(context, ControllerCommand::Link(command)).await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Groups {
+    name: String,
+    sync: bool,
+}
+
+pub async fn groups(context: &Context, Groups { name, sync }: Groups) -> Outcome {
+    to_json(&context.links.groups.report(&name, sync).await.unwrap_or_default())
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct LocalAccess {
+    name: String,
+    /// The entries in which the clusters differ.
+    keys: Vec<String>,
+    /// There are no others, so everything else can return to the source after a switch back.
+    is_complete: bool,
+}
+
+/// Returns those of the keys that this cluster owns.
+pub async fn local_access(context: &Context, args: LocalAccess) -> Outcome {
+    let (LocalAccess { name, mut keys, is_complete }, image) = (args, context.node.image());
+    let not_found = || Failure::new(Code::NotFound, format!("link {name:?} not found"));
+    let link = image.links().get(&name).ok_or_else(not_found)?;
+    let returnable = access::returnable(&image, &name, link, &keys);
+    if is_complete && !returnable.is_empty() {
+        change(context, &name, OwnershipChange::ReleaseAccess(returnable)).await?;
+    }
+    let subjects = access::local_subjects(&image, &name, link);
+    keys.retain(|key| access::is_local(&subjects, key));
+    to_json(&keys)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Omissions {
+    name: String,
+    omissions: Vec<String>,
+}
+
+pub async fn set_omissions(context: &Context, Omissions { name, omissions }: Omissions) -> Outcome {
+    change(context, &name, OwnershipChange::SetOmissions(omissions)).await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PlanRejoin {
+    topics: Vec<Takeover>,
+}
+
+/// Returns the takeovers as they apply to this cluster's topics, without those that have rejoined.
+pub async fn plan_rejoin(context: &Context, PlanRejoin { topics }: PlanRejoin) -> Outcome {
+    let (image, mut planned) = (context.node.image(), Vec::new());
+    for takeover in topics {
+        let Some(topic) = image.topic(&takeover.topic) else { continue };
+        let refused = |reason| format!("topic {:?} cannot fail back: {reason}", topic.name);
+        let applied =
+            takeover.applied_to(topic).map_err(|r| Failure::new(Code::Refused, refused(r)))?;
+        planned.extend(applied.map(|takeover| (takeover, topic.partitions.len())));
+    }
+    to_json(&planned)
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Rejoin {
+    name: String,
+    topics: Vec<Takeover>,
+    copied: Vec<String>,
+}
+
+pub async fn rejoin(context: &Context, Rejoin { name, topics, copied }: Rejoin) -> Outcome {
+    change(context, &name, OwnershipChange::Rejoin { topics, copied }).await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Unmirrored {
+    topic: String,
+    partition: i32,
+    fork: Fork,
+    offset: i64,
+}
+
+pub async fn unmirrored(context: &Context, args: Unmirrored) -> Outcome {
+    let page =
+        context.links.read_unmirrored((&args.topic, args.partition), &args.fork, args.offset);
+    let page = page.await.map_err(|error| {
+        Failure::new(
+            Code::NoLeader,
+            format!("cannot read {}-{}: {error}", args.topic, args.partition),
+        )
+    })?;
+    let encode = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| BASE64.encode(bytes));
+    let records = page.records.iter().map(|record| {
+        let headers = record.headers.iter();
+        let headers =
+            headers.map(|header| (String::from_utf8_lossy(&header.key), encode(&header.value)));
+        json!({
+            "topic": args.topic,
+            "partition": args.partition,
+            "offset": record.offset,
+            "timestamp": record.timestamp_ms,
+            "key": encode(&record.key),
+            "value": encode(&record.value),
+            "headers": headers.collect::<Vec<_>>(),
+        })
+    });
+    to_json(&json!({
+        "records": records.collect::<Vec<_>>(),
+        "next_offset": page.next,
+        "last_stable_offset": page.last_stable,
+        "high_watermark": page.high_watermark,
+    }))
+}

@@ -1,0 +1,98 @@
+//! A migration.
+//!
+//! Clients write to the target, which forwards to the source. Either more clients write directly to
+//! the source, or an operator keeps switching topics back and forth. One group keeps moving between
+//! the clusters. Both must end with logs and offsets that fit the one history.
+
+use std::sync::Arc;
+
+use headrace_cluster::controller::links::{LinkMode, MirrorState, Transition};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick};
+
+use super::operator::{high_watermarks, Operator, SOURCE, TARGET};
+use crate::clients::moving_group::{self, LinkView};
+use crate::clients::{self, EVENTS, TABLE, TOPICS};
+use crate::faults::Faults;
+use crate::world::{World, FAULT_PHASE_MS};
+
+pub fn run(world: &mut World) -> Result<String, String> {
+    let operator = Operator::new(TARGET, SOURCE);
+    operator.create_link(world, LinkMode::Migration)?;
+
+    let (has_direct_writers, view) = (one_in(3), Arc::<LinkView>::default());
+    let direct = clients::direct_writers().into_iter().filter(|_| has_direct_writers);
+    let mut running: Vec<_> = direct.map(|(name, run)| world.spawn(name, SOURCE, run)).collect();
+    running
+        .extend(clients::migrated().into_iter().map(|(name, run)| world.spawn(name, TARGET, run)));
+    let moving = |client| moving_group::run(client, [SOURCE, TARGET], Arc::clone(&view));
+    running.push(world.spawn("moving", SOURCE, moving));
+    let mut faults = Faults::new(world.machines.len(), world.client_hosts.clone());
+    let (end_ms, mut next_action_ms) = (now_ms() + FAULT_PHASE_MS, 0);
+    let mut version = 0;
+    while now_ms() < end_ms || !faults.are_over() {
+        if now_ms() < end_ms {
+            faults.inject(&mut world.machines, &world.network);
+        }
+        if now_ms() >= next_action_ms {
+            next_action_ms = now_ms() + between(0, 1_500);
+            operator.repair(world);
+            if !has_direct_writers && now_ms() < end_ms {
+                let action = pick(&[Transition::Switch, Transition::SwitchBack]);
+                operator.transition(world, pick(&TOPICS).0, action);
+            }
+        }
+        faults.repair(&mut world.machines, &world.network);
+        world.step();
+        // Restarted nodes show older metadata for a while.
+        if let Some(mirror) = operator.mirror(world, EVENTS).filter(|m| m.version >= version) {
+            version = mirror.version;
+            let is_mirroring = mirror.state == MirrorState::Mirroring;
+            view.update(is_mirroring.then(|| high_watermarks(world, &TARGET, EVENTS)[0]));
+        }
+    }
+    view.update(None);
+    world.recorder.end_faults();
+    world.wait("the clusters did not recover", World::unhealthy_node)?;
+    world.wait("clients made no progress", |world| {
+        operator.repair(world);
+        running.iter().find(|(_, task)| !task.is_finished()).map(|(name, _)| name.to_string())
+    })?;
+    world.wait("the topics were not switched", |world| {
+        operator.repair(world);
+        operator.take_over(world, Transition::Switch)
+    })?;
+    let stopped = audit(world, &operator)?;
+    faults.kill_all(&mut world.machines);
+    world.wait("the clusters did not restart", World::unhealthy_node)?;
+    audit(world, &operator)?;
+    let clients = if has_direct_writers { "direct writers" } else { "switches" };
+    let repaired = if operator.has_repaired.get() { ", resynced" } else { "" };
+    let Faults { injected, enabled, .. } = faults;
+    Ok(format!("{clients}, {injected} faults of {enabled:?}, stopped {stopped:?}{repaired}"))
+}
+
+/// Reads all replicas of both clusters, and returns the topics that the source no longer follows.
+fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, String> {
+    world.wait("the source did not catch up", |world| {
+        operator
+            .obstacle(world, |topic, m| m.error.is_some() || operator.has_equal_ends(world, topic))
+    })?;
+    let mut stopped = Vec::new();
+    for (topic, _) in TOPICS {
+        match operator.mirror(world, topic).and_then(|mirror| mirror.error) {
+            // A write with an unknown outcome can reach the source after the switch.
+            Some(error) if error.contains("another client wrote") => stopped.push(topic),
+            Some(error) if error.contains("compaction") && topic == TABLE => stopped.push(topic),
+            Some(error) => return Err(format!("{topic} stopped: {error}")),
+            None => {}
+        }
+    }
+    let skipped = stopped.clone();
+    let audits = [
+        world.spawn("audit", TARGET, |client| clients::consumer::read_all_replicas(client, vec![])),
+        world
+            .spawn("audit", SOURCE, |client| clients::consumer::read_all_replicas(client, skipped)),
+        world.spawn("moving", TARGET, moving_group::audit),
+    ];
+    world.wait_for_clients(&audits).map(|()| stopped)
+}

@@ -1,0 +1,92 @@
+"""What a failover reports, and how the old primary rejoins."""
+
+from __future__ import annotations
+
+import json
+from base64 import b64decode
+
+import httpx
+import pytest
+from linking import Link, Side, run
+from records import WAIT_SECONDS, eventually
+
+
+@pytest.fixture
+def back(link, source_cluster):
+    """Return the link of the same name in the other direction."""
+    with Link(link.name, link.target, source_cluster).removed_afterward() as reverse:
+        yield reverse
+
+
+def saved_values(file):
+    return [b64decode(json.loads(line)["value"]) for line in file.read_text().splitlines()]
+
+
+def test_failback_saves_exactly_the_committed_records_that_are_missing(link, back, tmp_path):
+    topic, equal, file = link.topic(), link.topic("equal"), tmp_path / "saved.jsonl"
+    options = ("--from", link.target.bootstrap, "--save", file)
+    link.source.send(equal, 3)
+    straddling = link.source.transaction(topic, "straddling")
+    link.source.send(topic, 2)
+    assert "has no link to this one" in back.refusal("failback", *options)
+    link.create("--standby")
+    assert "has taken no topic over" in back.refusal("failback", *options)
+    link.wait_for_end(topic, 3)
+    link.wait_for_end(equal, 3)
+    link.run("pause")
+    straddling.commit_transaction(WAIT_SECONDS)
+    link.source.transaction(topic, "aborted").abort_transaction(WAIT_SECONDS)
+    link.source.send(topic, 1)
+    assert f"open transactions were aborted in {topic}-0" in link.run("failover", "--yes")
+    link.target.send(topic, 4)
+    link.target.send(equal, 1)
+
+    assert "DIVERGED AT" in back.run("failback", *options, "--dry-run")
+    assert "--yes" in back.run("failback", *options, status=2)
+    # The state after an interruption: read-only, with nothing deleted.
+    body = {"servers": [link.target.bootstrap]}
+    httpx.post(f"http://{back.admin}/v1/links/{back.name}/failback", json=body, timeout=60)
+    assert back.states() == {topic: "diverged", equal: "mirroring"}
+    assert link.source.attempt(topic)[0].name() == "POLICY_VIOLATION"
+    assert run("resync", topic, "--yes", "-a", back.admin)[0] == 3
+    file.write_text("earlier records")
+    assert "exists" in back.run("failback", *options, "--yes", status=2)
+    file.unlink()
+
+    assert back.json("failback", *options, "--yes")["recopied"] == [topic]
+    assert saved_values(file) == [b"straddling", b"value-0"]
+    assert "nothing to change" in back.run("failback", *options, "--yes")
+    assert run("replay", file, "--brokers", link.target.bootstrap) == (0, "produced 2 records\n")
+    for name, end in ((topic, 10), (equal, 4)):
+        back.wait_for_end(name, end)
+        back.wait_until_equal(name)
+
+    back.run("switch", "--force", "--no-reverse")
+    assert "has taken it over since" in back.refusal("failback", *options)
+    file.write_text(file.read_text() + "{}\n")
+    status, output = run("replay", file, "--brokers", link.source.bootstrap)
+    assert (status, "line 3" in output, link.source.bounds(topic)) == (2, True, (0, 10))
+
+
+def test_failover_reports_what_it_knew_before_a_restart(start_cluster, link_name):
+    primary, standby = start_cluster(1), start_cluster(1)
+    link = Link(link_name, Side(primary.bootstrap), standby)
+    topic, conflict = link.topic(), link.target.create(link.topic("conflict"))
+    link.source.send(topic, 3)
+    link.create("--standby")
+    link.wait_for_end(topic, 3)
+    standby.kill(0)
+    link.source.send(topic, 5)
+    primary.kill(0)
+    standby.restart_stopped()
+    link.wait_for_end(topic, 3)
+    assert not link.json("status")["lag_known"]
+
+    output = link.run("failover", "--yes")
+    assert "not mirrored: unknown" in output
+    assert conflict in output
+    assert link.problems()["topic_conflict"] == [conflict]
+    (loss,) = link.json("status")["failover"]
+    assert (loss["end"], loss["records"], loss["exact"]) == (3, None, False)
+    primary.restart_stopped()
+    eventually(lambda: "not mirrored: 5 records" in link.run("status"), "the loss is known")
