@@ -1,8 +1,9 @@
 //! Determines what a replica's stored log and state prove, and applies the damage policy to that.
 
 use bytes::Bytes;
-use headrace_log::{HardState, LogStart, StoreError};
+use headrace_log::{HardState, LogEntry, LogStart, StoreError};
 use headrace_raft::{ConfState, LostLog, Membership, PeerId};
+use headrace_wire::batch::BatchHeader;
 
 use super::input::NewReplica;
 use super::replica::scan_after;
@@ -42,6 +43,7 @@ impl Shard {
             let retries = policy::retries_read_at_open(peers, now_ms - since_ms);
             self.check_unapplied(group, partition, stored.applied, retries)?;
             self.unreadable_since_ms.remove(&group);
+            self.check_fillers(new, stored.applied)?;
         }
         // Only a snapshot is ahead of a whole log. Any other state is evidence of lost entries.
         if !is_lost && self.saved.get(&group) == Some(&stored.state) {
@@ -267,6 +269,34 @@ impl Shard {
                     return store.quarantine_from(group, index).map_err(|e| e.to_string());
                 }
             }
+        }
+        Ok(())
+    }
+
+    /// Marks a state machine's log as damaged from a filler that it would replay.
+    ///
+    /// A repair writes fillers for the entries that a new snapshot covers. If a crash or a lost
+    /// journal then takes that snapshot, skipping them would make the replicas differ.
+    fn check_fillers(&self, new: &NewReplica, applied: u64) -> Result<(), String> {
+        let has_peers = new.machine.is_some() && (!new.sole_member || self.has_grown(new)?);
+        if !has_peers || self.store.borrow().was_salvaged(new.group) {
+            return Ok(());
+        }
+        let mut store = self.store.borrow_mut();
+        let log = store.log(new.group).ok_or("log not found")?.reader();
+        let (mut next, end) = (applied + 1, log.last_index() + 1);
+        let is_filler = |e: &&LogEntry| BatchHeader::parse(&e.batch).is_ok_and(|h| h.is_filler());
+        while next < end {
+            let entries = log.entries(next, end, CHECK_BYTES).map_err(|e| e.to_string())?;
+            if let Some(&LogEntry { index, .. }) = entries.iter().find(is_filler) {
+                tracing::error!(
+                    partition = &*new.name,
+                    index,
+                    "an entry and its snapshot are lost"
+                );
+                return store.quarantine_from(new.group, index).map_err(|e| e.to_string());
+            }
+            next += entries.len().max(1) as u64;
         }
         Ok(())
     }

@@ -581,6 +581,38 @@ fn a_node_that_missed_a_controller_recovery_rejoins_after_a_restart() {
 }
 
 #[test]
+fn a_repaired_controller_log_is_not_replayed_without_its_snapshot() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        cluster.create_topic(0, "first-topic", 1, 3, &[]).await;
+        cluster.create_topic(0, "second-topic", 1, 3, &[]).await;
+        sleep(SETTLE).await;
+        cluster.stop(2).await;
+        cluster.start(2);
+        cluster.ready().await;
+        let (segment, position) = find(&cluster, 2, 0, b"first-topic");
+        flip((segment.clone(), position));
+        let handle = replica(&cluster, 2, 0).await;
+        for offset in 0..handle.offsets().high_watermark {
+            drop(handle.read_replica(offset, 1, Isolation::ReadUncommitted));
+        }
+        sleep(SETTLE).await;
+        assert!(handle.offsets().log_start > 0, "the repair has taken a snapshot");
+        cluster.stop(2).await;
+        disk().remove_dir_all(&shard_dir(&cluster, 2, 0).join("journal")).expect("exists");
+        for file in disk().files(segment.parent().expect("in a directory")) {
+            if file.to_string_lossy().contains("/start") {
+                disk().remove_file(&file).expect("exists");
+            }
+        }
+        cluster.start(2);
+        cluster.ready().await;
+        assert!(cluster.node(2).image().topic("first-topic").is_some());
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
 fn a_forced_recovery_loses_only_the_batches_that_no_running_node_has() {
     simulate(async {
         let mut cluster = Cluster::started(3).await;
