@@ -91,7 +91,7 @@ def test_standby_link_is_paused_and_fails_over(page, source, dev_cluster, check_
     page.get_by_label("Type the link name").fill("old")
     page.get_by_role("button", name="Fail over").click()
     expect(page.get_by_role("status")).to_contain_text("Failed over 1 topic.")
-    expect(page.locator("main")).to_contain_text("0 records up to the source")
+    expect(page.locator("main")).to_contain_text("Unknown. The source may have accepted more")
     assert states(dev_cluster) == {"orders": "failed_over", "payments": "mirroring"}
     assert produce(dev_cluster.bootstrap, "orders", [b"c"])[0].offset() == 2
     # A topic that has failed over must not keep the alerts firing.

@@ -162,6 +162,9 @@ def test_standby_follows_roles_and_registry_acls(link, login, here, there):
     allow(here, "", "kafka-cluster", "cluster", principal="RedpandaRole:admins", operation="alter")
     allow(there, "", topic, principal="RedpandaRole:temps", permission="deny")
     allow(there, link.name, "orders-value", "subject")
+    for api in (here, there):
+        allow(api, f"{link.name}-both", topic)
+    allow(here, f"{link.name}-extra", topic)
     link.create(*login(), "--standby", "--topic", "_schemas")
     assert (members("temps"), resources(here, link.name)) == (["intern"], ["orders-value"])
     assert (members("admins"), link.problems()["role_not_copied"]) == ([], ["admins"])
@@ -170,7 +173,10 @@ def test_standby_follows_roles_and_registry_acls(link, login, here, there):
     assign("temps", "remove", "intern")
     assign("temps", "add", "ann")
     revoke(there, link.name)
+    revoke(there, f"{link.name}-both")
     link.sync()
+    assert resources(here, f"{link.name}-both") == []
+    assert f"User:{link.name}-extra" in link.problems()["local_acls"]
     assert (members("temps"), resources(here, link.name)) == (["ann"], [])
 
     link.run("failover", "--yes")

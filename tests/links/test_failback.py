@@ -77,6 +77,7 @@ def test_failover_reports_what_it_knew_before_a_restart(start_cluster, link_name
     link.wait_for_end(topic, 3)
     standby.kill(0)
     link.source.send(topic, 5)
+    late = link.topic("late")
     primary.kill(0)
     standby.restart_stopped()
     link.wait_for_end(topic, 3)
@@ -90,3 +91,24 @@ def test_failover_reports_what_it_knew_before_a_restart(start_cluster, link_name
     assert (loss["end"], loss["records"], loss["exact"]) == (3, None, False)
     primary.restart_stopped()
     eventually(lambda: "not mirrored: 5 records" in link.run("status"), "the loss is known")
+    eventually(lambda: late in link.problems().get("not_mirrored", ()), "the new topic is named")
+
+
+def test_failback_keeps_a_topic_that_only_the_promoted_cluster_has_written(link, back, tmp_path):
+    topics = [link.topic(str(number)) for number in range(6)]
+    link.create("--standby")
+    link.run("failover", "--yes")
+    for topic in topics:
+        link.target.send(topic, 2)
+    result = back.json("failback", "--from", link.target.bootstrap, "--save", tmp_path / "f", "-y")
+    assert (result["topics"], result["recopied"], result["saved"]) == (topics, [], 0)
+
+
+def test_replay_that_fails_leaves_the_remaining_records(link, tmp_path):
+    open_topic, strict = link.topic(), link.topic("strict", cleanup_policy="compact")
+    record = {"partition": 0, "timestamp": 1, "key": None, "value": "YQ==", "headers": []}
+    lines = [json.dumps({"topic": name, **record}) for name in (open_topic, strict)]
+    (tmp_path / "f").write_text("\n".join(lines))
+    status, output = run("replay", tmp_path / "f", "--brokers", link.source.bootstrap)
+    assert (status, "line 2 failed after 1 record" in output) == (3, True)
+    assert (tmp_path / "f.remaining").read_text().splitlines() == lines[1:]

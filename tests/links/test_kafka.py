@@ -15,7 +15,7 @@ from types import SimpleNamespace
 
 import httpx
 import pytest
-from confluent_kafka import Producer, admin
+from confluent_kafka import Producer, ShareConsumer, admin
 from freeport import free_port
 from javatools import JVM, locked_cache_entry
 from linking import Link, Side, check_rejected_batch_keeps_its_offset, wait
@@ -59,6 +59,9 @@ def broker_properties(addresses: dict[str, str], directory) -> dict[str, str]:
         "group.initial.rebalance.delay.ms": "0",
         "offsets.topic.num.partitions": "1",
         "offsets.topic.replication.factor": "1",
+        "share.coordinator.state.topic.num.partitions": "1",
+        "share.coordinator.state.topic.replication.factor": "1",
+        "share.coordinator.state.topic.min.isr": "1",
         "transaction.state.log.num.partitions": "1",
         "transaction.state.log.replication.factor": "1",
         "transaction.state.log.min.isr": "1",
@@ -219,6 +222,45 @@ def test_marker_that_expires_during_a_pause_stops_the_topic(current, connect):
     link.resync(topic)
     link.run("switch", "--force")
     assert {value for value, *_ in link.target.records(topic).values()} == {b"committed"}
+
+
+def test_share_group_moves_at_its_start_offset(current, connect):
+    link = connect(current)
+    topic = link.topic()
+    operation = admin.AlterConfigOpType.SET
+    entry = admin.ConfigEntry(
+        "share.auto.offset.reset", "earliest", incremental_operation=operation
+    )
+    group = admin.ConfigResource("GROUP", link.name, incremental_configs=[entry])
+    wait(link.source.admin.incremental_alter_configs([group]))
+    link.create()
+
+    def join(side):
+        consumer = ShareConsumer(side.config | {"group.id": link.name})
+        consumer.subscribe([topic])
+        return contextlib.closing(consumer)
+
+    def receive(consumer):
+        offsets = eventually(lambda: [m.offset() for m in consumer.poll(0.2)], "a record arrives")
+        consumer.commit_sync()
+        return offsets
+
+    link.target.send(topic, 1)
+    with contextlib.ExitStack() as stack:
+        with join(link.source) as old:
+            assert receive(old) == [0]
+            new = stack.enter_context(join(link.target))
+            assert not list(new.poll(2))
+            link.target.send(topic, 1)
+            assert receive(old) == [1]
+        link.target.send(topic, 1)
+        # The start offset that Kafka reports can trail its last acknowledgment.
+        received = receive(new)
+        assert received + (receive(new) if received == [1] else []) in ([1, 2], [2])
+    link.target.send(topic, 1)
+    link.sync()
+    with join(link.source) as returned:
+        assert receive(returned) == [3]
 
 
 class TokenEndpoint(BaseHTTPRequestHandler):

@@ -10,6 +10,7 @@ import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from linking import wait
 from records import WAIT_SECONDS, eventually
+from transforms import Commands
 
 COORDINATOR_LOAD_IN_PROGRESS = 14
 
@@ -42,7 +43,9 @@ def test_switch_back_hands_over_the_last_commits(link, topic, options):
     link.run("switch", "--back")
     for side in (link.source, link.target):
         assert [side.committed(name, topic) for name in (plain, transactional)] == [2, 15]
-    assert link.json("status")["moved_groups"] == []
+    link.source.commit(plain, topic, 4)
+    link.sync()
+    assert link.target.committed(plain, topic) == 4
 
 
 def test_no_offset_is_copied_beyond_the_point_where_the_logs_differ(link, topic):
@@ -108,7 +111,30 @@ def test_group_that_reads_only_the_standby_keeps_its_offsets(link, topic):
     link.target.commit(link.name, topic, 6)
     link.sync()
     assert link.target.committed(link.name, topic) == 6
+    link.run("switch", "--force")
+    link.run("switch", "--back")
+    assert link.target.committed(link.name, topic) == 6
     assert link.source.committed(link.name, topic) < 0
+
+
+def test_rehearsal_on_the_standby_does_not_replace_the_offsets_of_the_primary(link, topic):
+    link.source.commit(link.name, topic, 3)
+    link.create("--standby")
+    link.wait_for_end(topic, 10)
+    link.target.commit(link.name, topic, 9)
+    link.run("switch", "--force")
+    assert [side.committed(link.name, topic) for side in (link.source, link.target)] == [3, 3]
+
+
+def test_group_that_has_moved_keeps_the_offsets_that_the_source_drops(link, topic):
+    """To the link, a deletion looks like the expiry of a group without members."""
+    link.create()
+    link.wait_for_end(topic, 10)
+    link.target.commit(link.name, topic, 6)
+    eventually(lambda: link.json("status")["moved_groups"] == [link.name], "the move is recorded")
+    wait(link.source.admin.delete_consumer_groups([link.name]))
+    link.sync()
+    assert link.target.committed(link.name, topic) == 6
 
 
 @pytest.mark.usefixtures("topic")
@@ -132,3 +158,28 @@ def test_worker_of_any_protocol_waits_for_those_at_the_source(link):
             side.committed(group, "creates-the-coordinator")
             assert join(side, group) == 0
         assert join(link.target, link.name) == COORDINATOR_LOAD_IN_PROGRESS
+
+
+def test_transform_on_a_standby_continues_at_the_position_of_the_primary(
+    link, topic, source_cluster, tmp_path
+):
+    output = link.topic("output")
+    primary, standby = (Commands(cluster, tmp_path) for cluster in (source_cluster, link.cluster))
+    definition = link.name, "def transform(record):\n    return record\n", "-i", topic, "-o", output
+
+    def values(side, name):
+        return [value for value, *_ in side.records(name, "read_committed").values()]
+
+    primary.deploy(*definition, "--from-offset", "+0")
+    eventually(lambda: len(values(link.source, output)) == 10, "the primary processes its input")
+    primary("pause", link.name)
+    link.create("--standby")
+    link.source.send(topic, 3)
+    link.wait_for_end(topic, 13)
+    standby.deploy(*definition)
+    link.run("switch", "--force")
+    link.target.send(topic, 1)
+    expected = values(link.target, topic)
+    eventually(lambda: values(link.target, output) == expected, "each record is processed once")
+    for commands in (primary, standby):
+        commands("delete", link.name, "--yes")

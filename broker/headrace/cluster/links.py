@@ -66,9 +66,15 @@ class Links:
         """Replace mirror topics with empty ones."""
         await self._engine.call("link_resync", {"name": name, "topics": list(topics)})
 
-    async def groups(self, name: str, *, sync: bool) -> models.GroupSyncReport:
-        """Return how the last sync of this node's groups went, or a new one."""
-        return await self._engine.call("link_groups", {"name": name, "sync": sync})
+    async def groups(
+        self, name: str, *, sync: bool, returning: Iterable[str] = ()
+    ) -> models.GroupSyncReport:
+        """Return how the last sync of this node's groups went, or a new one.
+
+        That one also hands the idle groups of `returning` topics over to the source.
+        """
+        arguments = {"name": name, "sync": sync, "returning": list(returning)}
+        return await self._engine.call("link_groups", arguments)
 
     async def local_access(
         self, name: str, keys: list[str], *, is_complete: bool = False

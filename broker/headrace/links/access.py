@@ -99,13 +99,17 @@ class AccessSync:
         missing, dropped = desired - local - self._rejected_acls.keys(), (copied & local) - desired
         kept = await ledger.owned_here("acl", missing | dropped)
         missing, dropped = missing - kept, dropped - kept
+        own, is_standby = local - desired - dropped, link["mode"] == "standby"
+        if is_standby:
+            # It must follow a revocation even if it was given the same ACL by other means.
+            copied, own = copied | (desired & local), own - source
         await ledger.record("acl", copied | missing)
         # In this order, no ACL briefly allows more than before or after.
         await self._create_acls([acl for acl in missing if acl.permission == DENY])
         await self._delete_acls([acl for acl in dropped if acl.permission != DENY])
         roles = RoleSync(self._kafka.engine, link, ledger, problems)
         if exported:
-            differing = await roles.copy(exported["roles"], local - desired - dropped)
+            differing = await roles.copy(exported["roles"], own)
             _report_differences(link, (f"role {role}" for role in differing), problems)
         else:
             await roles.report_unreadable(desired)
@@ -120,7 +124,11 @@ class AccessSync:
         if missing or dropped:
             event = "copied ACLs: link=%s created=%d deleted=%d"
             log.info(event, self._name, len(missing - self._rejected_acls.keys()), len(dropped))
-        return _principals(local - source - desired - dropped - kept, mirrored)
+        principals = _principals(own - source - kept, mirrored)
+        if is_standby and principals:
+            message = "they have ACLs here that they lack at the source; see: headrace acl list"
+            problems.warning("local_acls", message, *principals)
+        return principals
 
     async def _local_acls(self) -> set[Acl]:
         response = await self._kafka.call("DescribeAcls", ANY_ACL.to_filter())

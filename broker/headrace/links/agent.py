@@ -80,7 +80,7 @@ class LinkAgent:
         return await sync.run_now(offsets_only=request["offsets_only"]) if sync else None
 
     async def _sync_groups(self, request: dict[str, Any]) -> dict[str, Any]:
-        return dict(await self._links.groups(request["name"], sync=True))
+        return dict(await self._links.groups(**request, sync=True))
 
     def sync_errors(self) -> dict[str, dict[str, int]]:
         """Return the number of errors by link and code, if this node is the active controller."""

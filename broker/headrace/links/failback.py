@@ -10,11 +10,13 @@ from headrace.cluster.kafka import LATEST, Kafka, TopicPartition
 from headrace.cluster.links import Links
 from headrace.cluster.partitions import Partitions
 from headrace.errors import DeadlineError, InvalidArgumentError, RefusedError
+from headrace.links.acls import CLUSTER
 from headrace.links.models import LinkDivergence, LinkFailback
 from headrace.links.remote import parse_servers, read_export
 from headrace.links.selection import Selection
 from headrace.source.cluster import SourceCluster
 from headrace.source.errors import SourceError
+from headrace.source.inventory import ANY_ACL, parse_acls
 from headrace.words import abridged
 
 if TYPE_CHECKING:
@@ -32,6 +34,7 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
     takeover = await _read_takeover(kafka, request)
     planned = await links.plan_rejoin(takeover["topics"])
     names = [topic["topic"] for topic, _ in planned]
+    caveats = await _caveats(kafka, takeover) if planned else {}
     if planned and not request.dry_run:
         settings = {key: takeover[key] for key in SETTINGS} | {
             "mode": "standby",
@@ -42,8 +45,12 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
         await links.put(name, settings, create=is_new)
         await links.rejoin(name, [topic for topic, _ in planned], takeover["copied"])
         await _wait_until_fenced(links, name)
-    indexes = [TopicPartition(t["topic"], index) for t, count in planned for index in range(count)]
-    ends = await kafka.offsets(dict.fromkeys(indexes, LATEST))
+        # Topics that have not diverged are already mirroring the other cluster's new records.
+        fenced = (await links.get(name))["topics"]
+        ends = {TopicPartition(t["name"], int(i)): e for t in fenced for i, e in t["ends"].items()}
+    else:
+        indexes = [TopicPartition(t["topic"], i) for t, count in planned for i in range(count)]
+        ends = await kafka.offsets(dict.fromkeys(indexes, LATEST))
     result = LinkFailback(topics=names, partitions=[], recopied=[], warnings=[])
     for topic, count in planned:
         partitions = [_divergence(topic, index, ends) for index in range(count)]
@@ -54,9 +61,7 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
         if doubt := topic["doubt"]:
             message = "the other cluster may already have some of the saved records"
             result.warnings.append(f"{topic['topic']}: {message}: {doubt.partition(';')[0]}")
-    if left := await _left_out(engine, takeover):
-        message = "the other cluster has not taken these topics over, so they stay writable here"
-        result.warnings.append(f"{abridged(left)}: {message}")
+    result.warnings += [f"{abridged(found)}: {cause}" for cause, found in caveats.items() if found]
     return result
 
 
@@ -70,11 +75,21 @@ def _divergence(
     )
 
 
-async def _left_out(engine: EngineApi, takeover: dict[str, Any]) -> list[str]:
-    names = {topic["name"] for topic in await Partitions(engine).topics()}
+async def _caveats(kafka: Kafka, takeover: dict[str, Any]) -> dict[str, list[str]]:
+    """Return the topics and principals that need the operator's attention, by cause."""
+    names = {topic["name"] for topic in await Partitions(kafka.engine).topics()}
     names -= {topic["topic"] for topic in takeover["topics"]}
-    names -= {topic["name"] for link in await Links(engine).all() for topic in link["topics"]}
-    return sorted(filter(Selection([], []).matches, names))
+    names -= {topic["name"] for link in await Links(kafka.engine).all() for topic in link["topics"]}
+    left, deleted = set(filter(Selection([], []).matches, names)), set(takeover["retired"])
+    acls = parse_acls(await kafka.call("DescribeAcls", ANY_ACL.to_filter())) ^ takeover["acls"]
+    principals = {acl.principal for acl in acls if acl.resource_type != CLUSTER}
+    return {
+        "the other cluster has no copy of these topics; they stay writable here and are not "
+        "saved, so copy them by hand": sorted(left - deleted),
+        "deleted in the other cluster, but still writable here": sorted(left & deleted),
+        "their ACLs differ; this cluster gets those of the other, so repeat any change there that "
+        "was not copied before the failover": sorted(principals) if takeover["sync_acls"] else [],
+    }
 
 
 async def _read_takeover(kafka: Kafka, request: LinkRejoin) -> dict[str, Any]:
@@ -85,6 +100,7 @@ async def _read_takeover(kafka: Kafka, request: LinkRejoin) -> dict[str, Any]:
         with SourceCluster(parse_servers(request.servers), security, REQUEST_TIMEOUT_S) as other:
             is_same = (await other.bootstrap())["cluster_id"] == own_id
             exported = await read_export(other.send, "takeovers")
+            acls = parse_acls(await other.send("DescribeAcls", ANY_ACL.to_filter()))
     except SourceError as error:
         raise InvalidArgumentError("invalid_argument", str(error)) from None
     links = [link for link in exported or () if link["source_cluster_id"] == own_id]
@@ -101,9 +117,17 @@ async def _read_takeover(kafka: Kafka, request: LinkRejoin) -> dict[str, Any]:
             "the other cluster has taken no topic over; fail over or end its reverse copy first"
         )
     else:
-        merged = {key: [e for link in links for e in link[key]] for key in ("topics", "copied")}
-        return dict(links[0]) | merged
+        return _merge(links) | {"acls": acls}
     raise RefusedError("refused", reason)
+
+
+def _merge(links: list[dict[str, Any]]) -> dict[str, Any]:
+    """Combine the links to one cluster. Any of them can exclude a topic."""
+    lists = ("topics", "copied", "retired", "include", "exclude")
+    merged: dict[str, Any] = {key: [e for link in links for e in link[key]] for key in lists}
+    if merged["include"] and not all(link["include"] for link in links):
+        merged["include"].append("*")
+    return merged | {key: any(link[key] for link in links) for key in ("sync_acls", "sync_quotas")}
 
 
 async def _wait_until_fenced(links: Links, name: str) -> None:

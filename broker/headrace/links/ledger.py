@@ -1,6 +1,7 @@
 """The ACLs, roles and quotas that a link has copied, and which cluster owns each.
 
 The link records an entry before it creates it, and only ever changes or deletes what it recorded.
+A standby also records the entries that both clusters already have.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""What a failover leaves at the source."""
+"""What a failover or a final switch leaves at the source."""
 
 from __future__ import annotations
 
@@ -7,11 +7,15 @@ from typing import TYPE_CHECKING
 
 from headrace.links.models import LinkLoss, LinkProblem
 from headrace.links.problems import describe
-from headrace.words import abridged
+from headrace.links.remote import read_export
+from headrace.links.selection import Selection
+from headrace.words import abridged, counted
 
 if TYPE_CHECKING:
     from headrace.bridge.models import LinkView, MirrorTopicView
     from headrace.links.models import LinkTopic
+    from headrace.links.problems import Problems
+    from headrace.links.remote import Remote, SourceMetadata
 
 FAILED_OVER = {"failing_over", "failed_over"}
 
@@ -69,3 +73,41 @@ def warnings(link: LinkView, topics: list[MirrorTopicView], before: list[LinkTop
             "partial, and their input can be processed again"
         )
     return messages
+
+
+async def find_unmirrored(
+    link: LinkView, remote: Remote, source: SourceMetadata, problems: Problems
+) -> None:
+    """Report the source's topics and partitions that the link never began to mirror."""
+    counts = {topic["name"]: len(topic["forks"]) or topic["partitions"] for topic in link["topics"]}
+    names = {*filter(Selection(link["include"], link["exclude"]).matches, source.topics), *counts}
+    names &= source.topics.keys() - set(link["retired"])
+    names = {name for name in names if len(source.topics[name].leaders) > counts.get(name, 0)}
+    message = "these topics or partitions exist at the source, but were never mirrored"
+    for name in sorted(await _owned_by_source(remote, names)):
+        added = f"{name} (from partition {counts[name]})" if name in counts else name
+        problems.warning("not_mirrored", message, added)
+
+
+async def find_stranded(
+    link: LinkView, remote: Remote, source: SourceMetadata, intact: set[str], problems: Problems
+) -> None:
+    """Report the records that the source has beyond the offsets at which the logs part."""
+    ends = {
+        topic["name"]: {fork["partition"]: fork["end"] for fork in topic["forks"]}
+        for topic in link["topics"]
+        if topic["name"] in intact and topic["forks"] and topic["state"] != "failing_over"
+        if not any(fork["is_lower_bound"] for fork in topic["forks"])
+    }
+    message = "the source has records that this cluster lacks, beyond the offset of the switch or "
+    message += "failover; stop their producers and copy them by hand"
+    names = await _owned_by_source(remote, set(ends))
+    for tp, end in sorted((await remote.end_offsets(source, names)).items()):
+        if (excess := end - ends[tp.topic].get(tp.partition, 0)) > 0:
+            resource = f"{tp.topic}-{tp.partition} ({counted(excess, 'record')})"
+            problems.warning("records_left_at_source", message, resource)
+
+
+async def _owned_by_source(remote: Remote, names: set[str]) -> set[str]:
+    """After a failback, the source's new topics and records are this cluster's own."""
+    return names and names - set(await read_export(remote.call, "mirrored") or ())

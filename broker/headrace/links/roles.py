@@ -58,6 +58,11 @@ class RoleSync:
         missing, dropped = desired - local, (copied & local) - desired
         kept = await self.ledger.owned_here("role", missing | dropped)
         missing, dropped = await self._permitted(missing - kept, own_acls), dropped - kept
+        if self.link["mode"] == "standby":
+            copied |= desired & local
+            message = "these roles have members here that they lack at the source"
+            for role in sorted({role for role, _ in local - desired - copied} & source.keys()):
+                self.problems.warning("local_role_members", message, role)
         await self.ledger.record("role", copied | missing)
         # Deleting a role would also delete the members and ACLs that it was given here.
         in_use = named_roles(own_acls) | {role for role, _ in local - dropped}

@@ -29,7 +29,7 @@ class Selection(NamedTuple):
 
     def ambiguous(self, topics: Collection[str]) -> dict[str, str]:
         """Return why to hold back topics that an exclusion matches only as a regular expression."""
-        reasons = {}
+        reasons: dict[str, str] = {}
         for pattern in self.exclude:
             if ".*" in pattern and not any(fnmatchcase(topic, pattern) for topic in topics):
                 wide, narrow = pattern.replace(".*", "*"), pattern.replace(".*", "[.]*")
@@ -56,4 +56,7 @@ def conflict_message(topic: str) -> str:
             "not mirrored, because this cluster's schema registry already has a log; exclude it, "
             "and copy the schemas with: headrace registry import"
         )
-    return "not mirrored, because this cluster has a topic of that name; delete it, or exclude it"
+    return (
+        "not mirrored, because this cluster has a topic of that name; exclude it, or delete it if "
+        "its records are not needed"
+    )

@@ -26,11 +26,11 @@ from headrace.links.models import (
     LinkTransition,
     LinkUpdate,
 )
-from headrace.links.peer_services import STATUS_SERVICE, SYNC_SERVICE
+from headrace.links.peer_services import GROUPS_SERVICE, STATUS_SERVICE, SYNC_SERVICE
 from headrace.links.problems import Problems, describe
 from headrace.links.remote import Remote, batches, parse_servers
 from headrace.links.status import UNFINISHED, aggregate, summarize, unreported
-from headrace.links.sync import OFFSETS_FAILED, SyncReport
+from headrace.links.sync import GROUPS_TIMEOUT_S, OFFSETS_FAILED, SyncReport
 from headrace.links.topics import TopicSync
 from headrace.words import abridged
 
@@ -191,6 +191,10 @@ class LinkService:
         hint = hint if 0 < len(others) < len(names) else ""
         _refuse(f"cannot switch link '{name}' back", causes + checks.high_lag(topics), hint)
         warnings = [describe(problem) for problem in sync.problems if problem.severity == "error"]
+        if not request.dry_run:
+            # Writes are then held only for the groups that are running.
+            early = {"name": name, "returning": names}
+            await self._peers.broadcast(GROUPS_SERVICE, early, GROUPS_TIMEOUT_S, include_self=True)
         result = await self._transition(
             name, names, "switch_back", warnings, dry_run=request.dry_run
         )
@@ -252,6 +256,11 @@ class LinkService:
                 await self._links.set_paused(name, paused=True)
             topics = await self._settled(name, names)
         warnings += losses.warnings(link, topics, list(before.values()))
+        with contextlib.suppress(EngineError, TimeoutError):
+            async with asyncio.timeout(SETTLE_TIMEOUT_S):
+                remote, problems = Remote(self._links, name), Problems()
+                await losses.find_unmirrored(link, remote, await remote.metadata(), problems)
+                warnings += map(describe, problems.to_list())
         lost = [loss for t in topics for loss in losses.of_topic(t, before.get(t["name"]))]
         return LinkFailover(topics=names, partitions=lost, paused=paused, warnings=warnings)
 

@@ -15,6 +15,7 @@ from headrace.cluster.kafka import Kafka
 from headrace.cluster.links import Links
 from headrace.cluster.nodes import Nodes
 from headrace.errors import EngineError
+from headrace.links import losses
 from headrace.links.access import AccessSync, follows_source
 from headrace.links.ledger import Ledger
 from headrace.links.models import LinkProblem  # noqa: TC001 - pydantic reads it at run time
@@ -22,7 +23,6 @@ from headrace.links.peer_services import GROUPS_SERVICE
 from headrace.links.problems import Problems
 from headrace.links.remote import Remote
 from headrace.links.topics import TopicSync
-from headrace.words import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
     from headrace.bridge.models import GroupSyncReport, LinkView
     from headrace.bridge.peers import Peers
-    from headrace.links.remote import SourceMetadata
 
 log = logging.getLogger(__name__)
 
@@ -124,6 +123,8 @@ class LinkSync:
                 link = await self._links.get(self._name)
                 if offsets_only or not link["paused"]:
                     await self._sync(link, report, problems, offsets_only=offsets_only)
+                elif any(topic["state"] in losses.FAILED_OVER for topic in link["topics"]):
+                    await self._inspect_old_primary(link, problems)
             report.problems = problems.to_list()
             if not offsets_only:
                 self._log_changes(report.problems)
@@ -149,10 +150,15 @@ class LinkSync:
         if not offsets_only and follows_source(link):
             await self._copy_access(link, report, problems)
         with self._step(problems, "source_unavailable", "cannot read the source's end offsets"):
-            await self._find_stranded(link, source, intact, problems)
+            await losses.find_stranded(link, self._remote, source, intact, problems)
         if not offsets_only and follows_source(link):
             await self._store_omissions(link, problems)
         self._synced_at = time.monotonic()
+
+    async def _inspect_old_primary(self, link: LinkView, problems: Problems) -> None:
+        with contextlib.suppress(EngineError):
+            source = await self._remote.metadata()
+            await losses.find_unmirrored(link, self._remote, source, problems)
 
     async def _copy_access(self, link: LinkView, report: SyncReport, problems: Problems) -> None:
         ledger = Ledger(self._links, self._name)
@@ -180,23 +186,6 @@ class LinkSync:
             # If the source has failed during this sync, the earlier errors remain.
             await self._remote.call("Metadata", {"topics": []})
             await self._links.set_omissions(self._name, sorted(omissions))
-
-    async def _find_stranded(
-        self, link: LinkView, source: SourceMetadata, intact: set[str], problems: Problems
-    ) -> None:
-        """Report the records that the source has beyond the offsets at which the logs part."""
-        ends = {
-            topic["name"]: {fork["partition"]: fork["end"] for fork in topic["forks"]}
-            for topic in link["topics"]
-            if topic["name"] in intact and topic["forks"] and topic["state"] != "failing_over"
-            if not any(fork["is_lower_bound"] for fork in topic["forks"])
-        }
-        message = "the source has records that this cluster lacks, beyond the offset of the switch "
-        message += "or failover; stop their producers and copy them by hand"
-        for tp, end in sorted((await self._remote.end_offsets(source, ends)).items()):
-            if (excess := end - ends[tp.topic].get(tp.partition, 0)) > 0:
-                resource = f"{tp.topic}-{tp.partition} ({counted(excess, 'record')})"
-                problems.warning("records_left_at_source", message, resource)
 
     @contextlib.contextmanager
     def _step(self, problems: Problems, code: str, failure: str) -> Iterator[None]:

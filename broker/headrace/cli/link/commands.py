@@ -372,6 +372,8 @@ def failback(
                 "not all records could be read, so none were deleted; repeat the command"
             )
         result |= {"saved": file.count, "file": str(file.path) if file.count else None}
+        if file.count and fmt is Format.TEXT:
+            note(f"keep {file.path}: it is about to be the only copy of its records")
         if result["recopied"]:
             api.post(f"{path}/resync", {"topics": result["recopied"], "discard_diverged": True})
     _report(fmt, result, text.failed_back(name, result, dry_run=dry_run))
@@ -384,7 +386,6 @@ def replay(
         typer.Argument(metavar="FILE", help="Saved by link failback.", exists=True, dir_okay=False),
     ],
     topics: TopicsOption = None,
-    from_line: Annotated[int, typer.Option(min=1, help="Skip the lines before this one.")] = 1,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
@@ -392,14 +393,15 @@ def replay(
     """Produce the records that a failback has saved. Run it once, on the promoted cluster.
 
     They keep their partitions, keys, headers and timestamps, but follow the newer records. In a
-    compacted topic, they therefore replace newer values of the same keys.
+    compacted topic, they therefore replace newer values of the same keys. Leave out topics that
+    applications derive from the others. After a failure, continue with FILE.remaining.
     """
     from headrace.cli.clients.kafka import Session
     from headrace.cli.link import saved_records
 
     if not file.is_file():
         raise CliError(f"{file}: expected a regular file, because it is read twice", USAGE)
-    count = saved_records.replay(file, Session(brokers, timeout), topics or [], from_line)
+    count = saved_records.replay(file, Session(brokers, timeout), topics or [])
     emit(fmt, {"produced": count}, f"produced {counted(count, 'record')}")
 
 

@@ -4,6 +4,7 @@ import json
 import os
 from base64 import b64decode
 from collections.abc import Iterator
+from functools import partial
 from pathlib import Path
 from typing import Any, TextIO
 
@@ -17,6 +18,8 @@ from headrace.words import counted
 
 # Its records assign schema IDs, which the other cluster may have used since.
 SCHEMAS = "_schemas"
+# A line number, a topic and the other arguments of `produce`.
+Entry = tuple[int, str, dict[str, Any]]
 
 
 class RecordFile:
@@ -64,48 +67,83 @@ class RecordFile:
             self._next[key] = page["next_offset"]
 
 
-def replay(file: Path, session: Session, topics: list[str], first_line: int) -> int:
+def replay(file: Path, session: Session, topics: list[str]) -> int:
     """Produce the records of a file once all of it has proved valid. Return their number."""
 
-    def selected() -> Iterator[tuple[int, str, dict[str, Any]]]:
-        return (r for r in _read(file) if r[0] >= first_line and (not topics or r[1] in topics))
+    def selected() -> Iterator[Entry]:
+        return (entry for entry in _read(file) if not topics or entry[1] in topics)
 
     partitions = {(topic, record["partition"]) for _, topic, record in selected()}
     names = {topic for topic, _ in partitions}
     if unknown := set(topics) - names:
         raise CliError(f"{file} has no records of topic {min(unknown)}", USAGE)
     if SCHEMAS in names:
-        note(f"warning: skipping {SCHEMAS}; register those schemas again, and check their IDs")
-    for topic in sorted(names - {SCHEMAS}):
+        raise CliError(
+            f"{file} has schemas that were not mirrored, and this cluster may use their IDs for "
+            "others; select the topics whose records do not use them with --topic",
+            USAGE,
+        )
+    for topic in sorted(names):
         existing = session.topic_partitions(session.admin(), topic)
         if missing := {index for name, index in partitions if name == topic} - existing.keys():
             raise CliError(f"topic {topic} has no partition {min(missing)}; add it first", USAGE)
-    conf = producer_conf("all", "none", session.timeout_s)
-    conf["batch.size"] = min((max_batch_bytes(session, n) for n in names - {SCHEMAS}), default=1)
-    return _produce(session, conf, (entry for entry in selected() if entry[1] != SCHEMAS))
+    # A record may have fit its topic only because it was compressed.
+    conf = producer_conf("all", "gzip", session.timeout_s)
+    conf["batch.size"] = min((max_batch_bytes(session, name) for name in names), default=1)
+    producer, delivery = session.call(lambda: session.producer(**conf)), _Delivery()
+    try:
+        delivery.run(producer, selected())
+    finally:
+        producer.flush(2 * session.timeout_s)
+        if delivery.count and (delivery.pending or not delivery.is_complete):
+            _save_remaining(file, (n for n, _, _ in selected() if delivery.lacks(n)))
+    if delivery.error:
+        line, error = delivery.error
+        is_mirror = error.name() == "POLICY_VIOLATION"
+        hint = "; is this the standby instead of the promoted cluster?" if is_mirror else ""
+        session.fail(error, f"line {line} failed after {counted(delivery.count, 'record')}{hint}")
+    if delivery.pending:
+        raise CliError(f"{counted(len(delivery.pending), 'record')} not confirmed in time", FAILED)
+    return delivery.count
 
 
-def _produce(
-    session: Session, conf: dict[str, Any], records: Iterator[tuple[int, str, dict[str, Any]]]
-) -> int:
-    producer, count = session.call(lambda: session.producer(**conf)), 0
-    errors: dict[int, Any] = {}
-    for line, topic, record in records:
-        if errors:
-            break
-        record["on_delivery"] = lambda error, _, line=line: error and errors.update({line: error})
-        enqueue(producer, topic, record)
-        count += 1
-    if pending := producer.flush(2 * session.timeout_s):
-        raise CliError(f"{counted(pending, 'record')} may not have been delivered", FAILED)
-    if errors:
-        line, delivered = min(errors), counted(count - len(errors), "record")
-        context = f"line {line} failed after {delivered} (continue with --from-line {line})"
-        session.fail(errors[line], context)
-    return count
+class _Delivery:
+    """Tracks which lines the cluster has acknowledged."""
+
+    def __init__(self) -> None:
+        self.count, self.is_complete, self._last_line = 0, False, 0
+        self.pending: set[int] = set()
+        self.error: tuple[int, Any] | None = None
+
+    def run(self, producer: Any, entries: Iterator[Entry]) -> None:
+        for line, topic, record in entries:
+            if self.error:
+                return
+            self.pending.add(line)
+            self._last_line = line
+            enqueue(producer, topic, record | {"on_delivery": partial(self._report, line)})
+        self.is_complete = True
+
+    def lacks(self, line: int) -> bool:
+        return line > self._last_line or line in self.pending
+
+    def _report(self, line: int, error: Any, _: object) -> None:
+        if error:
+            self.error = self.error or (line, error)
+        else:
+            self.pending.remove(line)
+            self.count += 1
 
 
-def _read(file: Path) -> Iterator[tuple[int, str, dict[str, Any]]]:
+def _save_remaining(file: Path, numbers: Iterator[int]) -> None:
+    path, lines = file.with_name(f"{file.name}.remaining"), read_lines(file)
+    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as remaining:
+        for number in numbers:
+            remaining.write(next(text for n, text in lines if n == number) + b"\n")
+    note(f"warning: some records were produced; to avoid duplicates, continue with {path}")
+
+
+def _read(file: Path) -> Iterator[Entry]:
     def decode(text: str | None) -> bytes | None:
         return None if text is None else b64decode(text, validate=True)
 
@@ -116,13 +154,20 @@ def _read(file: Path) -> Iterator[tuple[int, str, dict[str, Any]]]:
             fields = json.loads(line)
             record = {
                 "partition": int(fields["partition"]),
-                "timestamp": max(0, int(fields["timestamp"])),
+                "timestamp": _timestamp(int(fields["timestamp"])),
                 "key": decode(fields["key"]),
                 "value": decode(fields["value"]),
                 "headers": [(str(name), decode(value)) for name, value in fields["headers"]],
             }
             topic = str(fields["topic"])
-        except (ValueError, KeyError, TypeError):
+        except (ValueError, KeyError, TypeError, OverflowError):
             reason = "expected a record that `headrace link failback` saved; nothing was produced"
             raise InputError(file, reason, number) from None
         yield number, topic, record
+
+
+def _timestamp(unix_ms: int) -> int:
+    """Return 0, for the current time, if a record had none."""
+    if unix_ms >= 2**63:
+        raise OverflowError
+    return max(0, unix_ms)

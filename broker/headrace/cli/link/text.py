@@ -94,7 +94,9 @@ def failed_over(name: str, result: Json, *, dry_run: bool) -> str:
 def losses(partitions: list[Json]) -> str:
     """List where each partition was promoted, and what is known to be missing."""
     missing = counted(sum(p["records"] or 0 for p in partitions), "record")
-    if not all(p.get("exact") for p in partitions):
+    if all(p.get("exact") for p in partitions):
+        missing += " of these partitions"
+    else:
         at_least = f", but at least {missing}" if any(p["records"] for p in partitions) else ""
         missing = f"unknown{at_least}; the source may have accepted more since the last contact"
     rows = [
@@ -131,7 +133,11 @@ def _divergence(result: Json) -> list[str]:
         if p["end"] != p["diverged_at"] or p["aborted"]
     ]
     headers = ("TOPIC", "PARTITION", "DIVERGED AT", "END HERE", "NOT MIRRORED")
-    lines = [table(headers, rows) if rows else "the promoted cluster has every record of this one"]
+    lines = [
+        table(headers, rows)
+        if rows
+        else "the promoted cluster has every record of the topics that it took over"
+    ]
     if result["saved"]:
         lines.append(f"saved {counted(result['saved'], 'record')} to {result['file']}")
     return lines

@@ -10,8 +10,7 @@ use uuid::Uuid;
 
 use super::access::{AccessCommand, AccessReply};
 use super::error::{reject, ControllerError, ErrorCode};
-use super::links::{LinkSettings, Report, Transition};
-use super::ownership::topics::Takeover;
+use super::links::{LinkSettings, Report, Takeover, Transition};
 use super::properties::ConfigEntry;
 pub use super::properties::{ConfigOp, ConfigOpKind};
 use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId};
@@ -316,7 +315,7 @@ pub enum OwnershipChange {
         group: String,
         topics: Vec<(Uuid, u64)>,
     },
-    /// Forgets the group if no topic remains. `version` is the claim's.
+    /// Without topics, forgets a group that has none. `version` is the claim's.
     ReleaseGroup {
         group: String,
         version: u64,

@@ -12,9 +12,9 @@ use uuid::Uuid;
 use super::command::{NewTopic, OwnershipChange, TopicRef};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::{
-    Checkpoint, Event, LinkMode, Mirror, MirrorState as S, Report, Transition, OWNERS_SINCE_LEVEL,
+    Checkpoint, Event, LinkMode, Mirror, MirrorState as S, Report, Takeover, Transition,
+    OWNERS_SINCE_LEVEL,
 };
-use super::ownership::topics::Takeover;
 use super::ownership::{access, topics};
 use super::State;
 use crate::image::{NodeId, Topic};
@@ -162,18 +162,29 @@ impl State {
         match change {
             OwnershipChange::ClaimGroup { group, topics } => {
                 let (topics, version) = (self.unchanged(topics), self.image.version);
+                let is_mirror = |id: &Uuid| {
+                    self.image.topic_by_id(*id).is_some_and(|t| t.active_mirror().is_some())
+                };
+                let is_standby = link.settings.mode == LinkMode::Standby;
+                let on_standby: Vec<_> =
+                    topics.iter().copied().filter(|id| is_standby && is_mirror(id)).collect();
                 let claim = self.link_mut(name)?.groups.entry(group.into()).or_default();
                 let claim = Arc::make_mut(claim);
                 claim.version = version;
+                claim.on_standby.retain(|topic| !topics.contains(topic));
+                claim.on_standby.extend(on_standby);
                 claim.topics.extend(topics);
             }
             OwnershipChange::ReleaseGroup { group, version, topics } => {
+                // In a migration, the group can stay here and have its commits forwarded.
+                let forgets = topics.is_empty() || link.settings.mode == LinkMode::Standby;
                 let topics = self.unchanged(topics);
                 let groups = &mut self.link_mut(name)?.groups;
                 let claim = groups.get_mut(&*group).filter(|claim| claim.version == version);
                 let Some(claim) = claim.map(Arc::make_mut) else { return Ok(()) };
                 claim.topics.retain(|topic| !topics.contains(topic));
-                if claim.topics.is_empty() {
+                claim.on_standby.retain(|topic| claim.topics.contains(topic));
+                if forgets && claim.topics.is_empty() {
                     groups.remove(&*group);
                 }
                 topics.into_iter().for_each(|topic| drop(self.complete_transition(topic)));

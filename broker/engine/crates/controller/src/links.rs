@@ -106,9 +106,11 @@ impl Link {
         self.groups.get(group).is_some_and(|claim| claim.topics.contains(&topic_id))
     }
 
-    /// Returns the groups whose offsets in a topic belong to this cluster.
+    /// Returns the groups whose offsets in a topic a switch back must hand over.
     pub fn groups_of(&self, topic_id: Uuid) -> impl Iterator<Item = &Arc<str>> {
-        self.groups.iter().filter(move |(_, c)| c.topics.contains(&topic_id)).map(|(name, _)| name)
+        let is_due =
+            move |c: &GroupClaim| c.topics.contains(&topic_id) && !c.on_standby.contains(&topic_id);
+        self.groups.iter().filter(move |(_, claim)| is_due(claim)).map(|(name, _)| name)
     }
 }
 
@@ -118,6 +120,8 @@ pub struct GroupClaim {
     pub version: u64,
     /// The topics in which this cluster owns the group's offsets.
     pub topics: BTreeSet<Uuid>,
+    /// Those of them that it claimed as a standby's mirrors. The source's group takes precedence.
+    pub on_standby: BTreeSet<Uuid>,
 }
 
 /// Which cluster owns a mirror topic.
@@ -214,6 +218,21 @@ pub struct Fork {
     pub end: i64,
     /// The producer ID and first offset of each transaction that the failover aborted.
     pub aborted: Vec<(i64, i64)>,
+}
+
+/// What a topic's final owner tells the previous one, so that it can rejoin as a mirror.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Takeover {
+    pub topic: String,
+    /// The topic's ID in the owner's cluster.
+    pub topic_id: Uuid,
+    /// The ID that it had in the previous owner's.
+    pub previous_id: Uuid,
+    /// [`Mirror::generation`].
+    pub generation: u32,
+    pub forks: BTreeMap<i32, Fork>,
+    /// Why records beyond the forks may exist in both clusters.
+    pub doubt: Option<String>,
 }
 
 impl Fork {

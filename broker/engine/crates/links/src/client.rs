@@ -39,7 +39,7 @@ pub(crate) struct LinkClient {
     pub mirrored_bytes: AtomicU64,
     pub forwarded_bytes: AtomicU64,
     pub verifications: Semaphore,
-    /// The groups with commits that the source does not have yet.
+    /// The groups with commits that the source or the controller does not know about yet.
     pub committed_groups: Mutex<BTreeSet<Str>>,
     /// Locked while all groups are synced.
     pub group_round: tokio::sync::Mutex<()>,

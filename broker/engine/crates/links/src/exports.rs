@@ -3,7 +3,7 @@
 //! It requests a key of the cluster's default configuration by name. The response has JSON text in
 //! consecutive pieces. Other brokers, and other requests, return no such key.
 
-use headrace_cluster::controller::ownership::topics::Takeover;
+use headrace_cluster::controller::links::Takeover;
 use headrace_cluster::Image;
 use serde_json::json;
 
@@ -17,10 +17,14 @@ pub fn export(image: &Image, key: &str) -> Option<Vec<String>> {
             let acls: Vec<_> = image.acls().iter().filter(|acl| !acl.is_for_kafka()).collect();
             json!({ "roles": image.roles(), "acls": acls })
         }
+        "headrace.link.mirrored" => {
+            let mirrors =
+                image.topics().filter_map(|topic| topic.active_mirror().map(|_| &*topic.name));
+            mirrors.collect()
+        }
         "headrace.link.takeovers" => {
             let links = image.links().iter().map(|(name, link)| {
                 let topics = image.mirrors(name).filter_map(|(topic, _)| Takeover::of(topic));
-                let others = image.mirrors(name).filter(|(_, mirror)| !mirror.state.is_final());
                 json!({
                     "source_cluster_id": link.settings.source_cluster_id,
                     "include": link.settings.include,
@@ -28,8 +32,8 @@ pub fn export(image: &Image, key: &str) -> Option<Vec<String>> {
                     "sync_acls": link.settings.sync_acls,
                     "sync_quotas": link.settings.sync_quotas,
                     "copied": link.copied,
+                    "retired": link.retired,
                     "topics": topics.collect::<Vec<_>>(),
-                    "other_topics": others.map(|(topic, _)| &topic.name).collect::<Vec<_>>(),
                 })
             });
             links.collect()

@@ -176,6 +176,33 @@ pub(crate) async fn common_end(
     }
 }
 
+/// Like [`common_end`], without a known starting point. Compaction can make the result lower.
+pub(crate) async fn search_common_end(
+    partition: &LinkedPartition,
+    disk: &DiskReads,
+) -> Result<i64> {
+    let LinkedPartition { client, remote, handle, .. } = partition;
+    let (leader, local) = (client.source.leader(remote).await?, handle.offsets());
+    let end = client.source.offset(remote, leader, Bound::HighWatermark).await?;
+    let start = client.source.offset(remote, leader, Bound::LogStart).await?;
+    let mut unknown = start.max(local.log_start)..end.min(local.high_watermark);
+    // Unless another client has written to the source, its last batch decides.
+    let mut offset = unknown.end - 1;
+    while !unknown.is_empty() {
+        let copy = single(gaps::read_source(partition, offset).await?)?.0;
+        let original = single(read(partition, disk, offset, 1).await?)?.0;
+        let has_same_time =
+            copy.is_log_append_time() || copy.max_timestamp_ms == original.max_timestamp_ms;
+        let is_mirrored = (copy.base_offset, copy.crc) == (original.base_offset, original.crc);
+        match is_mirrored || (has_same_time && is_copy(partition, &original, &copy)) {
+            true => unknown.start = offset + 1,
+            false => unknown.end = offset,
+        }
+        offset = unknown.start.midpoint(unknown.end);
+    }
+    Ok(unknown.end)
+}
+
 async fn read(
     partition: &LinkedPartition,
     disk: &DiskReads,

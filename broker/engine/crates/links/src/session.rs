@@ -215,6 +215,9 @@ impl Session {
             let compare = async {
                 let common_end = match plan.state {
                     MirrorState::FailedOver => recorded,
+                    _ if self.stored(|mirror| mirror.ends.is_empty()) == Some(true) => {
+                        reverse::search_common_end(&self.partition, &self.deps.disk).await?
+                    }
                     _ => {
                         let from = recorded.max(known.common_end);
                         reverse::common_end(&self.partition, &self.deps.disk, from).await?
@@ -293,8 +296,8 @@ impl Session {
         let link = image.links().get(&self.partition.client.name);
         match link.and_then(|link| link.groups_of(self.partition.topic_id).next()) {
             Some(group) if plan.state == MirrorState::Returning => format!(
-                "the offsets of group {group:?} did not reach the source; the link's user needs \
-                 Read on the group there"
+                "the offsets of group {group:?} were not handed over in time; try again, unless \
+                 the link's status has an error for the group"
             ),
             _ => "a partition has no leader, or its leader did not respond".to_owned(),
         }

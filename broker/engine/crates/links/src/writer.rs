@@ -213,8 +213,8 @@ impl Queue {
 
 /// Writes consecutive batches of one partition in a single round trip, without retries.
 ///
-/// All but the last use `acks=0`. A broker closes the connection if it rejects such a request, so no
-/// later batch takes the offsets of a rejected one. The last response covers all batches.
+/// All but the last use `acks=0`. A broker closes the connection if it rejects such a request, so
+/// no later batch takes the offsets of a rejected one. The last response covers all batches.
 pub(crate) async fn write_pipelined(
     source: &Source,
     remote: &Remote,

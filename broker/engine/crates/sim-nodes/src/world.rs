@@ -211,6 +211,13 @@ impl World {
         (name, self.clients.handle().spawn(run(client)))
     }
 
+    /// Drops what the clients so far still have on the network, which would arrive during an audit.
+    pub fn disconnect_clients(&self) {
+        for node in 0..self.machines.len() as Host {
+            self.client_hosts.iter().for_each(|&client| self.network.cut((client, node)));
+        }
+    }
+
     pub fn step(&mut self) {
         advance_ms(self.step_ms.into());
         self.network.step();

@@ -53,10 +53,19 @@ pub fn is_copied(mirror: &Mirror) -> bool {
     match mirror.state {
         S::Mirroring | S::Switching => mirror.error.is_none(),
         S::Reversed | S::Returning => true,
-        // Before feature level 4, ending the reverse copy erased where the logs part.
-        S::Switched => !mirror.ends.is_empty(),
+        // Otherwise, nothing shows yet where the logs part.
+        S::Switched => !(mirror.ends.is_empty() && mirror.checkpoints.is_empty()),
         S::FailingOver | S::FailedOver | S::Rejoining | S::Diverged => false,
     }
+}
+
+/// Returns whether offsets that the source lacks are deleted here too.
+///
+/// To the source, a group that runs here is empty, so its offsets expire there. After the switch, a
+/// cleanup of the old cluster must not reach this one.
+pub fn follows_deletions(link: &Link, topic: &Topic, group: &str) -> bool {
+    let follows = |m: &Mirror| m.state.is_owned_by_source() && m.records_group_owners;
+    topic.mirror.as_ref().is_some_and(follows) && !link.groups.contains_key(group)
 }
 
 /// What both clusters report about a group and a topic.
@@ -71,6 +80,8 @@ pub struct Observation<'a> {
     /// A client here is waiting for a claim.
     pub is_requested: bool,
     pub is_share_group: bool,
+    /// The topic is about to be switched back, which is quicker if idle groups have returned.
+    pub is_due_to_return: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,6 +107,9 @@ pub fn next_step(link: &Link, topic: &Topic, group: &str, seen: Observation<'_>)
     let Some(mirror) = topic.mirror.as_ref().filter(|mirror| is_copied(mirror)) else {
         return (None, seen.is_requested.then_some(Handover::Claim));
     };
+    if link.groups.get(group).is_some_and(|claim| claim.on_standby.contains(&topic.id)) {
+        return (None, handover_of_reader(mirror, seen));
+    }
     if link.has_claimed(group, topic.id) {
         return step_as_owner(link, mirror, seen);
     }
@@ -114,11 +128,21 @@ pub fn next_step(link: &Link, topic: &Topic, group: &str, seen: Observation<'_>)
             return (step_as_owner(link, mirror, seen).0, claim);
         }
     }
-    match seen.source.is_empty() && !seen.local.is_empty() {
-        // A cleanup of the old cluster must not reach this one.
-        true if has_left => (None, may_claim.then_some(Handover::Claim)),
-        true if !mirror.records_group_owners => (None, claim),
-        _ => (Some(Direction::FromSource), claim),
+    match has_left && seen.source.is_empty() && !seen.local.is_empty() {
+        true => (None, may_claim.then_some(Handover::Claim)),
+        false => (Some(Direction::FromSource), claim),
+    }
+}
+
+/// A group that has read a standby's mirror yields to the source's group of the same name.
+fn handover_of_reader(mirror: &Mirror, seen: Observation<'_>) -> Option<Handover> {
+    let is_idle = !(seen.has_local_members || seen.is_requested);
+    match mirror.state {
+        _ if seen.source.is_empty() => None,
+        S::Mirroring | S::Switching => is_idle.then_some(Handover::Release),
+        S::Reversed if is_idle && is_ahead(seen.source, seen.local) => Some(Handover::Release),
+        S::Reversed => Some(Handover::Claim),
+        _ => None,
     }
 }
 
@@ -138,7 +162,8 @@ fn step_as_owner(link: &Link, mirror: &Mirror, seen: Observation<'_>) -> Step {
         && !is_ahead(seen.local, seen.source)
         && mirror.error.is_none();
     let copies = is_followed && !seen.has_source_members && !has_moved_back;
-    let releases = has_moved_back || mirror.state == S::Returning;
+    let returns_early = seen.is_due_to_return && copies && !seen.has_local_members;
+    let releases = has_moved_back || returns_early || mirror.state == S::Returning;
     (copies.then_some(Direction::ToSource), releases.then_some(Handover::Release))
 }
 

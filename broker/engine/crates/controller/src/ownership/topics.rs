@@ -1,12 +1,7 @@
 //! The owner of a topic, and the offset up to which both clusters have the same records.
 
-use std::collections::BTreeMap;
-
-use serde::{Deserialize, Serialize};
-use uuid::Uuid;
-
 use crate::image::Topic;
-use crate::links::{Fork, Link, Mirror, MirrorState as S, Transition as T};
+use crate::links::{Fork, Link, Mirror, MirrorState as S, Takeover, Transition as T};
 
 /// Returns the state in which an operator's action begins.
 ///
@@ -63,6 +58,8 @@ pub fn common_end(mirror: &Mirror, partition: i32) -> i64 {
 pub fn is_unsettled(mirror: &Mirror, partition: i32) -> bool {
     let has_ended = match mirror.state {
         S::Reversed => mirror.error.is_some(),
+        // Before feature level 4, ending the reverse copy erased the offsets of the switch.
+        S::Switched if mirror.ends.is_empty() => true,
         S::Switched => mirror.reverse && mirror.ends.contains_key(&partition),
         S::FailedOver => mirror.forks.contains_key(&partition),
         _ => false,
@@ -70,28 +67,13 @@ pub fn is_unsettled(mirror: &Mirror, partition: i32) -> bool {
     has_ended && !mirror.checkpoints.get(&partition).is_some_and(|c| c.is_settled)
 }
 
-/// What a topic's final owner tells the previous one, so that it can rejoin as a mirror.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Takeover {
-    pub topic: String,
-    /// The topic's ID in the owner's cluster.
-    pub topic_id: Uuid,
-    /// The ID that it had in the previous owner's.
-    pub previous_id: Uuid,
-    /// [`Mirror::generation`].
-    pub generation: u32,
-    pub forks: BTreeMap<i32, Fork>,
-    /// Why records beyond the forks may exist in both clusters.
-    pub doubt: Option<String>,
-}
-
 impl Takeover {
     /// Returns `None` unless the topic has left its source for good.
     pub fn of(topic: &Topic) -> Option<Takeover> {
         let mirror = topic.mirror.as_ref().filter(|mirror| mirror.state.is_final())?;
         let partitions = (0..).take(topic.partitions.len());
-        let is_unknown = mirror.state == S::Switched
-            && (mirror.ends.is_empty() || partitions.clone().any(|p| is_unsettled(mirror, p)));
+        let is_unknown =
+            mirror.state == S::Switched && partitions.clone().any(|p| is_unsettled(mirror, p));
         let is_unverified = mirror.state == S::FailedOver && !mirror.unverified.is_empty();
         let unverified =
             || is_unverified.then(|| "its compaction gaps were not verified".to_owned());

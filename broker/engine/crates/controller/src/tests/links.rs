@@ -3,11 +3,12 @@
 use uuid::Uuid;
 
 use super::Cluster;
-use crate::command::{LinkCommand, NewPartitions};
+use crate::command::{LinkCommand, NewPartitions, OwnershipChange as C, TopicRef};
 use crate::links::{
-    Event, LinkMode, LinkSasl, LinkSecurity, LinkSettings, Mirror, MirrorState as S, Report,
-    SecretText, Transition as T, LINKED_PRODUCER_IDS_FROM,
+    Event, Fork, LinkMode, LinkSasl, LinkSecurity, LinkSettings, Mirror, MirrorState as S, Report,
+    SecretText, Takeover, Transition as T, LINKED_PRODUCER_IDS_FROM,
 };
+use crate::ownership::groups::{next_step, Direction, Handover, Observation, Offsets, Step};
 use crate::{ControllerCommand, ControllerError, ControllerReply, State};
 
 fn settings() -> LinkSettings {
@@ -59,6 +60,43 @@ impl Cluster {
         let topic_id = self.state.image().topic("orders").unwrap().id;
         self.link(LinkCommand::Report(vec![Report { topic_id, version, event }])).unwrap();
         self.mirror().state
+    }
+
+    fn complete(&mut self, action: T) -> S {
+        let version = self.start(action).unwrap();
+        [0, 1].map(|index| self.drain(version, index))[1]
+    }
+
+    fn change(&mut self, change: C) -> Result<ControllerReply, ControllerError> {
+        self.link(LinkCommand::Ownership { name: "old".into(), change })
+    }
+
+    fn orders(&self) -> Vec<(Uuid, u64)> {
+        vec![(self.state.image().topic("orders").unwrap().id, self.mirror().version)]
+    }
+
+    /// Returns the version of the claim.
+    fn claim(&mut self, topics: Vec<(Uuid, u64)>) -> u64 {
+        self.change(C::ClaimGroup { group: "g".into(), topics }).unwrap();
+        self.state.applied_index()
+    }
+
+    /// Takes the offset and whether there are members, here and at the source.
+    fn step(&self, sides: [(i64, bool); 2]) -> Step {
+        let [local, source] =
+            sides.map(|(offset, _)| Offsets::from([(0, (offset, String::new()))]));
+        let seen = Observation {
+            local: &local,
+            source: &source,
+            previous: None,
+            has_local_members: sides[0].1,
+            has_source_members: sides[1].1,
+            is_requested: false,
+            is_share_group: false,
+            is_due_to_return: false,
+        };
+        let image = self.state.image();
+        next_step(&image.links()["old"], image.topic("orders").unwrap(), "g", seen)
     }
 
     fn drain(&mut self, version: u64, partition: i32) -> S {
@@ -141,4 +179,72 @@ fn links_and_their_producer_ids_survive_a_snapshot_and_hide_their_secrets() {
     assert!((LINKED_PRODUCER_IDS_FROM..image.next_producer_id())
         .contains(&image.links()["old"].producer_id));
     assert!(!format!("{image:?}").contains("hunter2"));
+}
+
+#[test]
+fn offsets_flow_only_from_their_owner() {
+    use {Direction::*, Handover::*};
+    let mut cluster = Cluster::linked();
+    assert_eq!(cluster.step([(9, true), (5, false)]), (Some(FromSource), None));
+    cluster.complete(T::Switch);
+    assert_eq!(cluster.step([(9, true), (5, true)]), (Some(FromSource), None));
+    assert_eq!(cluster.step([(9, true), (5, false)]), (Some(FromSource), Some(Claim)));
+    cluster.claim(cluster.orders());
+    assert_eq!(cluster.step([(5, false), (9, false)]), (Some(ToSource), None));
+    assert_eq!(cluster.step([(9, false), (5, true)]), (None, None), "the source lacks a commit");
+    assert_eq!(cluster.step([(9, false), (9, true)]), (None, Some(Release)));
+    cluster.start(T::EndReverse).unwrap();
+    assert_eq!(cluster.step([(5, false), (9, true)]), (None, None));
+}
+
+#[test]
+fn a_switch_back_waits_for_the_release_of_each_current_claim() {
+    let mut cluster = Cluster::linked();
+    cluster.complete(T::Switch);
+    let reversed = cluster.orders();
+    let [first, second] = [(); 2].map(|()| cluster.claim(reversed.clone()));
+    assert_eq!(cluster.complete(T::SwitchBack), S::Returning);
+    for (version, topics, state) in [
+        (first, cluster.orders(), S::Returning),
+        (second, reversed.clone(), S::Returning),
+        (second, cluster.orders(), S::Mirroring),
+    ] {
+        cluster.change(C::ReleaseGroup { group: "g".into(), version, topics }).unwrap();
+        assert_eq!(cluster.mirror().state, state);
+    }
+    cluster.claim(reversed.clone());
+    assert!(!cluster.state.image().links()["old"].has_claimed("g", reversed[0].0), "it was late");
+}
+
+#[test]
+fn a_new_leader_neither_moves_a_fork_nor_clears_a_later_gap() {
+    let mut cluster = Cluster::linked();
+    cluster.report(0, Event::Unverified { partition: 0, end: 9 });
+    cluster.report(0, Event::Verified { partition: 0, end: 5 });
+    let version = cluster.start(T::Failover).unwrap();
+    for end in [9, 10] {
+        cluster
+            .report(version, Event::Forked { partition: 0, fork: Fork { end, aborted: vec![] } });
+    }
+    assert_eq!([0, 1].map(|index| cluster.drain(version, index))[1], S::FailedOver);
+    assert_eq!(cluster.mirror().ends[&0], 9);
+    let takeover = Takeover::of(cluster.state.image().topic("orders").unwrap()).unwrap();
+    assert_eq!((takeover.forks[&0].end, takeover.doubt.is_some()), (0, true));
+}
+
+#[test]
+fn only_a_copy_is_resynced_and_a_rejected_resync_keeps_it() {
+    let mut cluster = Cluster::linked();
+    let resync = |cluster: &mut Cluster, replaces, factor| {
+        let (topic, source_id) = (cluster.topic("orders", 2, factor), Uuid::from_u128(1));
+        cluster.change(C::Resync { replaces, topic, source_id, avoid: vec![] }).is_ok()
+    };
+    let before = cluster.orders();
+    assert!(!resync(&mut cluster, Some(before[0].0), 3));
+    assert_eq!(cluster.orders(), before);
+    cluster.complete(T::SwitchWithoutReverse);
+    assert!(!resync(&mut cluster, Some(before[0].0), 1));
+    cluster.ok(ControllerCommand::DeleteTopics { topics: vec![TopicRef::Id(before[0].0)] });
+    assert!(cluster.add_mirror("orders", 2, 1).is_some());
+    assert!(resync(&mut cluster, None, 1));
 }

@@ -77,6 +77,9 @@ async fn heartbeat(
             (records, response.map(|response| (response, groups.partitions_to_start(id))))
         });
     let (response, added) = change.await.map_err(|code| explain_wrong_type(&group, code))??;
+    if response.member_epoch < JOIN_EPOCH {
+        cx.broker.links.groups.record_departure(&group);
+    }
     if response.assignment.is_some() {
         // The member retries, and gets the assignment again because its epoch is behind.
         start_at_zero(cx, &group, &added)

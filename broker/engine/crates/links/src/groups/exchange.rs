@@ -1,5 +1,6 @@
 //! Compares a group in both clusters, and performs the steps that `ownership::groups` chooses.
 
+use std::collections::BTreeSet;
 use std::future::Future;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -8,7 +9,7 @@ use std::time::Duration;
 use headrace_cluster::controller::command::OwnershipChange;
 use headrace_cluster::controller::links::{Link, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::groups::{
-    is_copied, next_step, Direction, Handover, Observation, Offsets,
+    follows_deletions, is_copied, next_step, Direction, Handover, Observation, Offsets,
 };
 use headrace_cluster::image::Topic;
 use headrace_cluster::Image;
@@ -47,6 +48,14 @@ struct Task {
     handover: Option<Handover>,
 }
 
+impl Task {
+    /// A mirror's own leaders stop it if the source recreates the topic.
+    fn only_advances_mirror(&self) -> bool {
+        self.topic.mirror.as_ref().is_some_and(|mirror| mirror.state.is_owned_by_source())
+            && self.local.iter().all(|(index, commit)| self.source.get(index) >= Some(commit))
+    }
+}
+
 /// One group on one link, as of one version of the metadata.
 pub(super) struct Exchange {
     pub shared: Arc<Shared>,
@@ -56,6 +65,8 @@ pub(super) struct Exchange {
     pub slot: Arc<Slot>,
     /// Whether a copy has stopped short of records that are still on their way.
     pub is_pending: bool,
+    /// The topics that are about to be switched back.
+    pub returning: Arc<BTreeSet<String>>,
     is_share_group: bool,
     image: Arc<Image>,
     leadership: Leadership,
@@ -84,6 +95,7 @@ impl Exchange {
             group,
             slot,
             is_pending,
+            returning: Arc::default(),
             is_share_group,
             image,
             leadership,
@@ -183,6 +195,7 @@ impl Exchange {
                 has_local_members: members.local,
                 has_source_members: members.source,
                 is_requested,
+                is_due_to_return: self.returning.contains(&*topic.name),
                 is_share_group: self.is_share_group,
             };
             let (copy, handover) = next_step(&self.link, &topic, &self.group, seen);
@@ -203,10 +216,13 @@ impl Exchange {
         members: Members,
         commits: Option<u64>,
     ) -> Result<()> {
-        // Checked after the read, because deleting a topic also deletes its offsets.
         let copied = tasks.iter().filter(|task| task.copy.is_some());
         let copied: Vec<_> = copied.map(|task| Arc::clone(&task.topic)).collect();
-        let gone = promptly(self.client.source.missing(&copied)).await?;
+        let doubtful =
+            tasks.iter().filter(|task| task.copy.is_some() && !task.only_advances_mirror());
+        let doubtful: Vec<_> = doubtful.map(|task| Arc::clone(&task.topic)).collect();
+        // Checked after the read, because deleting a topic also deletes its offsets.
+        let gone = promptly(self.client.source.missing(&doubtful)).await?;
         tasks.iter_mut().filter(|t| gone.contains(&t.topic.id)).for_each(|task| task.copy = None);
         let (mut imports, mut exports) = (Vec::new(), Vec::new());
         for task in &mut tasks {
@@ -274,7 +290,7 @@ impl Exchange {
     }
 
     async fn copy_deletions(&self, task: &Task) -> Result<()> {
-        let follows = task.topic.mirror.as_ref().is_some_and(|m| m.state.is_owned_by_source());
+        let follows = follows_deletions(&self.link, &task.topic, &self.group);
         let deleted = task.local.keys().filter(|index| !task.source.contains_key(index));
         let deleted: Vec<_> = deleted.copied().collect();
         match follows && task.copy == Some(Direction::FromSource) && !deleted.is_empty() {

@@ -8,7 +8,7 @@ mod shared;
 mod store;
 mod sync;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use headrace_cluster::controller::links::{Link, MirrorState, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::groups::{
-    is_exclusive, owner, Handover, Offsets, Owner,
+    follows_deletions, is_exclusive, owner, Handover, Offsets, Owner,
 };
 use headrace_cluster::image::Topic;
 use headrace_coordinators::GroupCoordinators;
@@ -102,8 +102,8 @@ impl CommitPermit {
     /// Commits offsets in [`Self::forwarded`] topics at their sources.
     ///
     /// # Errors
-    /// For example UNKNOWN_MEMBER_ID if members have joined at the source. The consumer then rejoins
-    /// here, and waits for them to leave.
+    /// For example UNKNOWN_MEMBER_ID if members have joined at the source. The consumer then
+    /// rejoins here, and waits for them to leave.
     pub async fn forward(&self, mut offsets: GroupOffsets) -> std::result::Result<(), Refusal> {
         for linked in &self.links {
             let take = |t: &Arc<Topic>| Some((Arc::clone(t), offsets.remove(&*t.name)?));
@@ -117,7 +117,12 @@ impl CommitPermit {
 impl Drop for CommitPermit {
     fn drop(&mut self) {
         self.slot.commits.fetch_add(1, Ordering::Release);
-        for linked in self.links.iter().filter(|l| l.states().any(|s| s == MirrorState::Reversed)) {
+        let is_news = |linked: &&Linked| {
+            !linked.link.groups.contains_key(&*self.group)
+                && linked.states().any(MirrorState::is_owned_by_source)
+                || linked.states().any(|state| state == MirrorState::Reversed)
+        };
+        for linked in self.links.iter().filter(is_news) {
             lock(&linked.client.committed_groups).insert(self.group.clone());
         }
     }
@@ -142,8 +147,14 @@ impl LinkedGroups {
         LinkedGroups(shared)
     }
 
-    /// Returns the outcome of this node's last sync of a link's groups, or of one that starts `now`.
-    pub async fn report(&self, link: &str, now: bool) -> Option<GroupSyncReport> {
+    /// Returns the outcome of this node's last sync of a link's groups, or of one made `now`.
+    /// That one also hands over the idle groups of the topics that are `returning`.
+    pub async fn report(
+        &self,
+        link: &str,
+        now: bool,
+        returning: BTreeSet<String>,
+    ) -> Option<GroupSyncReport> {
         let registry = &self.0.registry;
         if now {
             registry.reporter.send(None).await;
@@ -151,10 +162,23 @@ impl LinkedGroups {
         let client = registry.client(link, registry.deps.node.image().links().get(link)?);
         if now {
             let (shared, client) = (Arc::clone(&self.0), Arc::clone(&client));
-            registry.spawn(async move { sync::round(&shared, &client).await }).await.ok()?;
+            registry
+                .spawn(async move { sync::round(&shared, &client, returning.into()).await })
+                .await
+                .ok()?;
         }
         let report = lock(&client.group_report).clone();
         Some(report)
+    }
+
+    /// Has the start offsets of a share group copied soon, because a member has left.
+    pub fn record_departure(&self, group: &Str) {
+        let image = self.0.registry.deps.node.image();
+        for (name, link) in
+            image.links().iter().filter(|(_, link)| link.groups.contains_key(&**group))
+        {
+            lock(&self.0.registry.client(name, link).committed_groups).insert(group.detach());
+        }
     }
 
     /// Splits the current versions of `topics` by link.
@@ -356,18 +380,40 @@ impl LinkedGroups {
                 if !unclaimed.is_empty() {
                     self.fetch_from_source(&linked, (group, false), unclaimed, false).await?;
                 }
-                let mut topics = linked.owned_by(Owner::Forwarded, group, true);
-                if !topics.is_empty() {
-                    offsets.extend(linked.source(group).read(Some(&topics), true).await?);
+                let forwarded = linked.owned_by(Owner::Forwarded, group, true);
+                if !forwarded.is_empty() {
+                    offsets.extend(self.read_forwarded(&linked, group, forwarded).await?);
                 }
-                // The offsets in a topic that the source has deleted remain with its mirror.
-                topics.retain(|topic| !offsets.contains_key(&*topic.name));
-                let gone = linked.client.source.missing(&topics).await?;
-                topics.retain(|topic| !gone.contains(&topic.id));
-                offsets.extend(topics.iter().map(|topic| (topic.name.to_string(), Offsets::new())));
             }
             Ok(offsets)
         };
         self.serve(group, topics, attempt).await
+    }
+
+    /// Returns the source's offsets, and the local ones that it has lost rather than deleted.
+    async fn read_forwarded(
+        &self,
+        linked: &Linked,
+        group: &Str,
+        mut topics: Vec<Arc<Topic>>,
+    ) -> Result<GroupOffsets> {
+        let cluster = Cluster::Local(&self.0.registry.deps, &self.0.coordinators);
+        let mut local =
+            Store { cluster, ..linked.source(group) }.read(Some(&topics), false).await?;
+        let source = linked.source(group).read(Some(&topics), true).await?;
+        topics.retain(|topic| {
+            let count = |all: &GroupOffsets| all.get(&*topic.name).map_or(0, Offsets::len);
+            count(&local) > 0
+                && count(&source) < topic.partitions.len()
+                && follows_deletions(&linked.link, topic, group)
+        });
+        let gone = linked.client.source.missing(&topics).await?;
+        for topic in topics.iter().filter(|topic| !gone.contains(&topic.id)) {
+            local.insert(topic.name.to_string(), Offsets::new());
+        }
+        source
+            .into_iter()
+            .for_each(|(topic, offsets)| local.entry(topic).or_default().extend(offsets));
+        Ok(local)
     }
 }

@@ -6,7 +6,7 @@ use std::future::Future;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::controller::links::{MirrorState, OWNERS_SINCE_LEVEL};
+use headrace_cluster::controller::links::{LinkMode, MirrorState, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::groups::{is_copied, Handover};
 use headrace_wire::messages::list_groups::ListedGroup;
 use headrace_wire::messages::ListGroupsRequest;
@@ -60,7 +60,7 @@ async fn run_rounds(shared: Arc<Shared>, client: Arc<LinkClient>) -> Infallible 
     loop {
         let before = version();
         if node.is_ready() && !is_paused(&shared, &client) {
-            round(&shared, &client).await;
+            round(&shared, &client, Arc::default()).await;
         }
         shared.prune();
         // A switch is followed at once, while the source is known to be available.
@@ -81,6 +81,8 @@ async fn run_urgent(shared: Arc<Shared>, client: Arc<LinkClient>) -> Infallible 
             }
         }
         groups.retain(|group| shared.leadership(group).is_some());
+        let is_recorded = link.settings.mode == LinkMode::Migration
+            && image.feature_level() >= OWNERS_SINCE_LEVEL;
         let exchanges = groups.into_iter().map(|group| {
             let (shared, client) = (Arc::clone(&shared), Arc::clone(&client));
             async move {
@@ -89,6 +91,15 @@ async fn run_urgent(shared: Arc<Shared>, client: Arc<LinkClient>) -> Infallible 
                 let is_share_group = is_share_group.await.map_err(LinkError::Rejected)?;
                 let mut exchange =
                     Exchange::begin(&shared, &client.name, &group, is_share_group).await?;
+                if !exchange.link.groups.contains_key(&*group) && is_recorded {
+                    // Its commits are being forwarded.
+                    return exchange.record(Handover::Claim, &[]).await;
+                }
+                let mut returning = exchange.claimed();
+                returning.retain(|t| t.mirror.iter().any(|m| m.state == MirrorState::Returning));
+                if !returning.is_empty() {
+                    return exchange.settle(returning, false).await.map(drop);
+                }
                 exchange.sync(None).await?;
                 lock(&client.committed_groups).extend(exchange.is_pending.then_some(group));
                 Ok::<_, LinkError>(())
@@ -125,7 +136,11 @@ fn has_members(group: &Option<ListedGroup>) -> bool {
 }
 
 /// Syncs every group that this node coordinates, and stores the report.
-pub(super) async fn round(shared: &Arc<Shared>, client: &Arc<LinkClient>) {
+pub(super) async fn round(
+    shared: &Arc<Shared>,
+    client: &Arc<LinkClient>,
+    returning: Arc<BTreeSet<String>>,
+) {
     let _running = client.group_round.lock().await;
     let (image, mut report) = (shared.registry.deps.node.image(), GroupSyncReport::default());
     let mut groups = BTreeMap::new();
@@ -135,8 +150,9 @@ pub(super) async fn round(shared: &Arc<Shared>, client: &Arc<LinkClient>) {
     let is_complete = report.errors.is_empty();
     let jobs = groups.into_iter().map(|(group, listing)| {
         let (shared, link) = (Arc::clone(shared), client.name.clone());
+        let returning = Arc::clone(&returning);
         async move {
-            let attempt = || sync_group(&shared, &link, &group, &listing, is_complete);
+            let attempt = || sync_group(&shared, &link, &group, &listing, is_complete, &returning);
             let outcome = retry_briefly(attempt).await;
             (group.to_string(), has_members(&listing.source), outcome)
         }
@@ -224,10 +240,12 @@ async fn sync_group(
     group: &Str,
     Listing { local, source }: &Listing,
     is_complete: bool,
+    returning: &Arc<BTreeSet<String>>,
 ) -> Result<Vec<String>> {
     let listed = local.as_ref().or(source.as_ref());
     let is_share_group = listed.is_some_and(|group| &*group.protocol_type == "share");
     let mut exchange = Exchange::begin(shared, link, group, is_share_group).await?;
+    exchange.returning = Arc::clone(returning);
     let members = Members { local: has_members(local), source: has_members(source) };
     let has_moved = exchange.link.groups.contains_key(&**group);
     if source.is_none() {
@@ -239,6 +257,12 @@ async fn sync_group(
         if exchange.linked(&offsets).is_empty() {
             return Ok(Vec::new());
         }
+    }
+    // A reader of a standby gets the source's offsets as soon as it has been released.
+    if exchange.link.groups.get(&**group).is_some_and(|claim| !claim.on_standby.is_empty())
+        && source.is_some()
+    {
+        exchange.sync(is_complete.then_some(members)).await?;
     }
     let topics = match exchange.sync(is_complete.then_some(members)).await {
         // The link's user need not have access to the groups that exist only here.

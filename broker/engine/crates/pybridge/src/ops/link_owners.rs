@@ -2,9 +2,8 @@
 
 use base64::prelude::{Engine as _, BASE64_STANDARD as BASE64};
 use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
-use headrace_cluster::controller::links::{Fork, OWNERS_SINCE_LEVEL};
+use headrace_cluster::controller::links::{Fork, Takeover, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::access;
-use headrace_cluster::controller::ownership::topics::Takeover;
 use headrace_cluster::ControllerCommand;
 use serde::Deserialize;
 use serde_json::json;
@@ -28,10 +27,11 @@ pub(super) async fn change(context: &Context, name: &str, change: OwnershipChang
 pub struct Groups {
     name: String,
     sync: bool,
+    returning: std::collections::BTreeSet<String>,
 }
 
-pub async fn groups(context: &Context, Groups { name, sync }: Groups) -> Outcome {
-    to_json(&context.links.groups.report(&name, sync).await.unwrap_or_default())
+pub async fn groups(context: &Context, Groups { name, sync, returning }: Groups) -> Outcome {
+    to_json(&context.links.groups.report(&name, sync, returning).await.unwrap_or_default())
 }
 
 #[derive(Deserialize)]

@@ -420,6 +420,7 @@ impl Running {
             program,
             stop: stopped,
             progress: Arc::clone(&progress),
+            has_copied_position: false.into(),
             last_program: Mutex::default(),
         };
         let task = shared.deps.runtime.spawn(async move { processor::run(&partition).await });

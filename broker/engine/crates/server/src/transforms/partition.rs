@@ -2,10 +2,12 @@
 
 use std::collections::HashMap;
 use std::net::{IpAddr, Ipv4Addr};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_cluster::controller::links::LinkMode;
 use headrace_cluster::{Isolation, NodeId, PartitionError, PartitionHandle, ReadResult};
 use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_groups::TRANSFORMS_PREFIX;
@@ -47,6 +49,7 @@ const WRITE_TIMEOUT_MS: i32 = 10_000;
 const READ_BYTES: usize = 512 << 10;
 /// How long to wait for the previous transaction to complete.
 const INIT_TIMEOUT: Duration = Duration::from_secs(5);
+const STANDBY_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const RETRY_BACKOFF: Duration = Duration::from_millis(10);
 /// Warn only after several seconds of failures, since leader changes cause a few.
 const WARN_AFTER_FAILURES: u32 = 5;
@@ -66,6 +69,8 @@ pub(super) struct PartitionIo {
     pub progress: Arc<Mutex<Progress>>,
     /// The program that processed the last batch.
     pub last_program: Mutex<Option<Arc<Program>>>,
+    /// Whether the position was read on a standby, where a link keeps replacing it.
+    pub has_copied_position: AtomicBool,
 }
 
 pub(super) struct OutputBatch {
@@ -124,6 +129,27 @@ impl PartitionIo {
     async fn txn_coordinator(&self) -> Result<NodeId, ProcessorError> {
         let coordinator = self.coordinators.transactions.find(&self.transactional_id()).await;
         coordinator.map_err(unavailable("transaction coordinator unavailable"))
+    }
+
+    /// Returns whether an output is a read-only mirror, which the primary's transform writes.
+    fn is_on_standby(&self) -> bool {
+        let (image, program) = (self.deps.node.image(), self.program());
+        let outputs = program.workers.setup.destinations().filter_map(|name| image.topic(name));
+        let mut links = outputs.filter_map(|topic| image.links().get(&topic.active_mirror()?.link));
+        links.any(|link| link.settings.mode == LinkMode::Standby)
+    }
+
+    /// Follows the primary's position. Fails at the promotion, so that the processor starts over.
+    async fn stand_by(&self) -> Result<(), ProcessorError> {
+        while self.should_run() {
+            if !self.is_on_standby() {
+                return Err(ProcessorError("this standby has been promoted".to_owned()));
+            }
+            let next = self.position().await?;
+            self.progress().set_position(next, true);
+            tokio::time::sleep(STANDBY_POLL_INTERVAL).await;
+        }
+        Ok(())
     }
 
     /// Waits until the last stable offset passes `next`. Returns false if the processor must stop.
@@ -252,6 +278,7 @@ impl ProcessorIo for PartitionIo {
     }
 
     async fn position(&self) -> Result<i64, ProcessorError> {
+        self.has_copied_position.store(self.is_on_standby(), Ordering::Relaxed);
         let topic =
             OffsetFetchRequestTopic { name: self.input(), partition_indexes: vec![self.index] };
         let request = OffsetFetchRequest {
@@ -282,6 +309,9 @@ impl ProcessorIo for PartitionIo {
         producer: Option<Producer>,
         next: i64,
     ) -> Result<Option<Outcome<Self::Results>>, ProcessorError> {
+        if self.has_copied_position.load(Ordering::Relaxed) {
+            return self.stand_by().await.map(|()| None);
+        }
         let is_caught_up = self.handle.offsets().last_stable <= next;
         self.progress().set_position(next, is_caught_up);
         if !self.wait(next).await {

@@ -1,4 +1,4 @@
-//! A consumer that keeps moving between the clusters of a link, and must always find its last commit.
+//! A consumer that keeps moving between linked clusters, and must always find its last commit.
 
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};

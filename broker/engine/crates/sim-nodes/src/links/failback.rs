@@ -8,9 +8,9 @@ use std::ops::Range;
 use std::sync::mpsc;
 
 use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
-use headrace_cluster::controller::links::{Fork, LinkMode, MirrorState, Transition};
+use headrace_cluster::controller::links::{Fork, LinkMode, MirrorState, Takeover, Transition};
 use headrace_cluster::controller::ownership::access;
-use headrace_cluster::controller::ownership::topics::{is_unsettled, Takeover};
+use headrace_cluster::controller::ownership::topics::is_unsettled;
 use headrace_history::{Action, Operation, Outcome, Read, Record};
 use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sleep_between};
@@ -50,6 +50,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     if committed(world, SOURCE)? != promoted {
         return Err(format!("the old primary did not get the offsets {promoted:?}"));
     }
+    world.disconnect_clients();
     // The roles are restored without copying anything again.
     world.wait("no switch back", |w| primary.take_over(w, Transition::SwitchWithoutReverse))?;
     let takeovers = finish_takeover(world, &primary)?;
@@ -261,7 +262,15 @@ impl Branch {
                     } else if record.offset.is_none_or(|offset| offset >= self.fork.start()) {
                         // The primary may have had it, if only from the reverse copy.
                         let (partition, sequence) = (name.clone(), Some(record.id.to_string()));
-                        let copy = Record { partition, sequence, offset: None, ..record.clone() };
+                        // A mirrored value removes an earlier one of its key from the branch.
+                        let tombstone = record.tombstone || (is_primary && record.offset.is_some());
+                        let copy = Record {
+                            partition,
+                            sequence,
+                            tombstone,
+                            offset: None,
+                            ..record.clone()
+                        };
                         let (outcome, action) = (Outcome::Unknown, Action::Produce(copy));
                         added.push(Operation { outcome, action, start: 0, ..template });
                     }

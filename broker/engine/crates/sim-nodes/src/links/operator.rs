@@ -122,10 +122,10 @@ impl Operator {
         }
     }
 
-    /// Resyncs the compacted topic if it has stopped for a missed tombstone.
+    /// Resyncs the compacted topic if it has stopped for a missed tombstone or marker.
     pub fn repair(&self, world: &World) {
         let error = self.mirror(world, TABLE).and_then(|mirror| mirror.error);
-        if error.is_some_and(|error| error.contains("tombstone")) {
+        if error.is_some_and(|error| error.contains("before it was mirrored")) {
             self.has_repaired.set(true);
             self.resync(world, TABLE);
         }
