@@ -518,11 +518,23 @@ def test_json_schemas_evolve(writer, reader, compatible):
     assert reads(JSON, json.dumps(reader), json.dumps(writer)) is compatible
 
 
-def test_lenient_policy_allows_new_properties():
-    old, new = (parsed(JSON, json.dumps(schema)) for schema in (obj({}), obj({"a": INT})))
-    assert not new.reads(old, lenient=True)
-    other = parsed(JSON, json.dumps(obj({"a": STR})))
-    assert other.reads(new, lenient=True), "a type change is still incompatible"
+@pytest.mark.parametrize(
+    "nest",
+    [
+        lambda schema: schema,
+        lambda schema: {"allOf": [schema, {"minProperties": 1}]},
+        lambda schema: {"oneOf": [{"type": "null"}, schema]},
+        lambda schema: obj({"list": {"items": {"anyOf": [STR, {"allOf": [schema]}]}}}),
+        lambda schema: {"oneOf": [STR, {"$ref": "#/definitions/a"}], "definitions": {"a": schema}},
+    ],
+)
+def test_lenient_policy_allows_new_optional_properties(nest):
+    schemas = obj({}), obj({"a": INT}), obj({"a": STR}), obj({"a": INT}) | {"required": ["a"]}
+    old, optional, retyped, required = (parsed(JSON, json.dumps(nest(s))) for s in schemas)
+    assert optional.reads(old)
+    assert not optional.reads(old, lenient=True)
+    assert retyped.reads(optional, lenient=True)
+    assert required.reads(old, lenient=True)
 
 
 def test_finding_names_the_field_and_the_fix():

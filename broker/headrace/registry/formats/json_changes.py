@@ -52,8 +52,7 @@ def compare(reader: JsonParsed, writer: JsonParsed, *, lenient: bool = False) ->
     """Return the reasons why `reader` may reject data that `writer` accepts."""
     new = _Subschema(reader.tree, reader.resolver, reader)
     old = _Subschema(writer.tree, writer.resolver, writer)
-    findings = _Comparison().compare(new, old, "#")
-    return [finding for finding in findings if not lenient or finding.kind not in LENIENT]
+    return _Comparison(LENIENT if lenient else set()).compare(new, old, "#")
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,7 +108,8 @@ def _types_of_values(values: Any, const: Any) -> set[str]:
 
 
 class _Comparison:
-    def __init__(self) -> None:
+    def __init__(self, allowed: set[str]) -> None:
+        self._allowed = allowed
         self._steps = Steps()
         # Results by pair. A pair in progress is assumed compatible, which terminates recursion.
         self._results: dict[tuple[int, int], list[Finding]] = {}
@@ -124,8 +124,9 @@ class _Comparison:
         self._steps.take()
         self._temporaries += (new.schema, old.schema)
         self._results[pair] = []
-        self._results[pair] = findings = list(dict.fromkeys(self._differences(new, old, path)))
-        return findings
+        findings = dict.fromkeys(self._differences(new, old, path))
+        self._results[pair] = [finding for finding in findings if finding.kind not in self._allowed]
+        return self._results[pair]
 
     def _differences(self, new: _Subschema, old: _Subschema, path: str) -> Iterator[Finding]:
         if new.schema is True or new.schema == {} or old.schema is False:
