@@ -220,6 +220,10 @@ def test_reassignment_in_progress_is_canceled(page, cluster):
         ("/access/rule", {"principal": "a", "purpose": "read", "topic": "a"}, "a group name"),
         ("/quotas", {"who": "ann", "key": "producer_byte_rate", "value": "1"}, 'value="ann"'),
         (f"/topics/{TOPIC}/produce", {"value": "kept", "headers": "x"}, "kept</textarea>"),
+        (f"/topics/{TOPIC}/produce", {"key": "c-17", "no_key": "on"}, "key: clear either"),
+        ("/topics", {"name": "new", "retention.ms": "7"}, "such as 7d or 7ms"),
+        (f"/topics/{TOPIC}/settings", {"key": "retention.bytes", "value": "10"}, "add a unit"),
+        ("/properties", {"key": "log.retention.ms", "value": "604800"}, "add a unit"),
     ],
 )
 def test_invalid_form_value_is_explained(cluster, path, form, message):

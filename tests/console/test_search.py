@@ -82,6 +82,11 @@ def test_the_newest_records_of_many_partitions_come_first(page, make_topic, boot
         ("header.trace ~ '^7f' or value.tags contains red", ["0", "1"]),
         ("red shoes", ["1"]),
         ("size > 1kB", []),
+        ("header.a = 1 and header.a = 3", ["4", "5"]),
+        (f"value.big = {10**29 + 1}", ["5"]),
+        (f"value.big > {10**29}", ["5"]),
+        (f"value.huge[0] < {-(10**49)}", ["5"]),
+        (f"value.huge contains {-(10**49)}", ["4"]),
     ],
 )
 def test_filter_selects_matching_records(page, orders, query, offsets):
@@ -101,6 +106,9 @@ def orders(bootstrap, admin) -> str:
     producer.produce(topic, json.dumps({"id": 2**63 - 2, "tags": ["red"], "name": "red shoes"}))
     producer.produce(topic, json.dumps({"id": 1, "total": 100.5, "test": False}))
     producer.produce(topic, json.dumps({"id": 1, "total": 200, "test": True}))
+    for digit in (0, 1):
+        value = json.dumps({"big": 10**29 + digit, "huge": [-(10**49) - digit]})
+        producer.produce(topic, value, headers=[("a", "1"), ("a", "3")])
     assert producer.flush(60) == 0
     return topic
 

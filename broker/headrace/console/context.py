@@ -74,7 +74,7 @@ class RequestContext:
         self.hides_health: bool = request.scope.get(HIDE_HEALTH, False)
         # Set when a rejected form is shown again.
         self._error = ""
-        self._submitted: Form = {}
+        self.submitted: Form = {}
         # Used both to parse and to display times.
         ZONE.set(request.cookies.get("zone", "UTC"))
 
@@ -141,7 +141,7 @@ class RequestContext:
             user=self.user.principal.removeprefix("User:") if console.settings.login else None,
             theme=self.request.cookies.get("theme", ""),
             error=self._error,
-            submitted=self._submitted,
+            submitted=self.submitted,
             link=self.link,
             query=self.query,
             flash=unquote(self.request.cookies.get(FLASH_COOKIE, "")),
@@ -158,7 +158,7 @@ class RequestContext:
         problem = to_problem(error)
         if problem.status not in FORM_ERRORS or "delete" in form:
             raise error
-        self._error, self._submitted = problem.message, form
+        self._error, self.submitted = problem.message, form
         response = await page(self)
         response.status_code = problem.status
         return response

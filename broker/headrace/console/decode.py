@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import lru_cache
 from typing import Any, NamedTuple
 
-from headrace.codec import exactjson
+from headrace.codec import exactjson, wire
 from headrace.codec.serde import Serialized, Style, Tagged
 from headrace.registry.formats import AVRO, JSON, PROTOBUF
 
@@ -102,6 +102,22 @@ def _truncated(text: str, kind: str, raw: bytes, note: str, full: bool) -> Displ
     if full and len(text) > limit:
         note = f"the first {limit:,} of {len(text):,} characters"
     return DisplayValue(escape_invisible(text[:limit]), kind, len(raw), note)
+
+
+def editable(part: Part) -> tuple[str, int | None]:
+    """Return the text and schema ID that reproduce the data. Raise ValueError if none do."""
+    raw = b64decode(part.data or "")
+    if part.serialized is None:
+        return raw.decode(), None
+    schema = part.serialized.schema
+    if schema.source.type == JSON and raw.startswith(prefix := wire.prefix(schema.id)):
+        return raw.removeprefix(prefix).decode(), schema.id
+    for style in (Style.CLI, Style.PROXY):
+        text = _format_json(part.serialized.decode(style), full=True)
+        with contextlib.suppress(ValueError):
+            if schema.encode(text) == raw:
+                return text, schema.id
+    raise ValueError("serializing it again would change it")
 
 
 def download_line(partition: int, record: list[Any], key: Part, value: Part) -> str:

@@ -7,6 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from headrace.console.templating import config_hint
+from headrace.units import InvalidValueError, config_value
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -37,6 +38,8 @@ UNIT_HELP = {
     ".bytes": "Bytes, or a size such as 500MB or 10GiB.",
 }
 RETENTION_KEYS = ["cleanup.policy", "retention.ms", "retention.bytes"]
+# A smaller number without a unit was probably meant in a larger unit, and would delete records.
+UNITLESS_RETENTION_MIN = {"ms": (3_600_000, "ms", "d"), "bytes": (1 << 20, "B", "GiB")}
 
 
 @dataclass(frozen=True)
@@ -60,6 +63,18 @@ class Property:
         if self.name.removeprefix("log.").startswith("retention."):
             return f"{text} Lowering it permanently deletes older records."
         return text
+
+
+def form_value(key: str, text: str) -> str:
+    """Convert a typed value to the form that the cluster stores. Raises InvalidValueError."""
+    value = config_value(key, text)
+    match = re.search(r"retention\.(ms|bytes)$", key)
+    if match and re.fullmatch(r"[0-9]{1,9}", value) and not re.search(r"[A-Za-z]", text):
+        minimum, base_unit, large_unit = UNITLESS_RETENTION_MIN[match[1]]
+        if 0 < int(value) < minimum:
+            examples = f"{value}{large_unit} or {value}{base_unit}"
+            raise InvalidValueError(f"{key}: add a unit to {text}, such as {examples}")
+    return value
 
 
 def sections(properties: Iterable[Property], search: str) -> dict[str, list[Property]]:

@@ -47,6 +47,12 @@ class RecordDecoder:
         (parts,) = await self._parts([record])
         return await self._display(parts + [decode.Part(data) for _, data in record[4]], full=True)
 
+    async def editable(self, record: Record) -> list[tuple[str, int | None] | Failure]:
+        """Return the text and schema ID from which a form can reproduce the key and the value."""
+        (parts,) = await self._parts([record])
+        calls = [Call((part,), len(part.data or ""), part.schema_chars) for part in parts]
+        return await self._map(decode.editable, calls)
+
     async def lines(self, rows: list[Row]) -> list[str]:
         """Return NDJSON lines for a non-empty prefix of `rows`."""
         results = await self._map_rows(decode.download_line, rows)

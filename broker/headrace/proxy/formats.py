@@ -57,6 +57,17 @@ class Schemas:
         self._caller = caller
         self._cache: dict[tuple[str, int | UUID], Schema] = {}
 
+    async def subject_type(self, subject: str) -> str | None:
+        """Return a subject's schema type, or None if it has no schema. Needs no permission."""
+        if self._registry is None:
+            return None
+        try:
+            state = await self._registry.state()
+        except RegistryError:
+            state = self._registry.log.state
+        latest = state.latest(settings.resolve_alias(state, subject))
+        return latest.content.type if latest else None
+
     async def select(self, topic: str, part: str, selector: Selector) -> Schema:
         """Return the schema for producing a "key" or "value". Raise RequestError or WorkerError."""
         if self._registry is None:
@@ -92,7 +103,11 @@ class Schemas:
 
     async def _latest(self, registry: Registry, part: str, subject: str) -> Version:
         await self._caller.check("read", subject)
-        latest = (await registry.state()).latest(subject)
+        state = await registry.state()
+        if (latest := state.latest(subject)) is None:
+            subject = settings.resolve_alias(state, subject)
+            await self._caller.check("read", subject)
+            latest = state.latest(subject)
         if latest is None:
             hint = f"send type ({V3_TYPES}) and, for the last three, a schema"
             raise RequestError(INVALID, f"{part}: subject {subject} has no schema; {hint}")

@@ -17,10 +17,10 @@ from headrace.acl_syntax import (
 from headrace.cluster.configs import SECURITY_PROPERTIES
 from headrace.cluster.kafka import User
 from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
-from headrace.console.properties import PER_NODE, Property, sections
+from headrace.console.properties import PER_NODE, Property, form_value, sections
 from headrace.errors import InvalidArgumentError
 from headrace.quota_syntax import check_entity, parse_entity, parse_limits
-from headrace.units import InvalidValueError, config_value
+from headrace.units import InvalidValueError
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -223,6 +223,6 @@ async def _alter_config(context: RequestContext, form: Form) -> Response:
     if "default" in form:
         await context.cluster.config.alter(context.user, {}, [key])
         return context.redirect("/properties", f"Reset {key} to its default.")
-    value = config_value(key, value)
+    value = form_value(key, value)
     await context.cluster.config.alter(context.user, {key: value})
     return context.redirect("/properties", f"Set {key} to {value}.")

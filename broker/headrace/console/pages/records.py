@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from typing import Any
 
 from starlette.exceptions import HTTPException
@@ -10,7 +10,7 @@ from starlette.responses import Response, StreamingResponse
 
 from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
 from headrace.cluster.kafka import Positions, TopicPartition, partitions_in
-from headrace.console.context import OFFSET_MAX, Form, RequestContext, Routes
+from headrace.console.context import OFFSET_MAX, RequestContext, Routes
 from headrace.console.download import lines
 from headrace.console.pages.topics import topic_header, topic_url
 from headrace.console.record_decoder import RecordDecoder
@@ -29,10 +29,6 @@ SEEK_MODES = {
 }
 WAIT_S = 0.5
 UNAVAILABLE = "its leader is unavailable"
-NOT_EDITABLE = (
-    "cannot edit this record: a form would change it (binary data, carriage returns, or headers "
-    "that do not fit name: value); copy it with a Kafka client or the HTTP proxy's binary format"
-)
 RECORDS_DISABLED = "viewing records is disabled in this console (headrace.console.mode)"
 
 ROUTES = Routes()
@@ -251,80 +247,3 @@ async def _download_value(context: RequestContext) -> Response:
     headers = _attachment(f"record-{params['partition']}-{params['offset']}.bin")
     raw = b64decode(record[3] or "")
     return Response(raw, media_type="application/octet-stream", headers=headers)
-
-
-@ROUTES.get("/topics/{topic:quoted}/produce")
-async def _produce_form(context: RequestContext) -> Response:
-    """Render the produce form, optionally filled in from an existing record."""
-    source = context.query("again")
-    fields = {"key": "", "value": "", "headers": "", "no_key": True, "no_value": False}
-    if source:
-        partition, _, offset = source.partition("-")
-        if not (partition.isdecimal() and offset.isdecimal()):
-            raise HTTPException(400, f"again: expected PARTITION-OFFSET, got {source!r}")
-        record = await record_at(context, context.params["topic"], int(partition), int(offset))
-        fields = _form_fields(record)
-    name = context.params["topic"]
-    if source and context.kafka.masked_fields(name):
-        raise HTTPException(403, "cannot resend a record that has masked fields")
-    is_allowed = await context.is_allowed("write", "topic", name)
-    return context.render(
-        "produce.html",
-        title=f"Produce to {name}",
-        name=name,
-        base=topic_url(name),
-        fields=fields,
-        is_allowed=is_allowed,
-    )
-
-
-def _form_fields(record: list[Any]) -> dict[str, Any]:
-    """Return a record's form fields. Raises HTTPException if a form would alter the record."""
-    try:
-        key, value = (b64decode(data or "").decode() for data in record[2:4])
-        headers = "\n".join(f"{name}: {b64decode(data or '').decode()}" for name, data in record[4])
-        # Browsers replace carriage returns and NUL characters in a text area.
-        text = key + value + headers
-        is_preserved = (
-            "\r" not in text and "\0" not in text and _parse_headers(headers) == record[4]
-        )
-    except (UnicodeDecodeError, HTTPException):
-        is_preserved = False
-    if not is_preserved:
-        raise HTTPException(422, NOT_EDITABLE)
-    nulls = {"no_key": record[2] is None, "no_value": record[3] is None}
-    return {"key": key, "value": value, "headers": headers, **nulls}
-
-
-def _parse_headers(text: str) -> list[list[str]]:
-    """Parse one `name: value` header per line. Raises HTTPException."""
-    headers = []
-    for line in text.splitlines():
-        if not line.strip():
-            continue
-        name, colon, value = line.partition(":")
-        if not colon:
-            raise HTTPException(400, f"headers: expected name: value, got {line!r}")
-        headers.append([name.strip(), b64encode(value.strip().encode()).decode()])
-    return headers
-
-
-@ROUTES.post("/topics/{topic:quoted}/produce", _produce_form)
-async def _produce(context: RequestContext, form: Form) -> Response:
-    name = context.params["topic"]
-    partition = form.get("partition", "").strip()
-    if partition and not partition.isdecimal():
-        raise HTTPException(400, f"partition: {partition!r} is not a valid partition ID")
-    # Browsers submit CRLF line endings.
-    key, value = (
-        None if f"no_{part}" in form
-        else b64encode(form.get(part, "").replace("\r\n", "\n").encode()).decode()
-        for part in ("key", "value")
-    )  # fmt: skip
-    headers = _parse_headers(form.get("headers", ""))
-    record = [int(partition) if partition else None, key, value, headers, None]
-    (result,) = await context.kafka.produce(name, [record])
-    if "offset" not in result:
-        raise KafkaError(result["error"], result["message"], name)
-    url = f"{topic_url(name)}/records/{result['partition']}/{result['offset']}"
-    return context.redirect(url, "Record produced.")

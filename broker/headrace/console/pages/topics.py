@@ -14,8 +14,13 @@ from headrace.cluster.topic_spec import TopicSpec
 from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate, parse_int
 from headrace.console.group_lists import consumers, measured
 from headrace.console.plots import RECORDS, chart_panel
-from headrace.console.properties import RETENTION_KEYS, Property, describe_retention, sections
-from headrace.units import config_value
+from headrace.console.properties import (
+    RETENTION_KEYS,
+    Property,
+    describe_retention,
+    form_value,
+    sections,
+)
 
 if TYPE_CHECKING:
     from starlette.responses import Response
@@ -74,7 +79,7 @@ async def _create(context: RequestContext, form: Form) -> Response:
     partitions = parse_int(form.get("partitions", "").strip() or "-1", "partitions")
     replicas = parse_int(form.get("replicas", "").strip() or "-1", "replication factor")
     configs = [
-        (key, config_value(key, text))
+        (key, form_value(key, text))
         for key in RETENTION_KEYS
         if (text := form.get(key, "").strip())
     ]
@@ -178,7 +183,7 @@ async def _config(context: RequestContext) -> Response:
 async def _alter_config(context: RequestContext, form: Form) -> Response:
     """Set a configuration override or remove it."""
     name, key = context.params["topic"], form.get("key", "")
-    value = None if "default" in form else config_value(key, form.get("value", "").strip())
+    value = None if "default" in form else form_value(key, form.get("value", "").strip())
     change = ConfigChange(key, value, delete=value is None)
     await context.admin.configs.alter(ResourceType.TOPIC, name, [change], about=key)
     message = f"Reset {key} to its default." if change.delete else f"Set {key} to {value}."

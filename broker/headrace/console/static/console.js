@@ -76,10 +76,12 @@ htmx.on("click", ({ target }) => {
   else if (row && !target.closest("a") && (target.closest(".expand") || !hasSelection())) toggleRecord(row);
 });
 
-// Text in the produce form must not be discarded because "null" is still checked.
+// In the produce form, a key or value is either null or text.
 htmx.on("input", ({ target }) => {
   const isNull = target.form?.elements[`no_${target.name}`];
   if (isNull) isNull.checked = false;
+  const text = target.checked && target.name.startsWith("no_") && target.form.elements[target.name.slice(3)];
+  if (text) text.value = "";
 });
 
 const button = htmx.find("#tail-button");

@@ -69,7 +69,6 @@ pub(super) enum PathSegment {
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Comparison {
     Equal,
-    NotEqual,
     Less,
     LessOrEqual,
     Greater,
@@ -156,48 +155,41 @@ impl Condition {
                 true
             }
             Condition::Not(condition) => !condition.evaluate(record)?,
-            Condition::Truthy(selector) => !matches!(
-                record.select(selector)?,
-                FieldValue::Absent | FieldValue::Json(Value::Null | Value::Bool(false))
-            ),
-            Condition::IsNull(selector) => {
-                matches!(
-                    record.select(selector)?,
-                    FieldValue::Absent | FieldValue::Json(Value::Null)
+            Condition::Truthy(selector) => record.any_value(selector, |field| {
+                !matches!(
+                    field,
+                    FieldValue::Absent | FieldValue::Json(Value::Null | Value::Bool(false))
                 )
-            }
+            })?,
+            Condition::IsNull(selector) => record.any_value(selector, |field| {
+                matches!(field, FieldValue::Absent | FieldValue::Json(Value::Null))
+            })?,
             Condition::Compare(selector, comparison, literal) => {
-                comparison.evaluate(order(&record.select(selector)?, literal))
+                record.any_value(selector, |field| comparison.evaluate(order(field, literal)))?
             }
-            Condition::Contains(selector, literal) => match record.select(selector)? {
-                FieldValue::Json(Value::Array(elements)) => {
-                    let is_equal = |element| {
-                        order(&FieldValue::Json(element), literal) == Some(Ordering::Equal)
-                    };
-                    elements.iter().any(is_equal)
-                }
-                field => field.text_matches(|text| {
-                    literal.text.is_empty()
-                        || memchr::memmem::find(text, literal.text.as_bytes()).is_some()
-                }),
-            },
-            Condition::Matches(selector, pattern) => {
-                record.select(selector)?.text_matches(|text| pattern.is_match(text))
+            Condition::Contains(selector, literal) => {
+                record.any_value(selector, |field| match field {
+                    FieldValue::Json(Value::Array(elements)) => {
+                        elements.iter().any(|element| is_equal(&FieldValue::Json(element), literal))
+                    }
+                    field => field.text_matches(|text| {
+                        memchr::memmem::find(text, literal.text.as_bytes()).is_some()
+                    }),
+                })?
             }
-            Condition::In(selector, literals) => {
-                let field = record.select(selector)?;
-                literals.iter().any(|element| order(&field, element) == Some(Ordering::Equal))
-            }
+            Condition::Matches(selector, pattern) => record
+                .any_value(selector, |field| field.text_matches(|text| pattern.is_match(text)))?,
+            Condition::In(selector, literals) => record.any_value(selector, |field| {
+                literals.iter().any(|literal| is_equal(field, literal))
+            })?,
         })
     }
 }
 
 impl Comparison {
-    /// Incomparable values satisfy only `!=`.
     fn evaluate(self, order: Option<Ordering>) -> bool {
         match self {
             Comparison::Equal => order == Some(Ordering::Equal),
-            Comparison::NotEqual => order != Some(Ordering::Equal),
             Comparison::Less => order == Some(Ordering::Less),
             Comparison::LessOrEqual => matches!(order, Some(Ordering::Less | Ordering::Equal)),
             Comparison::Greater => order == Some(Ordering::Greater),
@@ -231,12 +223,34 @@ impl Number {
     }
 }
 
+fn is_equal(field: &FieldValue<'_>, literal: &Literal) -> bool {
+    order(field, literal) == Some(Ordering::Equal)
+}
+
+/// Compares integers of any length. Returns `None` unless both are integers.
+fn integer_order(left: &[u8], right: &[u8]) -> Option<Ordering> {
+    fn sign_and_magnitude(text: &[u8]) -> Option<(bool, (usize, &[u8]))> {
+        let digits = text.strip_prefix(b"-").or(text.strip_prefix(b"+")).unwrap_or(text);
+        let digits = &digits[digits.iter().take_while(|&&digit| digit == b'0').count()..];
+        let is_negative = text.starts_with(b"-") && !digits.is_empty();
+        digits.iter().all(u8::is_ascii_digit).then_some((is_negative, (digits.len(), digits)))
+    }
+    Some(match (sign_and_magnitude(left)?, sign_and_magnitude(right)?) {
+        ((false, left), (false, right)) => left.cmp(&right),
+        ((true, left), (true, right)) => right.cmp(&left),
+        ((true, _), (false, _)) => Ordering::Less,
+        ((false, _), (true, _)) => Ordering::Greater,
+    })
+}
+
 /// Compares numerically if both sides are numbers, otherwise as strings.
 fn order(field: &FieldValue<'_>, literal: &Literal) -> Option<Ordering> {
     let as_text = |text: &[u8]| {
         let number = std::str::from_utf8(text).ok().and_then(Number::parse);
         match (number, literal.number) {
-            (Some(left), Some(right)) => left.order(right),
+            (Some(left), Some(right)) => {
+                integer_order(text, literal.text.as_bytes()).or_else(|| left.order(right))
+            }
             _ => Some(text.cmp(literal.text.as_bytes())),
         }
     };

@@ -246,7 +246,6 @@ impl Parser {
         for (symbol, sign) in [
             ("=", Comparison::Equal),
             ("==", Comparison::Equal),
-            ("!=", Comparison::NotEqual),
             ("<", Comparison::Less),
             ("<=", Comparison::LessOrEqual),
             (">", Comparison::Greater),
@@ -256,6 +255,11 @@ impl Parser {
                 let literal = self.literal(&selector)?;
                 return Ok(Condition::Compare(selector, sign, literal));
             }
+        }
+        if self.consume("!=") {
+            let literal = self.literal(&selector)?;
+            let equal = Condition::Compare(selector, Comparison::Equal, literal);
+            return Ok(Condition::Not(Box::new(equal)));
         }
         if self.consume("contains") {
             let literal = self.literal(&selector)?;

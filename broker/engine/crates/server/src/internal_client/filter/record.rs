@@ -70,10 +70,15 @@ impl<'r> RecordView<'r> {
             || headers.any(|h| h.is_some_and(&predicate))
     }
 
-    pub(super) fn select(&self, selector: &Selector) -> Result<FieldValue<'_>, Undecodable> {
+    /// Returns whether `predicate` holds for the field, or for any value of a repeated header.
+    pub(super) fn any_value(
+        &self,
+        selector: &Selector,
+        predicate: impl Fn(&FieldValue<'_>) -> bool,
+    ) -> Result<bool, Undecodable> {
         let raw = |data: Option<&'r [u8]>| data.map_or(FieldValue::Absent, FieldValue::Bytes);
         let number = |number: i128| FieldValue::Number(Number::Integer(number));
-        Ok(match selector {
+        let field = match selector {
             Selector::Key(steps) if steps.is_empty() => raw(self.key),
             Selector::Value(steps) if steps.is_empty() => raw(self.value),
             Selector::Key(steps) => {
@@ -83,8 +88,11 @@ impl<'r> RecordView<'r> {
                 walk(self.decode_json(self.value, VALUE_HEADER, &self.decoded_value)?, steps)
             }
             Selector::Header(name) => {
-                let header = self.headers.iter().rev().find(|(key, _)| key == name);
-                header.map_or(FieldValue::Absent, |(_, value)| raw(*value))
+                let mut headers = self.headers.iter().filter(|(key, _)| key == name).peekable();
+                if headers.peek().is_some() {
+                    return Ok(headers.any(|(_, value)| predicate(&raw(*value))));
+                }
+                FieldValue::Absent
             }
             Selector::Partition => number(self.partition.into()),
             Selector::Offset => number(self.offset.into()),
@@ -96,7 +104,11 @@ impl<'r> RecordView<'r> {
                 let id = self.value.and_then(schema_id);
                 id.map_or(FieldValue::Absent, |id| number(id.into()))
             }
-        })
+        };
+        match field {
+            FieldValue::Json(value) if may_have_rounded_integer(value) => Err(Undecodable),
+            field => Ok(predicate(&field)),
+        }
     }
 
     /// Returns the JSON in a key or value: parsed here, or decoded by the console and put into
@@ -124,6 +136,15 @@ impl<'r> RecordView<'r> {
             }
         }
         Ok(cell.get_or_init(|| parsed).as_ref())
+    }
+}
+
+/// `Value` rounds integers beyond 64 bits. The console passes them as strings.
+fn may_have_rounded_integer(value: &Value) -> bool {
+    match value {
+        Value::Array(elements) => elements.iter().any(may_have_rounded_integer),
+        Value::Object(fields) => fields.values().any(may_have_rounded_integer),
+        _ => value.is_f64() && value.as_f64().is_some_and(|float| float.abs() >= i64::MAX as f64),
     }
 }
 

@@ -42,7 +42,9 @@ fn conditions_evaluate_correctly() {
         "value.missing != 5",
         "value.paid = true and value.paid",
         "value.when >= 2026-01-31 and value.when < 2026-02-01",
-        "header.trace-id = 8a",
+        "header.trace-id = 8a and header.trace-id = 7f03 and header.trace-id != 9",
+        "header.trace-id contains f0 and header.trace-id ~ ^7 and header.trace-id < 8",
+        "header.trace-id in 1, 7f03",
         "header.empty is null",
         r#"key ~ "^c-\d+$""#,
         "size > 0.1kB and size <= 1KiB",
@@ -64,6 +66,7 @@ fn conditions_evaluate_correctly() {
         "value.test",
         "value.at",
         "header.other = 1",
+        "header.trace-id != 7f03 or header.trace-id != 8a",
         "partition in 1, 2",
         "schema = 17",
     ] {
