@@ -10,7 +10,11 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
+from confluent_kafka import Consumer, Producer
 from forkedcli import run_cli
+from records import eventually
+
+from headrace.cli.transform.local_run import last_records
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -217,3 +221,76 @@ def test_dev_status_of_the_running_cluster(run: Run, dev_cluster: DevCluster) ->
     assert cluster == dev_cluster.info
     log_lines = as_json(run("dev", "logs", "0", "--dir", directory, "--format", "json"))["lines"]
     assert log_lines
+
+
+def test_last_records_are_readable_records(run, make_topic, bootstrap):
+    topic = make_topic(partitions=3)
+    producer = Producer({"bootstrap.servers": bootstrap, "transactional.id": topic})
+    producer.init_transactions(60)
+    for values in ("abc", "x" * 700, "d", "xx", "open"):
+        producer.begin_transaction()
+        for value in values:
+            for partition in (0, 1):
+                producer.produce(topic, value, partition=partition)
+        assert producer.flush(60) == 0
+        if values != "open":
+            (producer.abort_transaction if "x" in values else producer.commit_transaction)(60)
+    for count in (1, 3, 5, 10_000):
+        printed = run("topic", "consume", topic, "-e", "-o", f"-{count}").stdout.decode().split()
+        assert sorted(printed) == sorted(2 * "abcd"[-count:])
+    assert [sample.value for sample in last_records(bootstrap, topic, 2, 60)] == [b"d", b"d"]
+    producer.abort_transaction(60)
+
+
+def test_topic_is_altered_only_if_every_change_is_valid(run, make_topic):
+    topic = make_topic(partitions=2, retention_bytes="5000000")
+    options = ("--set", "retention.ms=2d", "--unset", "retention.bytes", "-p")
+
+    def changes(*extra):
+        result = as_json(run("topic", "alter", topic, *options, "3", *extra, "--format", "json"))
+        return {change["name"]: (change["old"], change["new"]) for change in result["changes"]}
+
+    run("topic", "alter", topic, *options, "1", status=3)
+    run("topic", "alter", topic, "-p", "3", "--set", "cleanup.policy=x", status=3)
+    run("topic", "alter", topic, "--unset", "retension.ms", status=2)
+    expected = {
+        "retention.ms": (None, "172800000"),
+        "retention.bytes": ("5000000", None),
+        "partitions": (2, 3),
+    }
+    assert changes("--dry-run") == expected
+    assert changes() == expected
+    eventually(lambda: changes("--dry-run") == {}, "the changes are applied")
+
+
+def test_group_is_reset_and_deleted(run, make_topic, bootstrap):
+    group = topic = make_topic(partitions=2, retention_ms="-1")
+    producer = Producer({"bootstrap.servers": bootstrap})
+    for number in range(13):
+        # One record per second from 2020-09-13 12:26:40 UTC.
+        producer.produce(topic, "v", partition=number // 10, timestamp=16 * 10**11 + 1000 * number)
+    assert producer.flush(60) == 0
+    assert b"--topic" in run("group", "seek", group, "--to", "end", status=3).stderr
+    previous = [None, None]
+    for options, expected in (
+        (("END", "-t", topic), [10, 3]),
+        (("-4",), [6, 0]),
+        (("2020-09-13 14:26:42+02:00",), [2, 0]),
+        (("@1600000011000",), [10, 1]),
+        (("5",), [5, 3]),
+        (("start", "--dry-run"), [0, 0]),
+    ):
+        rows = as_json(run("group", "seek", group, "--to", *options, "--format", "json"))
+        assert [row["old_offset"] for row in rows["partitions"]] == previous
+        assert [row["new_offset"] for row in rows["partitions"]] == expected
+        previous = expected
+    run("group", "seek", group, "--to", "1600000011000", status=2)
+    run("group", "delete", group, "--dry-run")
+    consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": group})
+    consumer.subscribe([topic])
+    assert consumer.poll(60).offset() == 5
+    assert b"1 member" in run("group", "seek", group, "--to", "end", status=3).stderr
+    run("group", "delete", group, status=3)
+    consumer.close()
+    run("group", "delete", group)
+    assert b"not found" in run("group", "delete", group, status=3).stderr

@@ -5,16 +5,16 @@ import time
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import quote
 
-import typer
-
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.group_changes import delete, seek
 from headrace.cli.options import (
     AdminOption,
     BrokersOption,
     Format,
     FormatOption,
+    GroupArgument,
     TimeoutOption,
     command_group,
     seconds_option,
@@ -29,8 +29,7 @@ if TYPE_CHECKING:
 POLL_INTERVAL_S = 2
 LINE_WIDTH = 100
 
-app = command_group("Inspect consumer groups.")
-GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Consumer group ID.")]
+app = command_group("Inspect, reset and delete consumer groups.")
 
 
 @app.command("list")
@@ -143,6 +142,10 @@ def diagnose(
         lines += [_wrap(line, "   - ") for line in cause["evidence"]]
         lines.append(_wrap(cause["next_step"], "   Next step: "))
     emit(fmt, diagnosis, "\n".join(lines))
+
+
+app.command("seek")(seek)
+app.command("delete")(delete)
 
 
 def _wrap(text: str, prefix: str) -> str:

@@ -91,6 +91,7 @@ RegistryOption = Annotated[
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the changes without applying them.")
 ]
+GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Consumer group ID.")]
 TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")]
 TopicsArgument = Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topic names.")]
 

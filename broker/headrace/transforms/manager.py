@@ -303,8 +303,8 @@ class Transforms:
         parts = re.fullmatch(r"([@+-])\s*(\d{1,18})", (from_offset or "-0").strip())
         if parts is None:
             message = (
-                f"invalid from_offset {from_offset!r}: expected +N (records after the start of "
-                "each partition), -N (records before the end) or @T (Unix time in milliseconds)"
+                f"invalid from_offset {from_offset!r}: expected +N (offsets after the start of "
+                "each partition), -N (offsets before the end) or @T (Unix time in milliseconds)"
             )
             raise InvalidArgumentError("invalid_argument", message)
         sign, number = parts[1], int(parts[2])

@@ -17,12 +17,12 @@ class GroupConsumer(Consumer):
     def __init__(self, conf: dict[str, Any]) -> None:
         super().__init__(conf)
         self._is_static = "group.instance.id" in conf
-        self._is_closed = False
+        self.is_closed = False
 
     def close(self) -> None:
-        if self._is_closed:
+        if self.is_closed:
             return
-        self._is_closed = True
+        self.is_closed = True
         with contextlib.suppress(KafkaException):
             # This prevents further events, but would make a static member leave its group.
             if not self._is_static:

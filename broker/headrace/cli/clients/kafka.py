@@ -205,6 +205,8 @@ class Session:
         if error.code() > 0:
             raise CliError(f"{prefix}{format_broker_error(error)}", REJECTED)
         for client in self._clients:
+            if getattr(client, "is_closed", False):
+                continue
             # Only polling delivers connection errors, but it must not consume a record.
             if not (hasattr(client, "assignment") and client.assignment()):
                 client.poll(0.01)
@@ -220,16 +222,23 @@ class Session:
 
 
 def list_offsets(
-    session: Session, topic: str, partitions: list[int], position: Literal["earliest", "latest"]
+    session: Session,
+    topic: str,
+    partitions: list[int],
+    position: Literal["earliest", "latest"] | int,
 ) -> dict[int, int | None]:
-    """Return the earliest or latest offset of each partition, or None if it is unavailable."""
+    """Return each partition's offset at a position or a timestamp, or None if it is unavailable."""
     from confluent_kafka import KafkaException, TopicPartition
     from confluent_kafka.admin import OffsetSpec  # type: ignore[attr-defined]
 
     if not partitions:
         return {}
     admin = session.admin()
-    spec: Any = getattr(OffsetSpec, position)()
+    spec: Any = (
+        OffsetSpec.for_timestamp(position)
+        if isinstance(position, int)
+        else getattr(OffsetSpec, position)()
+    )
     request = {TopicPartition(topic, number): spec for number in partitions}
     futures = session.call(lambda: admin.list_offsets(request, request_timeout=session.timeout_s))
     by_partition: dict[int, int | None] = {}

@@ -10,7 +10,7 @@ raises KafkaException. The CLI imports this module lazily, because it loads libr
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from confluent_kafka import ConsumerGroupTopicPartitions, admin
+from confluent_kafka import ConsumerGroupTopicPartitions, KafkaException, TopicPartition, admin
 
 from headrace.cluster.topic_spec import TopicSpec
 
@@ -76,3 +76,14 @@ def committed_offsets(
     request = [ConsumerGroupTopicPartitions(group)]
     partitions = result(client.list_consumer_group_offsets(request, **options)).topic_partitions
     return {(p.topic, p.partition): p.offset for p in partitions if p.offset >= 0}
+
+
+def commit_offsets(
+    client: admin.AdminClient, group: str, offsets: Mapping[tuple[str, int], int], **options: Any
+) -> None:
+    """Set the offsets of a group that has no members."""
+    partitions = [TopicPartition(*key, offset) for key, offset in offsets.items()]
+    request = [ConsumerGroupTopicPartitions(group, partitions)]
+    for entry in result(client.alter_consumer_group_offsets(request, **options)).topic_partitions:
+        if entry.error:
+            raise KafkaException(entry.error)

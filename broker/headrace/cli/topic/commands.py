@@ -17,6 +17,7 @@ from headrace.cli.options import (
     split_assignment,
 )
 from headrace.cli.output import dict_table, emit, pairs
+from headrace.cli.topic.alter import alter
 from headrace.cli.topic.consume import consume
 from headrace.cli.topic.produce import produce
 from headrace.cli.topic.trim import trim
@@ -27,6 +28,7 @@ app = command_group("Manage topics; produce and consume records.")
 app.command("produce")(produce)
 app.command("consume")(consume)
 app.command("trim")(trim)
+app.command("alter")(alter)
 
 
 def parse_topic_configs(assignments: list[str]) -> dict[str, str]:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from headrace.cli.clients.kafka import Session, bytes_to_json
+from headrace.cli.clients.last_records import start_offsets
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cli.options import (
     BrokersOption,
@@ -118,40 +119,34 @@ def _assign(
     """Assign partitions. Return the end offsets of those that have records to read."""
     from confluent_kafka import TopicPartition
 
-    assignment: list[TopicPartition] = []
-    end_offsets: dict[tuple[str, int], int] = {}
-    past_end: list[str] = []
+    watermarks = {}
     for topic in topics:
         metadata = session.topic_partitions(consumer, topic)
         missing = [number for number in partitions if number not in metadata]
         if missing:
             raise CliError(f"{topic} has no partition {missing[0]}", REJECTED)
         for number in partitions or sorted(metadata):
-            low, high = session.watermarks(consumer, topic, number)
-            start = _start_offset(offset, low, high)
-            if offset.isdecimal() and int(offset) > high:
-                past_end.append(f"{topic}/{number}")
-            assignment.append(TopicPartition(topic, number, start))
-            if start < high:
-                end_offsets[topic, number] = high
-    if past_end:
-        note(f"offset {offset} is past the end of {', '.join(past_end)}; starting at the end")
-    session.call(lambda: consumer.assign(assignment))
-    return end_offsets
+            watermarks[topic, number] = session.watermarks(consumer, topic, number)
+    starts = _resolve_offset(session, watermarks, offset)
+    session.call(lambda: consumer.assign([TopicPartition(*key, starts[key]) for key in starts]))
+    return {key: high for key, (_, high) in watermarks.items() if starts[key] < high}
 
 
-def _start_offset(offset: str, low: int, high: int) -> int:
-    """Resolve `--offset` against a partition's low and high watermarks."""
-    if offset == "start":
-        return low
-    if offset == "end":
-        return high
+def _resolve_offset(
+    session: Session, watermarks: dict[tuple[str, int], tuple[int, int]], offset: str
+) -> dict[tuple[str, int], int]:
+    """Resolve `--offset` against each partition's low and high watermarks."""
+    if offset in {"start", "end"}:
+        return {key: low if offset == "start" else high for key, (low, high) in watermarks.items()}
     try:
         number = parse_count("--offset", offset.removeprefix("-"))
     except InvalidValueError as error:
         raise CliError(f"--offset {offset}: expected start, end, N or -N", USAGE) from error
-    is_relative = number and offset.startswith("-")
-    return max(low, high - number) if is_relative else min(max(low, number), high)
+    if number and offset.startswith("-"):
+        return start_offsets(session, watermarks, number)
+    if past_end := [f"{key[0]}/{key[1]}" for key, (_, high) in watermarks.items() if number > high]:
+        note(f"offset {offset} is past the end of {', '.join(past_end)}; starting at the end")
+    return {key: min(max(low, number), high) for key, (low, high) in watermarks.items()}
 
 
 class _RecordPrinter:

@@ -201,8 +201,8 @@ def deploy(
         str | None,
         typer.Option(
             metavar="+N|-N|@T",
-            help="Where to start in each partition: N records after the start (+0 processes "
-            "all records), N records before the end, or at time T: Unix milliseconds, or a date "
+            help="Where to start in each partition: N offsets after the start (+0 processes "
+            "all records), N offsets before the end, or at time T: Unix milliseconds, or a date "
             "such as 2026-01-31T14:00, in UTC unless it has an offset.",
             show_default="new records only",
         ),

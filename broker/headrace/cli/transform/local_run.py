@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from headrace.cli.clients.kafka import Session, bytes_to_json
+from headrace.cli.clients.last_records import start_offsets
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.output import escape
 from headrace.cli.transform.samples import Sample
@@ -19,14 +20,13 @@ def last_records(brokers: str | None, topic: str, count: int, timeout_s: float) 
     session = Session(brokers, timeout_s)
     consumer = session.consumer(**{"group.id": "headrace-cli", "enable.auto.commit": False})
     try:
-        end_offsets: dict[int, int] = {}
-        assignment = []
-        for number in session.topic_partitions(consumer, topic):
-            low, high = session.watermarks(consumer, topic, number)
-            if high > low:
-                end_offsets[number] = high
-                assignment.append(TopicPartition(topic, number, max(low, high - count)))
-        consumer.assign(assignment)
+        watermarks = {
+            (topic, number): session.watermarks(consumer, topic, number)
+            for number in session.topic_partitions(consumer, topic)
+        }
+        starts = start_offsets(session, watermarks, count)
+        end_offsets = {key[1]: high for key, (_, high) in watermarks.items() if starts[key] < high}
+        consumer.assign([TopicPartition(topic, n, starts[topic, n]) for n in end_offsets])
         samples = sorted(_read(session, consumer, end_offsets), key=lambda sample: sample.timestamp)
         return samples[-count:]
     finally:
