@@ -34,6 +34,7 @@ def test_topic_lifecycle(tool):
     assert tool(create) == "Created topic life.\n"
     assert "already exists" in tool(create, status=1)
     assert tool(f"{create} --if-not-exists") == ""
+    tool("topics --alter --topic life --partitions 3 --replication-factor 3", status=2)
     tool("topics --alter --topic life --partitions 3")
     changes = "--add-config cleanup.policy=[compact,delete] --delete-config retention.ms"
     tool(f"configs --alter --entity-type topics --entity-name life {changes}")
@@ -66,3 +67,13 @@ def test_records_and_groups(tool):
 def test_health_check_commands(tool, address):
     assert tool("broker-api-versions") == f"{address} (id: 0)\n"
     assert tool("cluster cluster-id").startswith("Cluster ID: ")
+
+
+def test_java_client_files_apply(tool, tmp_path):
+    file = tmp_path / "client.properties"
+    file.write_text("buffer.memory=1000000\nacks=all\n")
+    tool(f"console-producer --topic java --producer.config {file}", b"one\n")
+    file.write_text("max.poll.records=5\ngroup.id=java\nauto.offset.reset=earliest\n")
+    consume = "console-consumer --topic java --max-messages 1 --timeout-ms 60000"
+    assert tool(f"{consume} --consumer.config {file}") == "one\n"
+    tool("consumer-groups --delete --group java")

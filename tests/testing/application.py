@@ -1,5 +1,6 @@
 """An application's tests. test_plugin.py and the wheel tests run them in a separate pytest."""
 
+import asyncio
 import os
 from contextlib import closing
 from pathlib import Path
@@ -78,3 +79,40 @@ def test_environment_belongs_to_the_application(kafka, monkeypatch):
     assert os.environ["KAFKA_BOOTSTRAP_SERVERS"] == kafka.address
     assert "TYPER_USE_RICH" not in os.environ
     assert kafka.group(kafka.group("billing")) == kafka.group("billing")
+
+
+def test_topic_can_be_declared_after_its_first_record(kafka):
+    kafka.produce("late", "first")
+    kafka.topic("late", partitions=3, config={"max.message.bytes": 5_000_000})
+    kafka.produce("late", "x" * 2_000_000, partition=2)
+    assert [record.partition for record in kafka.records("late", count=2)] == [0, 2]
+
+
+def test_application_runs_in_the_event_loop_during_a_wait(kafka):
+    async def scenario():
+        asyncio.get_running_loop().call_soon(kafka.produce, kafka.topic("orders"), "order")
+        with pytest.raises(TimeoutError, match="records_async"):
+            kafka.records("orders", count=1, timeout=0)
+        assert len(await kafka.records_async("orders", count=1)) == 1
+        with pytest.raises(TimeoutError, match=r"orders-\w+/0$"):
+            await kafka.wait_until_read_async("billing", "orders", timeout=0)
+
+    asyncio.run(scenario())
+
+
+def test_timeout_expires_while_the_clock_is_frozen(kafka, monkeypatch):
+    monkeypatch.setattr("time.monotonic", lambda: 0.0)
+    with pytest.raises(TimeoutError):
+        kafka.records("orders", count=1, timeout=0.01)
+
+
+def test_consumer_that_outlives_its_topic_is_reported(kafka_session, caplog):
+    config = {"group.id": "app", "auto.offset.reset": "earliest", "enable.auto.commit": False}
+    with closing(Consumer(kafka_session.config | config)) as consumer:
+        with kafka_session.isolated() as kafka:
+            kafka.produce("reused", "first")
+            consumer.subscribe(["reused"])
+            assert consumer.poll(60).value() == b"first"
+        with kafka_session.isolated() as kafka:
+            kafka.topic("reused", exact=True)
+    assert "kafka_session.topic('reused', exact=True)" in caplog.text

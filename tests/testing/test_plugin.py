@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from devcluster import ROOT
 
+from headrace.cli.dev.cluster import node_environment
+
 
 @pytest.mark.parametrize(
     ("options", "brokers"),
@@ -32,3 +34,10 @@ def test_application_tests_pass(tmp_path, options, brokers):
     subprocess.run(command, cwd=tmp_path, env=environment, check=True)
     assert len(list(tmp_path.glob("broker-*"))) == brokers
     assert not list(tmp_path.glob("headrace-*"))
+
+
+def test_site_packages_never_precede_the_standard_library(monkeypatch):
+    monkeypatch.delenv("PYTHONPATH", raising=False)
+    package_parent = node_environment()["PYTHONPATH"]
+    monkeypatch.setattr("site.getsitepackages", lambda: [package_parent])
+    assert "PYTHONPATH" not in node_environment()

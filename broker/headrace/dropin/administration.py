@@ -32,6 +32,8 @@ def topics(parser: Parser, arguments: list[str]) -> None:
         require(options, "topic")
     if options.config and not options.create:
         parser.error("--config requires --create; use kafka-configs to change a topic")
+    if options.alter and options.replication_factor != CLUSTER_DEFAULT:
+        raise CliError("--alter cannot change the replication factor", USAGE)
     client = connect(options)
     if options.create:
         _create_topic(client, options)

@@ -1,6 +1,7 @@
 """Argument parsing and connections for the Kafka tools."""
 
 import argparse
+import re
 from pathlib import Path
 from typing import Any
 
@@ -8,12 +9,22 @@ from confluent_kafka import KafkaError, KafkaException, admin
 
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import split_assignment
-from headrace.client_properties import read_properties
+from headrace.client_properties import read_entries, read_properties
 from headrace.dropin.properties import jaas_options
 
 # Init containers rely on the tools waiting for the broker as long as Kafka's do.
 TIMEOUT_S = 60
-JAVA_PROPERTIES = {"max.request.size": "message.max.bytes"}
+JAVA_PROPERTIES = {
+    "max.request.size": "message.max.bytes",
+    "fetch.max.wait.ms": "fetch.wait.max.ms",
+}
+# Java properties that affect what is read or written, and that librdkafka has too.
+BEHAVIOR = re.compile(
+    r"group\.(id|instance\.id|protocol)|auto\.offset\.reset|enable\.(auto\.commit|idempotence)"
+    r"|allow\.auto\.create\.topics|acks|compression\.type|max\.request\.size"
+)
+# Java tuning without an equivalent.
+IGNORED = re.compile(r"buffer\.memory|(send|receive)\.buffer\.bytes|max\.(poll\.records|block\.ms)")
 
 
 class Parser(argparse.ArgumentParser):
@@ -52,12 +63,19 @@ def require(options: argparse.Namespace, name: str) -> Any:
 
 def client_config(options: argparse.Namespace) -> dict[str, Any]:
     """Translate the Java client properties of a command line to librdkafka's."""
-    java = read_properties(options.command_config) if options.command_config else {}
+    java = {}
+    if file := options.command_config:
+        entries = read_entries(file).settings
+        java = read_properties(file) | {k: v for k, v in entries.items() if BEHAVIOR.fullmatch(k)}
     java |= assignments("--command-property", options.command_property)
     login = jaas_options(java.pop("sasl.jaas.config", ""))
     servers = [server.rpartition("://")[2] for server in options.bootstrap_server.split(",")]
     return {
-        **{JAVA_PROPERTIES.get(key, key): value for key, value in java.items()},
+        **{
+            JAVA_PROPERTIES.get(key, key): value
+            for key, value in java.items()
+            if not IGNORED.fullmatch(key)
+        },
         **{f"sasl.{name}": login[name] for name in ("username", "password") if name in login},
         "bootstrap.servers": ",".join(f"localhost{s}" if s[:1] == ":" else s for s in servers),
         "reconnect.backoff.max.ms": 1000,

@@ -1,7 +1,9 @@
 """The object behind the `kafka` fixture."""
 
+import asyncio
 import contextlib
 import json
+import logging
 import secrets
 import time
 from collections.abc import Iterable, Iterator, Mapping
@@ -20,10 +22,17 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import AdminClient
 
-from headrace.cli.clients.kafka_admin import committed_offsets, create_topics
+from headrace.cli.clients.kafka_admin import (
+    alter_topic_config,
+    committed_offsets,
+    create_topics,
+    set_partition_count,
+)
 from headrace.cli.dev.child import client_environment
 from headrace.client_properties import read_properties
 from headrace.cluster.topic_spec import TopicSpec
+
+log = logging.getLogger(__name__)
 
 TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
@@ -72,6 +81,10 @@ class Kafka:
         self._suffix = secrets.token_hex(4)
         self._topics: dict[str, str] = {}
         self._groups: dict[str, str] = {}
+        # Topics that `produce` used before any call of `topic`.
+        self._undeclared: set[str] = set()
+        # Topics that were deleted after an earlier test, and a group that was still reading each.
+        self._interrupted: dict[str, str] = {}
         self._admin = AdminClient(self._client_config)
         self._producer: Producer | None = None
 
@@ -87,12 +100,21 @@ class Kafka:
 
         The name gets a suffix that is unique to the test, unless `exact` is true.
         """
-        if name not in self._topics:
+        settings = {
+            key: str(value).lower() if isinstance(value, bool) else str(value)
+            for key, value in (config or {}).items()
+        }
+        if name in self._undeclared:
+            self._undeclared.remove(name)
+            if partitions > len(self._partitions([name])):
+                set_partition_count(self._admin, name, partitions)
+                # It has cached the old partition count.
+                self._producer = None
+            if settings:
+                alter_topic_config(self._admin, name, settings)
+        elif name not in self._topics:
             actual = name if exact else f"{name}-{self._suffix}"
-            settings = {
-                key: str(value).lower() if isinstance(value, bool) else str(value)
-                for key, value in (config or {}).items()
-            }
+            self._warn_if_interrupted(actual)
             spec = TopicSpec(actual, partitions, configs=list(settings.items()))
             create_topics(self._admin, [spec], request_timeout=TIMEOUT_S)[actual].result()
             self._topics[name] = self._topics[actual] = actual
@@ -122,10 +144,15 @@ class Kafka:
                     "partitioner": "murmur2_random",
                     "message.timeout.ms": int(TIMEOUT_S * 1000),
                     "queue.buffering.max.messages": 0,
+                    # The maximum, so that only the topic's limit applies.
+                    "message.max.bytes": 1_000_000_000,
                     # Keeps the order across retries, without waiting for a producer ID.
                     "max.in.flight": 1,
                 }
             )
+        if topic not in self._topics:
+            self._undeclared.add(topic)
+            self._warn_if_interrupted(topic)
         topic = self._topics.setdefault(topic, topic)
         results: list[KafkaError | None] = []
         for value in [_encode(value) for value in values]:
@@ -152,7 +179,7 @@ class Kafka:
         """
         __tracebackhide__ = True
         topic = self._topics.get(topic, topic)
-        deadline = time.monotonic() + timeout
+        deadline = _now() + timeout
         while True:
             partitions = self._partitions([topic])
             records = list(self._read(partitions))
@@ -160,9 +187,9 @@ class Kafka:
                 return sorted(records, key=lambda record: (record.partition, record.offset))
             if not count:
                 raise LookupError(f"topic {topic!r} not found; create it with kafka.topic()")
-            if time.monotonic() >= deadline:
+            if _now() >= deadline:
                 state = f"has {len(records)} of {count} records" if partitions else "does not exist"
-                raise TimeoutError(f"topic {topic!r} {state} after {timeout:g} s")
+                raise _timeout(f"topic {topic!r} {state} after {timeout:g} s", "records")
             time.sleep(POLL_INTERVAL_S)
 
     def wait_until_read(self, group: str, *topics: str, timeout: float = TIMEOUT_S) -> None:
@@ -173,11 +200,23 @@ class Kafka:
         __tracebackhide__ = True
         group = self._groups.get(group, group)
         names = {self._topics.get(topic, topic) for topic in topics}
-        deadline = time.monotonic() + timeout
+        deadline = _now() + timeout
         while problem := self._unread(group, names):
-            if time.monotonic() >= deadline:
-                raise TimeoutError(f"after {timeout:g} s, group {group!r} {problem}")
+            if _now() >= deadline:
+                raise _timeout(f"after {timeout:g} s, group {group!r} {problem}", "wait_until_read")
             time.sleep(POLL_INTERVAL_S)
+
+    async def records_async(
+        self, topic: str, count: int = 0, timeout: float = TIMEOUT_S
+    ) -> list[Record]:
+        """Like `records`, without blocking the event loop."""
+        return await asyncio.to_thread(self.records, topic, count, timeout)
+
+    async def wait_until_read_async(
+        self, group: str, *topics: str, timeout: float = TIMEOUT_S
+    ) -> None:
+        """Like `wait_until_read`, without blocking the event loop."""
+        await asyncio.to_thread(self.wait_until_read, group, *topics, timeout=timeout)
 
     @contextlib.contextmanager
     def isolated(self) -> Iterator["Kafka"]:
@@ -185,9 +224,11 @@ class Kafka:
         topics, groups = self._list_topics(), self._list_groups()
         try:
             with contextlib.closing(Kafka(self._cluster)) as scope:
+                scope._interrupted = self._interrupted  # noqa: SLF001 - the same class
                 yield scope
         finally:
             if new_topics := self._list_topics() - topics - set(self._topics.values()):
+                self._interrupted |= self._readers(new_topics)
                 for deletion in self._admin.delete_topics(list(new_topics)).values():
                     deletion.result()
             if new_groups := self._list_groups() - groups - set(self._groups.values()):
@@ -197,6 +238,30 @@ class Kafka:
     def close(self) -> None:
         """Disconnect the helpers' clients."""
         del self._admin, self._producer
+
+    def _readers(self, topics: set[str]) -> dict[str, str]:
+        """Return a group for each of the topics that is assigned to a consumer."""
+        groups = list(self._list_groups())
+        descriptions = self._admin.describe_consumer_groups(groups) if groups else {}
+        return {
+            partition.topic: group
+            for group, description in descriptions.items()
+            if description.exception() is None
+            for member in description.result().members
+            for partition in member.assignment.topic_partitions
+            if partition.topic in topics
+        }
+
+    def _warn_if_interrupted(self, topic: str) -> None:
+        # Not an error, because the member may belong to an application that was killed.
+        if group := self._interrupted.pop(topic, None):
+            log.warning(
+                "topic %r was deleted after an earlier test while group %r was reading it, so that "
+                "consumer will miss records; create it with kafka_session.topic(%r, exact=True)",
+                topic,
+                group,
+                topic,
+            )
 
     def _list_topics(self) -> set[str]:
         topics = self._admin.list_topics(timeout=TIMEOUT_S).topics
@@ -256,6 +321,18 @@ class Kafka:
                     unfinished.discard((message.topic(), message.partition()))
                 else:
                     raise KafkaException(message.error())
+
+
+def _now() -> float:
+    """Return monotonic time from a function that freezegun does not replace."""
+    return time.clock_gettime(time.CLOCK_MONOTONIC)
+
+
+def _timeout(message: str, method: str) -> TimeoutError:
+    with contextlib.suppress(RuntimeError):
+        asyncio.get_running_loop()
+        message += f"; the wait blocked the event loop, so use: await kafka.{method}_async()"
+    return TimeoutError(message)
 
 
 def _record(message: Any) -> Record:

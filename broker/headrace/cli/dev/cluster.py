@@ -12,6 +12,7 @@ import json
 import os
 import shutil
 import signal
+import site
 import subprocess
 import sys
 import time
@@ -355,11 +356,13 @@ def node_exit_error(node: Node) -> CliError:
 
 
 def node_environment() -> dict[str, str]:
-    """Return the environment for a node process, with this `headrace` package on PYTHONPATH."""
+    """Return the environment for a node process, in which it finds this `headrace` package."""
     package_parent = str(Path(__file__).resolve().parents[3])
     environment = dict(os.environ)
     path = environment.get("PYTHONPATH", "")
-    if package_parent not in path.split(os.pathsep):
+    # On PYTHONPATH, site-packages would take precedence over the standard library.
+    sites = [*site.getsitepackages(), site.getusersitepackages()]
+    if package_parent not in [*path.split(os.pathsep), *map(os.path.realpath, sites)]:
         environment["PYTHONPATH"] = os.pathsep.join(filter(None, [package_parent, path]))
     # These variables refer to another node or service and must not be inherited.
     environment.pop("HEADRACE_CONFIG", None)
