@@ -41,7 +41,7 @@ def test_node_conforms_to_its_openapi_schema(single_node):
     operations = [parsed.ok() for parsed in schema.get_all_operations()]
     assert len(operations) > 10
     for operation in operations:
-        if operation.label == "POST /v1/links":
+        if operation.label in {"POST /v1/links", "POST /v1/links/{name}/failback"}:
             # The node would connect to the generated addresses.
             continue
 
@@ -206,11 +206,13 @@ CONDITIONAL = {
     "headrace_kafka_answer_bytes",
     "headrace_kafka_waiting_fetches",
     "headrace_kafka_certificate_expiry_timestamp_seconds",
+    "headrace_link_failing_groups",
     "headrace_link_failing_partitions",
     "headrace_link_forwarded_bytes_total",
     "headrace_link_lag_records",
     "headrace_link_lag_seconds",
     "headrace_link_mirrored_bytes_total",
+    "headrace_link_sync_errors",
 }
 
 

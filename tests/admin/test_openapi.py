@@ -19,7 +19,8 @@ schema = schemathesis.openapi.from_asgi("/openapi.json", app, config=schemathesi
 
 
 @pytest.mark.random
-@schema.parametrize()
+# A failback would connect to the generated addresses.
+@schema.exclude(path="/v1/links/{name}/failback").parametrize()
 def test_responses_match_the_schema(case):
     case.call_and_validate(excluded_checks=excluded_checks(case))
 

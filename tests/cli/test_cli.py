@@ -24,7 +24,7 @@ from headrace.cli.dev.cluster import DevCluster
 from headrace.cli.errors import CliError
 from headrace.cli.generate_reference import commands
 from headrace.cli.output import pairs, table
-from headrace.cli.topic.consume import _start_offset
+from headrace.cli.topic.consume import _resolve_offset
 from headrace.cli.topic.produce import _LineSplitter
 
 if TYPE_CHECKING:
@@ -568,15 +568,10 @@ def test_lines_are_split_into_key_and_value() -> None:
 
 
 def test_start_offset_is_resolved_against_watermarks() -> None:
-    assert [_start_offset(o, 10, 20) for o in ("start", "end", "15", "-3", "-99")] == [
-        10,
-        20,
-        15,
-        17,
-        10,
-    ]
+    for offset, expected in {"start": 10, "end": 20, "15": 15, "3": 10, "99": 20}.items():
+        assert _resolve_offset(None, {("t", 0): (10, 20)}, offset) == {("t", 0): expected}
     with pytest.raises(CliError, match="start, end, N or -N"):
-        _start_offset("middle", 0, 1)
+        _resolve_offset(None, {}, "middle")
 
 
 def test_make_dev_cluster_is_discovered(tmp_path: Path) -> None:

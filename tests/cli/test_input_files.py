@@ -40,6 +40,10 @@ PASSWORD = " zoë #1\\ \nsecond line\n"
 SETTINGS = "name: 007\ninput-topic: 1.10\noutput-topic: out\nenv:\n  A: 010 zoë\n"
 FUNCTION = "import os\ndef transform(r):\n    print(os.environ.get('A'))\n    return r\n"
 SAMPLES = '{"key": "zoë", "value": "a", "timestamp_ms": 5}\n' * 2
+SAVED_RECORD = (
+    '{"topic": "lines", "partition": 0, "timestamp": -1, "key": null, "value": "QQ==", '
+    '"headers": [["zoë", null]]}\n'
+)
 KEY = make_certificate(["localhost"])[1]
 
 
@@ -85,6 +89,8 @@ CASES = {
     "link plan:client_config": KERBEROS,
     "link create:client_config": KERBEROS._replace(arguments="a --client-config f"),
     "link update:client_config": KERBEROS._replace(arguments="a --client-config f"),
+    "link failback:client_config": KERBEROS._replace(arguments="a --client-config f"),
+    "link replay:file": Case("f", SAVED_RECORD * 2, "2 records"),
     "link apply:file": Case(
         "f --dry-run", "# zoë\nlinks:\n- {name: a, from: b}\n", "create link a"
     ),
@@ -101,7 +107,7 @@ IN_POD = {f"kube {command}:password_file" for command in ("prepare", "apply", "s
 # Paths of output files and of directories that Headrace manages.
 NOT_READ = re.compile(
     r"config init:config|tune:(report|output_script)|cluster backup:file|debug bundle:output"
-    r"|dev \w+:directory"
+    r"|dev \w+:directory|link failback:save"
 )
 
 

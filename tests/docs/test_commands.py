@@ -57,10 +57,6 @@ TESTED_ELSEWHERE = {
         "needs Apache Kafka",
         "clients/test_java_tools.py::test_config_command_sets_a_dead_letter_topic",
     ),
-    "topics-and-groups.md: kafka-consumer-groups.sh": (
-        "needs Apache Kafka",
-        "clients/test_java_tools.py::test_consumer_groups_command",
-    ),
     "scaling.md: headrace cluster decommission": (
         "needs a cluster of four nodes",
         "faults/test_scaling.py::test_decommission_add_and_replace_nodes_under_load",

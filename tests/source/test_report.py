@@ -29,11 +29,13 @@ def overrides(values: dict[str, str]) -> dict[str, Config]:
     return {key: Config(value, True) for key, value in values.items()}
 
 
+SUPPORTED = {"cleanup.policy": "compact", "message.timestamp.difference.max.ms": "1000"}
+
+
 def test_unsupported_features_are_found():
-    supported = {"cleanup.policy": "compact", "message.timestamp.difference.max.ms": "1000"}
     inventory = Inventory("a:1", "id", [1, 2], {1: range(13)})
     inventory.topics = {
-        "plain": Topic({0: 1}, 3, overrides(supported), 5000, 15_000),
+        "plain": Topic({0: 1}, 3, overrides(SUPPORTED), 5000, 15_000),
         "tiered": Topic({0: 1}, 3, {"confluent.tier.enable": Config("true", False)}),
         "old": Topic({0: 1}, 3, overrides({"message.format.version": "0.10.2-IV0"})),
         "small": Topic({0: 1}, 3, overrides({"segment.bytes": "1000"})),

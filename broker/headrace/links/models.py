@@ -28,7 +28,8 @@ TopicName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,249}$")]
 Server = Annotated[
     str, Field(pattern=r"^([A-Za-z0-9._-]{1,253}|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}$")
 ]
-Offset = Annotated[int, Field(ge=0, lt=2**63)]
+# The OpenAPI schema has floating-point bounds, and would print 2**63 rounded up.
+Offset = Annotated[int, Field(ge=0, lt=92 * 10**17)]
 Text = Annotated[str, Field(max_length=4096)]
 Pem = Annotated[str, Field(max_length=512 * 1024)]
 

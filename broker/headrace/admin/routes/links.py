@@ -161,7 +161,7 @@ async def fail_back(name: Name, body: LinkRejoin, state: State) -> LinkFailback:
     return _audit_topics(await state.links.service.failback(name, body))
 
 
-@router.post("/{name}/unmirrored")
+@router.post("/{name}/unmirrored", responses=NOT_FOUND)
 async def read_unmirrored(
     name: Name, body: LinkRecordsQuery, request: Request, state: State
 ) -> LinkRecords:
@@ -174,4 +174,6 @@ async def read_unmirrored(
     user = authenticated_user(request)
     if user and not await state.cluster.access.is_allowed(user, "read", "topic", body.topic):
         raise HTTPException(403, f"{user.principal} is not allowed to read topic {body.topic}")
+    if body.partition >= len(await state.cluster.partitions.states(body.topic)):
+        raise HTTPException(404, f"partition {body.topic}-{body.partition} not found")
     return await state.links.service.unmirrored(body)

@@ -71,7 +71,7 @@ async def _formats(context: RequestContext, part: str, fields: Form) -> dict[str
 async def _form_fields(context: RequestContext, record: list[Any]) -> Form:
     """Return a record's form fields. Raises HTTPException if a form would alter the record."""
     decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
-    fields = {}
+    fields: Form = {}
     for part, data, result in zip(PARTS, record[2:4], await decoder.editable(record), strict=True):
         if isinstance(result, Failure):
             raise HTTPException(422, NOT_EDITABLE)
