@@ -211,11 +211,17 @@ impl World {
         (name, self.clients.handle().spawn(run(client)))
     }
 
-    /// Drops what the clients so far still have on the network, which would arrive during an audit.
-    pub fn disconnect_clients(&self) {
-        for node in 0..self.machines.len() as Host {
-            self.client_hosts.iter().for_each(|&client| self.network.cut((client, node)));
+    /// Lets delayed writes take effect, which would otherwise change a log during its audit.
+    pub fn deliver_delayed_writes(&mut self) -> Result<(), String> {
+        const APPEND_MS: u64 = 1_000;
+        self.wait("the network did not recover", |world| {
+            world.network.has_delayed_data().then(|| "data is still delayed".to_owned())
+        })?;
+        let end_ms = now_ms() + APPEND_MS;
+        while now_ms() < end_ms {
+            self.step();
         }
+        Ok(())
     }
 
     pub fn step(&mut self) {

@@ -313,6 +313,14 @@ impl SimNetwork {
         routes.remove(routes.iter().position(|other| *other == route).expect("the route is cut"));
     }
 
+    /// Returns whether a stall or a retransmission still holds data back.
+    pub fn has_delayed_data(&self) -> bool {
+        let state = self.state();
+        let ends = state.sending.iter().map(|id| &state.ends[id]);
+        ends.filter(|end| now_ms() <= end.stalled_until_ms)
+            .any(|end| end.outgoing.iter().any(|(_, segment)| matches!(segment, Segment::Data(_))))
+    }
+
     /// Restores all routes.
     pub fn heal(&self) {
         self.state().cut_routes.clear();

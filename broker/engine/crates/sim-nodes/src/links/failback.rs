@@ -50,7 +50,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     if committed(world, SOURCE)? != promoted {
         return Err(format!("the old primary did not get the offsets {promoted:?}"));
     }
-    world.disconnect_clients();
+    world.deliver_delayed_writes()?;
     // The roles are restored without copying anything again.
     world.wait("no switch back", |w| primary.take_over(w, Transition::SwitchWithoutReverse))?;
     let takeovers = finish_takeover(world, &primary)?;

@@ -61,7 +61,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
         operator.repair(world);
         operator.take_over(world, Transition::Switch)
     })?;
-    world.disconnect_clients();
+    world.deliver_delayed_writes()?;
     let stopped = audit(world, &operator)?;
     faults.kill_all(&mut world.machines);
     world.wait("the clusters did not restart", World::unhealthy_node)?;
