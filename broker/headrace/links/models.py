@@ -7,21 +7,12 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, StrictBool
 
+from headrace.bridge.models import MirrorState
 from headrace.links.selection import LINK_NAME, TOPIC_PATTERN
 
 CONTACT = "When the source last responded to the copy, in Unix milliseconds."
 Mode = Literal["migration", "standby"]
-TopicState = Literal[
-    "mirroring",
-    "switching",
-    "reversed",
-    "returning",
-    "switched",
-    "failing_over",
-    "failed_over",
-    "rejoining",
-    "diverged",
-]
+TopicState = MirrorState
 Pattern = Annotated[str, Field(pattern=TOPIC_PATTERN)]
 TopicName = Annotated[str, Field(pattern=r"^[A-Za-z0-9._-]{1,249}$")]
 # Leaves no room for credentials, because audit events quote it.

@@ -217,11 +217,15 @@ impl World {
         self.wait("the network did not recover", |world| {
             world.network.has_delayed_data().then(|| "data is still delayed".to_owned())
         })?;
-        let end_ms = now_ms() + APPEND_MS;
+        self.idle(APPEND_MS);
+        Ok(())
+    }
+
+    pub fn idle(&mut self, duration_ms: u64) {
+        let end_ms = now_ms() + duration_ms;
         while now_ms() < end_ms {
             self.step();
         }
-        Ok(())
     }
 
     pub fn step(&mut self) {

@@ -27,7 +27,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     standby.create_link(world, LinkMode::Standby)?;
     let copied = vec![GROUP_ACL.to_owned()];
     standby.submit(world, LinkCommand::SetCopied { name: LINK.to_owned(), copied });
-    idle(world, 500);
+    world.idle(500);
     let action = pick(&[Transition::Failover, Transition::Failover, Transition::Switch]);
     let faults = fork(world, &standby, action)?;
     let takeovers = finish_takeover(world, &standby)?;
@@ -46,7 +46,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
         }
     }
     catch_up(world, &primary)?;
-    idle(world, 6_000);
+    world.idle(6_000);
     if committed(world, SOURCE)? != promoted {
         return Err(format!("the old primary did not get the offsets {promoted:?}"));
     }
@@ -67,13 +67,6 @@ pub fn run(world: &mut World) -> Result<String, String> {
         .edit(|history| branches.iter().for_each(|branch| branch.split_off(history, now)));
     let Faults { injected, enabled, .. } = faults;
     Ok(format!("{action:?} and failback, {injected} faults of {enabled:?}, saved {saved}"))
-}
-
-fn idle(world: &mut World, duration_ms: u64) {
-    let end_ms = now_ms() + duration_ms;
-    while now_ms() < end_ms {
-        world.step();
-    }
 }
 
 /// Runs clients and faults. The standby takes over at some point, and then gets clients too.
