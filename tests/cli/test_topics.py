@@ -200,9 +200,10 @@ def test_cluster_info_and_health(run: Run, dev_cluster: DevCluster) -> None:
     description = as_json(run("cluster", "info", "--format", "json", HEADRACE_ADMIN=addresses))
     assert [node["node_id"] for node in description["nodes"]] == [0, 1, 2]
     assert len(description["cluster_uuid"]) == 36
-    health = as_json(run("cluster", "health", "-w", "--format", "json", HEADRACE_ADMIN=addresses))
-    assert health["is_healthy"] is True
-    assert b"healthy:" in run("cluster", "health", "-a", addresses).stdout
+    # The balancer may still be moving leaders, and a new leader's followers rejoin its ISR.
+    reports = run("cluster", "health", "-w", "--format", "json", HEADRACE_ADMIN=addresses).stdout
+    assert json.loads(reports.splitlines()[-1])["is_healthy"] is True
+    assert b"healthy:" in run("cluster", "health", "-w", "-a", addresses).stdout
 
 
 def test_commands_default_to_the_local_node(run: Run, dev_cluster: DevCluster) -> None:

@@ -238,7 +238,7 @@ def test_local_commands_use_the_node_configuration(secured, monkeypatch):
     monkeypatch.setenv("HEADRACE_CONFIG", str(config))
     admin_socket = Path(secured.node(0)["dir"]) / "data" / "admin.sock"
     assert admin_socket.stat().st_mode & 0o777 == 0o600
-    assert headrace("cluster", "health").split()[:2] == ["healthy:", "yes"]
+    assert "healthy: yes" in " ".join(headrace("cluster", "health", "--watch").split())
     with pytest.raises(AssertionError, match="HEADRACE_CLIENT_CONFIG"):
         headrace("topic", "list")
     client_config = config.with_name("client.properties")

@@ -120,7 +120,7 @@ def test_rolling_restart_does_not_begin_while_a_node_is_down(hosts):
 def test_restart_that_takes_a_topic_offline_requires_opt_in(hosts):
     steadyload.make_topic(hosts.bootstrap, "single", 1, replicas=1)
     hosts.wait_healthy()
-    leader = steadyload.leaders(hosts.bootstrap, "single")[0]
+    leader = steadyload.elected_leaders(hosts.bootstrap, "single")[0]
     host, started = hosts.node(leader)["host"], hosts.started()
     run = hosts.play("roll-restart.yml", f"--limit={host}", SHORT_HEALTH_TIMEOUT).must_fail()
     assert "would make 1 partitions unavailable: kafka/single/0" in run.one_line

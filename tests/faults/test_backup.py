@@ -60,5 +60,6 @@ def test_debug_bundle_has_diagnostics_and_lists_missing_parts(start_cluster, tmp
         health = json.load(bundle.extractfile("headrace-bundle/health.json"))
     assert names == set(summary["parts"])
     assert {"metrics.txt", "partitions.json", "missing.json"} <= names
-    assert health["is_healthy"]
+    assert health["all_nodes"]
+    assert not health["nodes_down"]
     assert file.stat().st_mode & 0o077 == 0

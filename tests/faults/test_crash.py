@@ -6,7 +6,7 @@ from collections import Counter
 
 from nodeprocess import is_healthy
 from records import eventually
-from steadyload import SteadyLoad, leaders, make_topic
+from steadyload import SteadyLoad, elected_leaders, make_topic
 
 TOPIC = "numbers"
 PARTITIONS = 6
@@ -55,7 +55,7 @@ def test_killing_the_busiest_leader_causes_no_producer_errors(start_cluster):
     make_topic(cluster.bootstrap, TOPIC, PARTITIONS)
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
         load.wait_for(RECORDS_BETWEEN_FAULTS)
-        ((busiest, _),) = Counter(leaders(cluster.bootstrap, TOPIC).values()).most_common(1)
+        ((busiest, _),) = Counter(elected_leaders(cluster.bootstrap, TOPIC).values()).most_common(1)
         cluster.kill(busiest)
         load.wait_for(RECORDS_BETWEEN_FAULTS)
         cluster.restart_stopped()

@@ -16,7 +16,7 @@ from damage import (
 from devcluster import headrace
 from nodeprocess import admin_get, is_healthy
 from records import eventually
-from steadyload import SteadyLoad, leaders, make_topic, read_topic
+from steadyload import SteadyLoad, elected_leaders, make_topic, read_topic
 
 TOPIC = "numbers"
 RECORDS = 6_000
@@ -28,7 +28,7 @@ def test_nothing_acknowledged_is_lost_with_a_damaged_segment(start_cluster, dama
     make_topic(cluster.bootstrap, TOPIC, 1)
     with SteadyLoad(cluster.bootstrap, TOPIC) as load:
         load.wait_for(RECORDS)
-    victim = leaders(cluster.bootstrap, TOPIC)[0]
+    victim = elected_leaders(cluster.bootstrap, TOPIC)[0]
     cluster.kill(victim)
     damage(largest_segment(Path(cluster.node(victim)["dir"])))
     cluster.restart_stopped()
@@ -57,12 +57,13 @@ def test_two_damaged_replicas_are_repaired_from_the_third(start_cluster):
 def test_bit_flip_is_repaired_online(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1)
-    leader = leaders(cluster.bootstrap, TOPIC)[0]
+    leader = elected_leaders(cluster.bootstrap, TOPIC)[0]
     load = produce_and_stop(cluster, TOPIC, 2_000)
     flip_bit(largest_segment(Path(cluster.node(leader)["dir"])))
     cluster.restart_stopped()
     eventually(
-        lambda: leaders(cluster.bootstrap, TOPIC)[0] == leader, "the node regains leadership"
+        lambda: elected_leaders(cluster.bootstrap, TOPIC)[0] == leader,
+        "the node regains leadership",
     )
     load.check()
     assert "corrupt segment repaired" in (Path(cluster.node(leader)["dir"]) / "log").read_text()
@@ -87,7 +88,7 @@ def test_single_replica_loses_only_the_damaged_batch(start_cluster):
 def test_health_names_lost_offsets_until_they_are_acknowledged(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 1, replicas=1)
-    host = leaders(cluster.bootstrap, TOPIC)[0]
+    host = elected_leaders(cluster.bootstrap, TOPIC)[0]
     admin = cluster.node((host + 1) % 3)["admin"]
     with SteadyLoad(cluster.bootstrap, TOPIC, batch_records=200) as load:
         load.wait_for(2_000)
@@ -110,7 +111,7 @@ def test_health_names_lost_offsets_until_they_are_acknowledged(start_cluster):
     loss = {"partition": f"kafka/{TOPIC}/0", "node_id": host, "ranges": [[lost[0], lost[-1] + 1]]}
     eventually(lambda: reported() == [loss], "another node reports the loss")
     summary = f"kafka/{TOPIC}/0 lost {len(lost)} offset"
-    assert summary in headrace("cluster", "health", "--admin", admin)
+    assert summary in headrace("cluster", "health", "--watch", "--admin", admin)
     assert summary in headrace("partition", "acknowledge-loss", TOPIC, "0", "--admin", admin)
     assert not reported()
     cluster.kill(host)

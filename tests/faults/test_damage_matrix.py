@@ -11,7 +11,7 @@ from damage import flip_bit, truncate_half
 from devcluster import has_exited, headrace
 from nodeprocess import admin_get, is_healthy
 from records import eventually
-from steadyload import SteadyLoad, leaders, make_topic, read_topic
+from steadyload import SteadyLoad, elected_leaders, make_topic, read_topic
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 TOPIC = "numbers"
@@ -121,7 +121,7 @@ class Scenario:
         headrace("cluster", "reassign", TOPIC, "0", replicas, "--admin", self.admin)
         eventually(
             lambda: (
-                leaders(self.cluster.bootstrap, TOPIC)[0] == node
+                elected_leaders(self.cluster.bootstrap, TOPIC)[0] == node
                 and is_healthy(self.admin)
                 and admin_get(self.admin, "/v1/partitions/reconfigurations") == []
             ),

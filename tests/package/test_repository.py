@@ -114,7 +114,7 @@ def test_site_takes_the_package_from_a_repository_through_a_proxy(repository, si
     play("site.yml", site.inventory, "--check").must_pass()
     assert site.exit_status("test", "-e", "/var/cache/headrace-install") != 0
     play("site.yml", site.inventory).must_pass()
-    site.run("headrace", "cluster", "health")
+    site.run("headrace", "cluster", "health", "--watch")
     assert "headrace_" in repository.run("cat", "/srv/proxy.log")
     # The repository is not an apt source, so system upgrades cannot touch the broker.
     assert site.exit_status("grep", "--recursive", repository.url, "/etc/apt") == 1
