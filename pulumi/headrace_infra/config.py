@@ -77,6 +77,22 @@ class LocalSettings(_Strict):
     subnet: Cidr = IPv4Network("10.233.64.0/24")
     debian_mirror: str | None = None
     memory_mib: int | None = Field(default=None, ge=512)
+    # Connect the brokers to a second network, for the traffic between them.
+    replication_network: bool = False
+
+    @property
+    def replication_subnet(self) -> IPv4Network:
+        """The second network. It shares its third octet with `subnet`, which differs by stack."""
+        return IPv4Network(f"10.234.{self.subnet.network_address.packed[2]}.0/24")
+
+    @model_validator(mode="after")
+    def _check_overlap(self) -> Self:
+        if self.replication_network and self.subnet.overlaps(self.replication_subnet):
+            raise ValueError(
+                f"subnet {self.subnet} overlaps the replication network "
+                f"{self.replication_subnet}; choose a subnet outside 10.234.0.0/16"
+            )
+        return self
 
 
 class DataVolume(_Strict):

@@ -5,6 +5,7 @@ import os
 import shlex
 import subprocess
 import sys
+from collections.abc import Mapping
 from pathlib import Path
 
 from headrace_infra import children, outputs, paths, stacks
@@ -55,10 +56,15 @@ class Engine:
         self._project = project or stacks.project_directory(stack)
         self._environment = environment()
 
-    def up(self) -> None:
-        """Create the stack if needed, then refresh and update its resources."""
+    def up(self, settings: Mapping[str, str] | None = None) -> None:
+        """Create the stack if needed, then refresh and update its resources.
+
+        `settings` maps paths such as `local.subnet` to values to save in the stack's file first.
+        """
         if not self.exists():
             self._run("stack", "init", self.stack, stack=False)
+        for path, value in (settings or {}).items():
+            self._run("config", "set", "--path", f"headrace:{path}", value)
         self._run("up", "--yes", "--skip-preview", "--refresh", "--suppress-outputs")
 
     def expect_no_changes(self) -> None:

@@ -79,6 +79,8 @@ def _host(stack: Outputs, node: Node) -> dict[str, Any]:
         "headrace_advertised_address": node.address,
         "headrace_volume_ids": list(node.volume_ids),
     }
+    if node.replication_address:
+        host_vars["headrace_replication_address"] = node.replication_address
     if node.dns_names:
         host_vars["headrace_dns_names"] = list(node.dns_names)
     if stack.target == "aws" and node.volume_ids:

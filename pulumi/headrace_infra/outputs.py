@@ -34,6 +34,7 @@ class Node(_Output):
     instance_type: str
     volume_ids: tuple[str, ...] = ()
     dns_names: tuple[str, ...] = ()
+    replication_address: str | None = None
 
 
 class Access(_Output):

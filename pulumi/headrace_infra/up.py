@@ -12,7 +12,7 @@ import ssl
 import subprocess
 import sys
 import urllib.request
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from headrace_infra import children, engine, inventory, outputs, paths, stacks
@@ -29,16 +29,24 @@ class StepError(RuntimeError):
     """A provisioning step failed."""
 
 
-def up(stack: str, directory: Path, package: Path | None, *, machines_only: bool) -> Path:
+def up(
+    stack: str,
+    directory: Path,
+    package: Path | None,
+    *,
+    machines_only: bool,
+    settings: Mapping[str, str] | None = None,
+) -> Path:
     """Provision a cluster and return the path of cluster.json.
 
     With `machines_only`, stop after writing the inventory and return the path of hosts.yml.
+    `settings` are saved in the stack's file, as in `Engine.up`.
     """
     pulumi = engine.Engine(stack)
     if not pulumi.exists() and (orphans := leftovers.find(stack)):
         names = ", ".join(name for kind, name in orphans if kind == "container") or "resources"
         raise StepError(f"found {names} but no state for stack {stack}; run make down to clean up")
-    pulumi.up()
+    pulumi.up(settings)
     stack_outputs = pulumi.outputs()
     hosts = inventory.write(stack_outputs, directory, package)
     if machines_only:
@@ -74,7 +82,7 @@ def playbook(name: str, hosts: Path) -> None:
 
 
 def node_ids(stack: Outputs, directory: Path) -> dict[str, int]:
-    """Query the node ID of each host, matching by advertised address. Raises StepError."""
+    """Query the node ID of each host, matching by internal address. Raises StepError."""
     url = f"{stack.nodes[0].address}:{outputs.ADMIN_PORT}/v1/brokers"
     request, tls_context = urllib.request.Request(f"http://{url}"), None
     if not stack.open_ports:
@@ -87,10 +95,11 @@ def node_ids(stack: Outputs, directory: Path) -> dict[str, int]:
     with connection as response:
         brokers = json.load(response)
     by_address = {str(broker["internal_rpc_address"]): int(broker["node_id"]) for broker in brokers}
-    missing = [node.name for node in stack.nodes if node.address not in by_address]
+    addresses = {node.name: node.replication_address or node.address for node in stack.nodes}
+    missing = [name for name, address in addresses.items() if address not in by_address]
     if missing:
         raise StepError(f"{url} does not list {', '.join(missing)}")
-    return {node.name: by_address[node.address] for node in stack.nodes}
+    return {name: by_address[address] for name, address in addresses.items()}
 
 
 def _authenticated_request(url: str, client: Path) -> tuple[urllib.request.Request, ssl.SSLContext]:
@@ -112,12 +121,24 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument(
         "--machines-only", action="store_true", help="stop after writing the inventory"
     )
+    parser.add_argument(
+        "--replication-network",
+        action="store_true",
+        help="give local brokers a second network; saved in the stack's settings",
+    )
     options = parser.parse_args(arguments)
+    settings = {"local.replication_network": "true"} if options.replication_network else {}
     directory = options.inventory or stacks.inventory_directory(options.stack)
     try:
         skip_package = options.machines_only and options.package is None
         package = None if skip_package else find_package(options.package)
-        output_file = up(options.stack, directory, package, machines_only=options.machines_only)
+        output_file = up(
+            options.stack,
+            directory,
+            package,
+            machines_only=options.machines_only,
+            settings=settings,
+        )
     except (engine.EngineError, StepError, OSError, subprocess.TimeoutExpired) as error:
         _LOG.error("%s", error)
         return 1

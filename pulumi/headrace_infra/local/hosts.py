@@ -25,6 +25,12 @@ class Network(Resource, module="headrace", name="Network"):
     subnet: Output[str]
 
 
+class Interface(Resource, module="headrace", name="Interface"):
+    """A host's connection to the replication network."""
+
+    address: Output[str]
+
+
 class Volume(Resource, module="headrace", name="Volume"):
     """One host's data disk."""
 
@@ -87,7 +93,34 @@ class LocalHosts(ComponentResource):
             child,
         )
         self.hosts = {node: self._host(node) for node in args.settings.nodes}
+        self._replication_addresses = (
+            self._replication_network(name) if args.settings.local.replication_network else {}
+        )
         self.register_outputs({"hosts": list(self.hosts)})
+
+    def _replication_network(self, name: str) -> dict[str, Output[str]]:
+        """Connect the brokers to a second network, and return their addresses by node."""
+        subnet = self._settings.local.replication_subnet
+        child = ResourceOptions(parent=self)
+        # No stack name contains a dot, so this cannot be another stack's first network.
+        props = {"name": f"{name}.replication", "subnet": str(subnet), "owner": self._owner}
+        network = Network(
+            providers.NetworkProvider(), f"{name}-replication", {**props, "internal": True}, child
+        )
+        return {
+            node: Interface(
+                providers.InterfaceProvider(),
+                f"{self._settings.host_name(node)}-replication",
+                {
+                    "host": self.hosts[node].name,
+                    "host_key": self.hosts[node].host_key,
+                    "network": network.name,
+                    "address": str(subnet[settings.host_number or 0]),
+                },
+                child,
+            ).address
+            for node, settings in self._settings.nodes.items()
+        }
 
     def _host(self, node: str) -> Host:
         host_name = self._settings.host_name(node)
@@ -144,6 +177,7 @@ class LocalHosts(ComponentResource):
             "name": host_name,
             "rack": self._settings.nodes[node].zone,
             "address": host.address,
+            "replication_address": self._replication_addresses.get(node),
             "ssh_host": host.address,
             "host_key": host.host_key,
             "instance_type": "podman",

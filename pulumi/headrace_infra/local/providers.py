@@ -7,6 +7,7 @@ up --refresh` recreate it.
 
 import subprocess
 from collections.abc import Mapping
+from ipaddress import IPv4Network
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -68,17 +69,20 @@ class ImageProvider(_Provider):
 
 
 class NetworkProvider(_Provider):
-    """The bridge network. Inputs: name, subnet, owner."""
+    """A bridge network. Inputs: name, subnet, owner, internal (no default route and no DNS)."""
 
     replace_on = ("name", "subnet")
 
     @override
     def create(self, props: dict[str, Any]) -> CreateResult:
         name = str(props["name"])
+        # Without a gateway address, this machine could not reach an internal network.
+        internal = ["--internal", "--disable-dns", f"--gateway={IPv4Network(props['subnet'])[1]}"]
         if not podman.check_ownership("network", name, str(props["owner"])):
             podman.run(
                 "network",
                 "create",
+                *(internal if props.get("internal") else []),
                 "--subnet",
                 str(props["subnet"]),
                 "--label",
@@ -98,6 +102,37 @@ class NetworkProvider(_Provider):
     def delete(self, _id: str, _props: dict[str, Any]) -> None:
         if podman.check_ownership("network", _id, str(_props["owner"])):
             podman.run("network", "rm", _id)
+
+
+class InterfaceProvider(_Provider):
+    """A host's connection to an additional network. Inputs: host, host_key, network, address.
+
+    `host_key` changes when the host is recreated under the same name.
+    """
+
+    replace_on = ("host", "host_key", "network", "address")
+
+    @override
+    def create(self, props: dict[str, Any]) -> CreateResult:
+        host, network, address = (str(props[key]) for key in ("host", "network", "address"))
+        if not self._is_connected(props):
+            mac = podman.mac_address(address)
+            podman.run("network", "connect", "--ip", address, "--mac-address", mac, network, host)
+        return CreateResult(f"{host}/{network}", props)
+
+    @override
+    def read(self, id_: str, props: dict[str, Any]) -> ReadResult:
+        return ReadResult(id_ if self._is_connected(props) else "", props)
+
+    @override
+    def delete(self, _id: str, _props: dict[str, Any]) -> None:
+        if self._is_connected(_props):
+            podman.run("network", "disconnect", str(_props["network"]), str(_props["host"]))
+
+    @staticmethod
+    def _is_connected(props: Mapping[str, Any]) -> bool:
+        host = podman.inspect("container", str(props["host"]))
+        return host is not None and props["network"] in host["NetworkSettings"].get("Networks", {})
 
 
 class VolumeProvider(_Provider):
@@ -197,6 +232,8 @@ class HostProvider(_Provider):
             "--hostname",
             name,
             "--systemd=always",
+            # A reboot ends the container. The policy does not apply after `podman stop` or `kill`.
+            "--restart=unless-stopped",
             *podman.limit_options(),
             "--label",
             f"{podman.OWNER_LABEL}={props['owner']}",
