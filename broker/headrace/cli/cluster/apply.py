@@ -1,8 +1,9 @@
 """`headrace cluster apply`: reconcile cluster properties and topics with a manifest.
 
-Anything that the manifest omits is left unchanged. Nothing is deleted.
+Anything that the manifest omits is left unchanged. No topic is deleted.
 """
 
+from collections.abc import Mapping
 from functools import partial
 from typing import Annotated, Any
 
@@ -40,7 +41,8 @@ class Topic(Section):
 
     partitions: Integer | None = Field(default=None, ge=1, lt=2**31)
     replicas: Integer | None = Field(default=None, ge=1, lt=2**15)
-    config: Config = {}
+    # None removes an override.
+    config: Annotated[Mapping[str, str | None], BeforeValidator(_join_lists)] = {}
 
 
 class ClusterManifest(Section):
@@ -64,9 +66,13 @@ def check_values(manifest: ClusterManifest, document: Document) -> None:
         with document.at("properties", key):
             _check_value(name, value)
     for name, topic in manifest.topics.items():
-        for key, value in topic.config.items() if topic else ():
-            with document.at("topics", name, "config", key):
-                _check_value(key, value)
+        for key, override in topic.config.items() if topic else ():
+            path = ("topics", name, "config", key)
+            if override is not None:
+                with document.at(*path):
+                    _check_value(key, override)
+            elif document.is_blank(*path):
+                raise document.error("has no value; add one, or null to remove the override", *path)
 
 
 def _check_value(key: str, value: str) -> None:
@@ -125,12 +131,12 @@ class Reconciler:
         errors = []
         for name, declared in manifest.topics.items():
             topic = declared or Topic()
-            config = {key: config_value(key, value) for key, value in topic.config.items()}
+            config = {k: config_value(k, v) for k, v in topic.config.items() if v is not None}
             if name not in existing:
                 self._create_topic(name, topic, config)
                 continue
             errors += self._add_partitions(name, topic, existing[name])
-            self._apply_topic_config(name, config)
+            self._apply_topic_config(name, config, topic.config.keys() - config.keys())
         if errors:
             raise CliError("\n".join([*self.changes, *errors]), REJECTED)
 
@@ -179,16 +185,20 @@ class Reconciler:
         self.changes.append(f"topic {name}: {topic.partitions} partitions (was {partition_count})")
         return errors
 
-    def _apply_topic_config(self, name: str, desired: dict[str, str]) -> None:
+    def _apply_topic_config(self, name: str, desired: dict[str, str], unset: set[str]) -> None:
         from headrace.cli.clients.kafka_admin import alter_topic_config
 
-        if not desired:
+        if not desired and not unset:
             return
-        updates = _pending_updates(desired, self._api.get(f"{TOPICS}/{name}")["configs"], "topic")
+        entries = self._api.get(f"{TOPICS}/{name}")["configs"]
+        if unknown := sorted(unset - {entry["name"] for entry in entries}):
+            raise CliError(f"{name}: unknown topic configuration {', '.join(unknown)}", USAGE)
+        removals = dict.fromkeys(sorted(unset & overrides(entries, "topic").keys()))
+        updates = _pending_updates(desired, entries, "topic") | removals
         if not updates:
             return
         session = Session(self._brokers, self._timeout)
         options = {"request_timeout": self._timeout, "validate_only": self._dry_run}
         session.call(partial(alter_topic_config, session.admin(), name, updates, **options), name)
-        text = ", ".join(f"{key}={value}" for key, value in updates.items())
+        text = ", ".join(f"{k}={'(default)' if v is None else v}" for k, v in updates.items())
         self.changes.append(f"topic {name}: {text}")

@@ -12,6 +12,7 @@ from pydantic import BaseModel, Field
 from pydantic.types import JsonValue
 
 from headrace.cli.clients.admin import AdminApi
+from headrace.cli.clients.identity import admin_cluster_id, registry_cluster_id
 from headrace.cli.clients.kafka import Session
 from headrace.cli.cluster.apply import (
     ClusterManifest,
@@ -21,6 +22,7 @@ from headrace.cli.cluster.apply import (
     check_values,
     overrides,
 )
+from headrace.cli.errors import USAGE, CliError
 from headrace.cli.manifest import Integer, Section, validate
 from headrace.cli.registry import commands as registry
 from headrace.cli.registry import importer
@@ -84,6 +86,25 @@ def read(file: Path) -> Backup:
                 with document.at("quotas", index, "limits", key):
                     limits |= parse_limits({key: limits[key]})
     return backup
+
+
+def check_registry(
+    api: AdminApi, admin: str | None, registries: str | None, timeout: float
+) -> None:
+    """Raise CliError if only one address is given and the other defaults to another cluster."""
+    if bool(admin) == bool(registries):
+        return
+    try:
+        client = registry.registry_client(registries, timeout)
+    except CliError:
+        # There is no default registry, so no request can reach the wrong one.
+        return
+    if registry_cluster_id(client) not in {None, admin_cluster_id(api)}:
+        raise CliError(
+            "the admin API and the schema registry belong to different clusters; set both "
+            "--admin and --registry",
+            USAGE,
+        )
 
 
 def collect(api: AdminApi, registries: str | None, brokers: str | None, timeout: float) -> Backup:

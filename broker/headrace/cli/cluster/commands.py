@@ -7,6 +7,7 @@ from typing import Annotated, Any
 import typer
 
 from headrace.cli.clients.admin import admin_client
+from headrace.cli.clients.identity import check_brokers
 from headrace.cli.cluster import reassignments, verify
 from headrace.cli.errors import REJECTED
 from headrace.cli.options import (
@@ -115,13 +116,15 @@ def apply(
 ) -> None:
     """Apply cluster properties and topics from a manifest.
 
-    Anything that the manifest omits is left unchanged.
+    Anything that the manifest omits is left unchanged. `null` removes a topic's override.
     """
     from headrace.cli.cluster.apply import Reconciler, read
     from headrace.yamlfile import read_yaml
 
     manifest = read(read_yaml(file), str(file))
-    reconciler = Reconciler(admin_client(admin, timeout), brokers, timeout, dry_run=dry_run)
+    api = admin_client(admin, timeout)
+    check_brokers(api, admin, brokers, timeout, uses_kafka=bool(manifest.topics))
+    reconciler = Reconciler(api, brokers, timeout, dry_run=dry_run)
     reconciler.apply(manifest)
     emit_changes(fmt, reconciler.changes, dry_run=dry_run)
 
@@ -142,7 +145,10 @@ def backup(
     """
     from headrace.cli.cluster import backup as backups
 
-    snapshot = backups.collect(admin_client(admin, timeout), registry, brokers, timeout)
+    api = admin_client(admin, timeout)
+    check_brokers(api, admin, brokers, timeout, uses_kafka=True)
+    backups.check_registry(api, admin, registry, timeout)
+    snapshot = backups.collect(api, registry, brokers, timeout)
     if str(file) == "-":
         print(backups.to_yaml(snapshot), end="")
         return
@@ -173,6 +179,9 @@ def restore(
 
     snapshot = backups.read(file)
     api = admin_client(admin, timeout)
+    check_brokers(api, admin, brokers, timeout, uses_kafka=bool(snapshot.topics or snapshot.groups))
+    if snapshot.schemas or registry:
+        backups.check_registry(api, admin, registry, timeout)
     emit_changes(fmt, backups.restore(snapshot, api, registry, brokers, timeout))
 
 

@@ -12,6 +12,7 @@ import typer
 from headrace.cli.clients.admin import AdminApi, Target
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.options import (
+    DryRunOption,
     Format,
     FormatOption,
     RegistryOption,
@@ -199,15 +200,20 @@ def register(
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
+    dry_run: DryRunOption = False,
 ) -> None:
     """Register a schema.
 
     A schema that is already registered keeps its ID and version.
     """
     body = schema_request(file, type_, reference)
-    path = f"{subject_path(subject)}/versions?normalize={str(normalize).lower()}"
+    client, query = registry_client(registry, timeout), f"?normalize={str(normalize).lower()}"
+    if dry_run:
+        plan = _plan_registration(client, subject, query, body, file)
+        emit(fmt, plan, "nothing to change" if plan["version"] else f"would register {subject}")
+        return
     try:
-        response = registry_client(registry, timeout).post(path, body)
+        response = client.post(f"{subject_path(subject)}/versions{query}", body)
     except CliError as error:
         if "is incompatible with an earlier schema" in str(error):
             raise CliError(
@@ -217,6 +223,26 @@ def register(
     registered = {"subject": subject, "version": response["version"], "id": response["id"]}
     text = f"registered {subject} version {response['version']} with schema ID {response['id']}"
     emit(fmt, registered, text)
+
+
+def _plan_registration(
+    client: AdminApi, subject: str, query: str, body: dict[str, Any], file: Path
+) -> dict[str, Any]:
+    """Return a schema's version and ID, both None if it is new. Raise CliError if incompatible."""
+    try:
+        existing = client.post(subject_path(subject) + query, body)
+    except CliError as error:
+        if "not found" not in str(error).lower():
+            raise
+    else:
+        return {"subject": subject, "version": existing["version"], "id": existing["id"]}
+    result = client.post(
+        f"/compatibility{subject_path(subject)}/versions{query}&verbose=true", body
+    )
+    if not result["is_compatible"]:
+        reasons = "".join(result["messages"])
+        raise CliError(_format_incompatibility(file, subject, reasons), REJECTED)
+    return {"subject": subject, "version": None, "id": None}
 
 
 @schemas.command("get")

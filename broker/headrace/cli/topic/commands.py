@@ -116,7 +116,8 @@ def list_(
         for name, topic in sorted(metadata.topics.items())
         if internal or not name.startswith("__")
     ]
-    emit(fmt, {"topics": topics}, dict_table(("NAME", "PARTITIONS", "REPLICAS"), topics))
+    listing = {"topics": topics, "cluster_id": metadata.cluster_id}
+    emit(fmt, listing, dict_table(("NAME", "PARTITIONS", "REPLICAS"), topics))
 
 
 @app.command("describe")

@@ -97,9 +97,9 @@ def consume(
     consumer = session.call(lambda: session.consumer(**conf))
     printer = _RecordPrinter(session, consumer, fmt, count, until_end)
     if decode:
-        from headrace.cli.topic.schema_codec import Codec
+        from headrace.cli.topic.schema_codec import codec_for
 
-        printer.codec = Codec(registry, timeout)
+        printer.codec = codec_for(brokers, registry, timeout)
     try:
         if group is not None:
             session.call(lambda: consumer.subscribe(topics))

@@ -138,7 +138,7 @@ def produce(
     conf = producer_conf(acks, compression, timeout)
     _check_encoding(encoding)
     splitter = _LineSplitter(_unescape(delimiter), key, tombstones)
-    encode = _encoder(schema, registry, timeout) if schema is not None else None
+    encode = _encoder(schema, brokers, registry, timeout) if schema is not None else None
     common_fields: dict[str, Any] = {"headers": _parse_headers(headers or [])}
     if partition >= 0:
         common_fields["partition"] = partition
@@ -238,10 +238,12 @@ def max_batch_bytes(session: Session, topic: str) -> int:
         return BATCH_BYTES
 
 
-def _encoder(schema: str, registry: str | None, timeout: float) -> Callable[[bytes], bytes]:
-    from headrace.cli.topic.schema_codec import Codec
+def _encoder(
+    schema: str, brokers: str | None, registry: str | None, timeout: float
+) -> Callable[[bytes], bytes]:
+    from headrace.cli.topic.schema_codec import codec_for
 
-    return Codec(registry, timeout).encoder(schema)
+    return codec_for(brokers, registry, timeout).encoder(schema)
 
 
 @dataclass(frozen=True)

@@ -11,7 +11,11 @@ from functools import lru_cache
 from typing import Any
 from uuid import UUID
 
+from headrace.cli.clients.config import configured_brokers
+from headrace.cli.clients.identity import kafka_cluster_id, registry_cluster_id
+from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.output import note
 from headrace.cli.registry.commands import registry_client, subject_path
 from headrace.codec import wire
 from headrace.codec.serde import Schema, Style
@@ -24,6 +28,18 @@ class DecodedValue:
     """Distinguishes a decoded value from raw bytes or a null."""
 
     value: Any
+
+
+def codec_for(brokers: str | None, registry: str | None, timeout: float) -> "Codec":
+    """Return a codec, and warn if the default registry belongs to other brokers.
+
+    That is not an error, because clusters can share a registry.
+    """
+    if not registry and (brokers or configured_brokers()):
+        owner = registry_cluster_id(registry_client(None, timeout))
+        if owner and owner != kafka_cluster_id(Session(brokers, timeout)):
+            note("warning: the default schema registry belongs to another cluster; set --registry")
+    return Codec(registry, timeout)
 
 
 class Codec:
