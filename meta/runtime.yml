@@ -1,7 +1,7 @@
 ---
 requires_ansible: ">=2.19.0"
 action_groups:
-  headrace: [acl, topic, user]
+  headrace: [acl, link, quota, role, schema, topic, user]
 plugin_routing:
   # The names that the roles use; see plugins/README.md.
   modules:

@@ -2,10 +2,16 @@
 
 from __future__ import annotations
 
+import base64
+import contextlib
 import json
+import os
 import re
 import shutil
+import socket
+from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 from ansible.module_utils.basic import AnsibleModule
 
@@ -17,6 +23,46 @@ _COMMON_OPTIONS = {
     "executable": {"type": "path", "default": "headrace"},
     "timeout": {"type": "int", "default": 30},
 }
+_VARIABLES = {
+    "admin": "HEADRACE_ADMIN",
+    "brokers": "HEADRACE_BROKERS",
+    "registry": "HEADRACE_REGISTRY",
+    "client_config": "HEADRACE_CLIENT_CONFIG",
+}
+
+
+def _bootstrap_servers(client_config: str) -> str:
+    """Return the brokers in a client file. The CLI reports a file that cannot be read."""
+    try:
+        text = Path(client_config).read_bytes().decode("ascii", "ignore")
+    except OSError:
+        return ""
+    # Drop the padding of UTF-16, line continuations and Java's escapes.
+    text = re.sub(r"\\(\r?\n\s*)?", "", text.replace("\0", ""))
+    values = re.findall(r"^\s*bootstrap\.servers[ \t=:]+(.*)", text, re.MULTILINE)
+    return values[-1].strip() if values else ""
+
+
+def _kafka_id(cluster: dict[str, Any]) -> str:
+    """Return the ID in the output of `headrace cluster info` as Kafka clients see it."""
+    return base64.urlsafe_b64encode(UUID(cluster["cluster_uuid"]).bytes).decode().rstrip("=")
+
+
+def _resolve(host: str) -> set[str]:
+    with contextlib.suppress(OSError, UnicodeError):
+        return {str(entry[4][0]) for entry in socket.getaddrinfo(host, None)}
+    return {host}
+
+
+def _is_listener(broker: str, cluster: dict[str, Any]) -> bool:
+    """Return whether HOST:PORT is a Kafka listener of the managed host's cluster."""
+    match = re.fullmatch(r"(?:\w+://)?\[?(.*?)\]?(?::(\d+))?", broker.strip())
+    return match is not None and any(
+        _resolve(match[1]) & {"127.0.0.1", "::1", *_resolve(listener["address"])}
+        for node in cluster["nodes"]
+        for listener in node["kafka"]
+        if listener["port"] == int(match[2] or 9092)
+    )
 
 
 class Cli:
@@ -35,6 +81,72 @@ class Cli:
                 f"{self.params['executable']} not found; run this task on a broker host, or set "
                 "`executable` to the path of the Headrace CLI"
             )
+        self._connection: dict[str, str] = {}
+        for option, variable in _VARIABLES.items():
+            value = self.params.get(option) or os.environ.get(variable, "")
+            self._connection[option] = ",".join(value) if isinstance(value, list) else value
+
+    def connect(self, *used: str) -> None:
+        """Fail if the task names another cluster, but an address in `used` is the local one's.
+
+        `used` lists the address options that the module's commands connect to.
+        """
+        in_file = _bootstrap_servers(self._connection["client_config"])
+        if in_file and self.params["client_config"] and not self.params["brokers"]:
+            # The CLI would prefer $HEADRACE_BROKERS to the task's own option.
+            self._connection["brokers"] = ""
+        addresses = {**self._connection, "brokers": self._connection["brokers"] or in_file}
+        named = [option for option in ("admin", "brokers") if addresses[option]]
+        if not named or (len(named) == 1 and named == list(used)):
+            return
+        defaults = [option for option in used if option not in named]
+        # Another cluster's credentials must not go to the local node without need.
+        credentials = self._connection["client_config"] if defaults else ""
+        local = self._probe("cluster info", admin="", client_config=credentials)
+        other = [o for o in named if not (local and self._is_local(o, addresses[o], local))]
+        if other and (wrong := [option for option in used if option not in other]):
+            self._refuse(other[0], wrong[0])
+        # Without root, the local cluster may be unidentifiable, and yet be one of the two.
+        if other == ["admin", "brokers"] and (cluster := self._probe("cluster info")):
+            cluster_id = self._probe("topic list").get("cluster_id")
+            if cluster_id not in {None, _kafka_id(cluster)}:
+                self._refuse("admin", "brokers")
+
+    def _refuse(self, named: str, wrong: str) -> None:
+        self.module.fail_json(
+            f"cannot confirm that `{named}` and `{wrong}` belong to the same cluster, so nothing "
+            f"was changed; set `{wrong}` to an address of the cluster that `{named}` names, and "
+            "check `client_config` and the HEADRACE_* variables"
+        )
+
+    def _is_local(self, option: str, addresses: str, local: dict[str, Any]) -> bool:
+        if option == "admin":
+            return bool(self._probe("cluster info").get("cluster_uuid") == local["cluster_uuid"])
+        if cluster_id := self._probe("topic list").get("cluster_id"):
+            return bool(cluster_id == _kafka_id(local))
+        # Releases before 0.4.0 do not print the ID.
+        return all(_is_listener(broker, local) for broker in addresses.split(",") if broker)
+
+    def _probe(self, command: str, **connection: str) -> dict[str, Any]:
+        """Return a command's output, which is empty if it fails."""
+        status, stdout, _ = self._execute(command.split(), (), None, connection)
+        return json.loads(stdout) if status == 0 else {}
+
+    def _execute(
+        self,
+        command: list[str],
+        arguments: tuple[str, ...],
+        stdin: str | None,
+        connection: dict[str, str],
+    ) -> Any:
+        options = ["--format=json", f"--timeout={self.params['timeout']}"]
+        settings = {**self._connection, **connection}
+        return self.module.run_command(
+            [self._executable, *command, *options, "--", *arguments],
+            data=stdin,
+            environ_update={_VARIABLES[option]: value for option, value in settings.items()},
+            expand_user_and_vars=False,
+        )
 
     def selection(self, single: str, value: Any, several: str) -> dict[str, Any]:
         """Return the mapping in option `several`, or map the name in option `single` to `value`."""
@@ -44,24 +156,33 @@ class Cli:
             self.module.fail_json(f"{single} is empty")
         return {self.params[single]: value}
 
-    def run(self, command: str, *arguments: str, stdin: str | None = None) -> Any:
-        """Run `headrace COMMAND -- ARGUMENTS` and return its JSON output."""
-        environment = {
-            "HEADRACE_ADMIN": ",".join(self.params["admin"] or []),
-            "HEADRACE_BROKERS": ",".join(self.params["brokers"] or []),
-            "HEADRACE_CLIENT_CONFIG": self.params["client_config"],
-        }
-        options = ["--format=json", f"--timeout={self.params['timeout']}"]
-        status, stdout, stderr = self.module.run_command(
-            [self._executable, *command.split(), *options, "--", *arguments],
-            data=stdin,
-            environ_update={name: value for name, value in environment.items() if value},
-            expand_user_and_vars=False,
-        )
+    def run(
+        self,
+        command: str,
+        *arguments: str,
+        stdin: str | None = None,
+        options: tuple[str, ...] = (),
+        tolerate: str | None = None,
+    ) -> Any:
+        """Run `headrace COMMAND OPTIONS -- ARGUMENTS` and return its JSON output.
+
+        Return None if it fails with a message that contains `tolerate`.
+        """
+        status, stdout, stderr = self._execute([*command.split(), *options], arguments, stdin, {})
+        self._warn(re.findall("^warning: (.*)", stderr, re.MULTILINE))
         if status != 0:
-            hint = "; upgrade to Headrace 0.2.0 or newer" if "No such command" in stderr else ""
+            if tolerate and tolerate in stderr:
+                return None
+            is_outdated = re.search("No such (command|option)", stderr)
+            hint = "; upgrade Headrace on this host" if is_outdated else ""
             self.module.fail_json(f"headrace {command}: {stderr.strip()}{hint}", rc=status)
-        return json.loads(stdout)
+        output = json.loads(stdout)
+        self._warn(output.get("warnings", []) if isinstance(output, dict) else [])
+        return output
+
+    def _warn(self, warnings: list[str]) -> None:
+        for warning in warnings:
+            self.module.warn(warning)
 
     def apply(self, group: str, manifest: dict[str, Any], *, dry_run: bool = False) -> list[str]:
         """Run `headrace GROUP apply` and return its changes. Check mode implies `dry_run`."""
@@ -74,6 +195,13 @@ class Cli:
         flag = " --dry-run" if dry_run or self.check_mode else ""
         # Manifests can hold passwords, and command lines are visible to other users.
         return list(self.run(f"{group} apply{flag}", "-", stdin=text)["changes"])
+
+    def converge(
+        self, group: str, manifest: dict[str, Any], name: str, before: Any, after: Any
+    ) -> None:
+        """Apply the manifest of one object and exit. A state of None means that it is absent."""
+        states = [{} if state is None else {name: state} for state in (before, after)]
+        self.finish(self.apply(group, manifest), *states)
 
     def finish(self, changes: list[str], before: dict[str, Any], after: dict[str, Any]) -> None:
         """Report the result and exit."""

@@ -198,6 +198,7 @@ def main() -> None:
     if cli.params["exclusive"] and not is_present:
         cli.module.fail_json("exclusive requires state: present; use `rules: []` to remove all")
     requested = _requested(cli)
+    cli.connect("admin")
     before: dict[str, set[Rule]] = {principal: set() for principal in requested}
     for acl in cli.run("acl list"):
         if acl["principal"] in before:

@@ -35,7 +35,9 @@ options:
     type: int
     aliases: [replication_factor]
   config:
-    description: Topic configuration. Durations and sizes accept units, such as V(7d) or V(1GiB).
+    description:
+      - Topic configuration. Durations and sizes accept units, such as V(7d) or V(1GiB).
+      - V(null) removes an override, and requires Headrace 0.4.0 or newer.
     type: dict
   topics:
     description:
@@ -99,17 +101,22 @@ def _overrides(cli: Cli, name: str) -> dict[str, str]:
     return {c["name"]: c["value"] for c in configs if c["source"] == "dynamic_topic"}
 
 
+def _without_nulls(values: dict[str, Any]) -> dict[str, Any]:
+    return {key: value for key, value in values.items() if value is not None}
+
+
 def _predict(current: dict[str, Any] | None, desired: dict[str, Any], plan: str) -> dict[str, Any]:
     """Return a topic's state after the planned changes."""
-    desired = {key: value for key, value in desired.items() if value is not None}
+    desired = _without_nulls(desired)
     if current is None:
-        return desired
+        return {k: _without_nulls(v) if k == "config" else v for k, v in desired.items()}
     # Only the CLI knows that 7d equals 604800000, so take the changed keys from its plan.
     updates = {key: value for key, value in desired.get("config", {}).items() if f" {key}=" in plan}
-    return {**current, **desired, "config": {**current["config"], **updates}}
+    return {**current, **desired, "config": _without_nulls({**current["config"], **updates})}
 
 
 def _apply(cli: Cli, topics: dict[str, Any]) -> None:
+    cli.connect("admin", "brokers")
     manifest = {"topics": topics}
     # A dry run first, so that one invalid topic leaves all of them unchanged.
     changes = cli.apply("cluster", manifest, dry_run=True)
@@ -125,6 +132,7 @@ def _apply(cli: Cli, topics: dict[str, Any]) -> None:
 
 
 def _delete(cli: Cli, topics: dict[str, Any]) -> None:
+    cli.connect("brokers")
     before = _existing(cli, list(topics))
     if before and not cli.check_mode:
         cli.run("topic delete", *before)

@@ -82,6 +82,7 @@ def main() -> None:
         mutually_exclusive=[("users", "name"), ("users", "password")],
     )
     passwords = cli.selection("name", cli.params["password"], "users")
+    cli.connect("admin")
     before = {name: "present" for name in cli.run("user list") if name in passwords}
     if cli.params["state"] == "absent":
         absent = [f"User:{name}" for name in passwords]

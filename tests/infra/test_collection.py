@@ -61,7 +61,10 @@ def test_every_playbook_loads_by_its_collection_name(installed):
 
 
 def test_modules_are_documented(installed):
-    names = [f"headrace.cluster.{name}" for name in ("acl", "topic", "user")]
+    modules = sorted(path.stem for path in ROOT.glob("plugins/modules/*.py"))
+    runtime = yaml.safe_load((ROOT / "meta/runtime.yml").read_text())
+    assert runtime["action_groups"]["headrace"] == modules
+    names = [f"headrace.cluster.{name}" for name in modules]
     pages = json.loads(ansible(installed, "doc", "--json", *names))
     for name in names:
         options = pages[name]["doc"]["options"]

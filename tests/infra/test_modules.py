@@ -1,4 +1,4 @@
-"""The topic, user and acl modules, and the roles that use them, against a secured node."""
+"""The collection's modules, and the roles that use them, against a secured node."""
 
 import contextlib
 import importlib
@@ -9,6 +9,7 @@ import os
 import shlex
 import subprocess
 import sys
+from functools import partial
 from pathlib import Path
 from typing import get_args
 
@@ -16,6 +17,7 @@ import pytest
 import yaml
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.testing import patch_module_args
+from devcluster import DevCluster
 from playbooks import ROOT, PlaybookResult
 from releasedpackage import released_command
 from securedcluster import deliver, secured_cluster, settings
@@ -26,6 +28,7 @@ from headrace.cli.security.acl import qualify_principal
 from headrace.cli.security.apply import _parse_acl
 
 SECRET = "$HOME 'é\" \\ \u2028 \U0001f511"
+current_only = pytest.mark.parametrize("task", ["current"], indirect=True)
 
 
 @pytest.fixture(scope="module")
@@ -143,6 +146,143 @@ def test_acl_lifecycle(task):
     assert rules(deny, "read topic:none", state="absent") == [describe]
     assert rules("all topic:*", exclusive=True) == ["all topic:*"]
     assert rules(exclusive=True) == []
+
+
+@current_only
+def test_null_removes_a_topic_override(task):
+    converge(task, "topic", name="reset", config={"retention.ms": 5000, "segment.ms": None})
+    before, after = converge(task, "topic", name="reset", config={"retention.ms": None})
+    assert (before["reset"]["config"], after["reset"]["config"]) == ({"retention.ms": "5000"}, {})
+    assert "retension.ms" in task("topic", name="reset", config={"retension.ms": None})["msg"]
+
+
+@current_only
+def test_warnings_reach_ansible(task):
+    result = task("user", name="multiline", password="secret\n", _ansible_check_mode=True)
+    assert "ends with a line break" in str(result["warnings"])
+
+
+def test_role_lifecycle(task):
+    both = ["ann", "group:sales"]
+    assert converge(task, "role", name="r", members=both) == ({}, {"r": both})
+    assert not task("role", name="r")["changed"]
+    assert converge(task, "role", name="r", members=[]) == ({"r": both}, {"r": []})
+    assert converge(task, "role", name="r", state="absent") == ({"r": []}, {})
+
+
+def test_quota_lifecycle(task):
+    entity, name = {"user": "ann", "client_id": "*"}, "user:ann client_id:*"
+    converge(task, "quota", **entity, limits={"consumer_byte_rate": 5000})
+    converge(task, "quota", **entity, limits={"producer_byte_rate": "1MiB"})
+    stored = {name: {"producer_byte_rate": 2**20}}
+    assert converge(task, "quota", **entity, state="absent") == (stored, {})
+
+
+@current_only
+def test_schema_lifecycle(task, cluster):
+    subject = {"subject": "orders-value", "registry": cluster.node(0)["registry"]}
+    assert task("schema", **subject, schema="{", _ansible_check_mode=True).get("failed")
+    converge(task, "schema", **subject, schema={"type": "string"})
+    rejected = task("schema", **subject, schema='"int"', _ansible_check_mode=True)
+    assert "incompatible" in rejected["msg"]
+    assert task("schema", **subject, schema="{", compatibility="NONE").get("failed")
+    assert converge(task, "schema", **subject, schema='"int"', compatibility="NONE") == (
+        {"schema": '"string"', "compatibility": "BACKWARD"},
+        {"schema": '"int"', "compatibility": "NONE"},
+    )
+    assert not task("schema", **subject, schema='"string"')["changed"]
+    assert converge(task, "schema", **subject, state="absent") == ({"schema": '"int"'}, {})
+
+
+@current_only
+def test_link_lifecycle(task, pair):
+    link = {"name": "old", "source": pair[1].bootstrap, "acls": False, "quotas": False}
+    _, created = converge(task, "link", **link, topics=["a*"])
+    before, after = converge(task, "link", **link, topics=["a*", "b*"])
+    assert before == created
+    assert converge(task, "link", name="old", state="absent") == (after, {})
+
+
+@pytest.fixture(scope="module")
+def pair(tmp_path_factory):
+    with contextlib.ExitStack() as stack:
+        clusters = []
+        for name in ("local", "other"):
+            directory = tmp_path_factory.mktemp(name)
+            clusters.append(DevCluster.up(directory, 1))
+            stack.callback(clusters[-1].down)
+            clusters[-1].node(0)["file"] = str(next(directory.rglob("headrace.yaml")))
+        yield clusters
+
+
+@pytest.fixture
+def nodes(pair, monkeypatch, tmp_path):
+    """Act as a broker host of one cluster, and return its node and that of another cluster."""
+    monkeypatch.chdir(tmp_path)
+    monkeypatch.delenv("HEADRACE_CLIENT_CONFIG", raising=False)
+    monkeypatch.setenv("HEADRACE_CONFIG", pair[0].node(0)["file"])
+    for name, each in zip(("local", "other"), pair, strict=True):
+        Path(name).write_text(f"bootstrap.servers={each.bootstrap}\n")
+    return [each.node(0) for each in pair]
+
+
+def test_a_task_that_names_another_cluster_leaves_the_local_one_unchanged(task, nodes, monkeypatch):
+    local, other = nodes
+    task = partial(task, admin=None, brokers=None)
+    task("topic", name="kept")
+    delete = {"name": "kept", "state": "absent"}
+    for module, arguments in [
+        ("topic", {**delete, "admin": other["admin"]}),
+        ("topic", {**delete, "admin": other["admin"], "client_config": "local"}),
+        ("topic", {"name": "new", "admin": other["admin"]}),
+        ("topic", {"name": "new", "admin": other["admin"], "brokers": local["kafka"]}),
+        ("user", {"name": "new", "password": "secret", "brokers": other["kafka"]}),
+        ("acl", {"principal": "a", "rules": ["all cluster"], "client_config": "other"}),
+        ("role", {"name": "new", "admin": local["admin"], "brokers": other["kafka"]}),
+        ("quota", {"user": "a", "state": "absent", "brokers": other["kafka"]}),
+        ("link", {**delete, "brokers": other["kafka"]}),
+        ("schema", {"subject": "s", "schema": '"int"', "admin": other["admin"]}),
+    ]:
+        assert "same cluster" in task(module, **arguments).get("msg", ""), (module, arguments)
+    with monkeypatch.context() as patch:
+        patch.setenv("HEADRACE_ADMIN", other["admin"])
+        assert "same cluster" in task("topic", **delete)["msg"]
+    assert task("topic", name="kept", admin=other["admin"], client_config="other")["changed"]
+    with monkeypatch.context() as patch:
+        patch.setenv("HEADRACE_BROKERS", local["kafka"])
+        assert task("topic", **delete, client_config="other")["changed"]
+    alias = local["kafka"].replace("127.0.0.1", "localhost")
+    for address in ({"admin": local["admin"]}, {"brokers": alias}, {"client_config": "local"}):
+        assert task("topic", name="kept", **address)["changed"] is False
+
+
+@current_only
+def test_two_clusters_are_rejected_without_access_to_the_local_node(task, nodes, monkeypatch):
+    monkeypatch.setenv("HEADRACE_CONFIG", "missing")
+    addresses = {"admin": nodes[1]["admin"], "brokers": nodes[0]["kafka"]}
+    assert "same cluster" in task("topic", name="kept", state="absent", **addresses)["msg"]
+
+
+def test_cli_commands_reject_addresses_of_two_clusters(nodes, capsys):
+    local, other = nodes
+    admin, brokers = f"--admin={other['admin']}", f"--brokers={other['kafka']}"
+    Path("topics").write_text("topics: {mixed: {}}")
+    Path("properties").write_text("properties: {log.retention.ms: 1d}")
+    for arguments in [
+        ("apply", "topics", admin),
+        ("apply", "properties", brokers),
+        ("restore", "topics", admin),
+        ("restore", "topics", f"--registry={other['registry']}"),
+        ("backup", "-", brokers),
+        ("backup", "-", admin, brokers),
+    ]:
+        assert run(["cluster", *arguments]) == 2, arguments
+        assert "different clusters" in capsys.readouterr().err
+    assert run(["cluster", "apply", "properties", admin]) == 0
+    assert run(["cluster", "backup", "-", f"--admin={local['admin']}"]) == 0
+    assert "mixed" not in capsys.readouterr().out
+    run(["topic", "produce", "mixed", "--schema=missing", brokers])
+    assert "registry belongs to another cluster" in capsys.readouterr().err
 
 
 @pytest.mark.parametrize(
