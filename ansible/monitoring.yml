@@ -1,6 +1,6 @@
 ---
-# Installs node_exporter on every broker host, and Prometheus and Alertmanager on the hosts in the
-# headrace_monitoring group.
+# Installs node_exporter on every broker host, and Prometheus, Alertmanager and Grafana on the hosts
+# in the headrace_monitoring group. A broker host that is down fails the run only at its end.
 
 - name: Check the control node
   hosts: headrace:headrace_monitoring
@@ -18,7 +18,7 @@
         name: headrace_monitoring
         tasks_from: node
 
-- name: Set up Prometheus and Alertmanager
+- name: Set up Prometheus, Alertmanager and Grafana
   hosts: headrace_monitoring
   become: true
   roles:

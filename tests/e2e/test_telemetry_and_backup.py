@@ -41,6 +41,8 @@ def monitoring(hosts, tmp_path_factory):
     inventory.write_text(
         f"headrace_monitoring: {{hosts: {{{hosts.names[0]}: }}}}\n"
         "headrace: {vars: {headrace_open_ports: false}}\n"
+        # Tests must not depend on Grafana's repository.
+        "all: {vars: {headrace_monitoring_grafana: false}}\n"
     )
     options = (f"--inventory={inventory}",)
     if "PLAINTEXT" in hosts.run(hosts.names[0], "headrace config get headrace.kafka_api"):

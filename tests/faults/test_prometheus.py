@@ -6,6 +6,7 @@ import contextlib
 import itertools
 import json
 import os
+import re
 import signal
 import subprocess
 import threading
@@ -287,7 +288,8 @@ def test_alerts(prometheus):
 
 
 def test_dashboard_agrees_with_the_health_overview(prometheus, cluster):
-    panels = json.loads((FILES / "dashboard.json").read_text())["panels"]
+    # Grafana's variables are empty if the targets have no cluster labels.
+    panels = json.loads(re.sub(r"\$\w+", "", (FILES / "dashboard.json").read_text()))["panels"]
     queries = {
         panel["title"]: panel["targets"][0]["expr"] for panel in panels if "targets" in panel
     }

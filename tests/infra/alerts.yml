@@ -216,3 +216,25 @@ tests:
         exp_samples:
           - labels: '{link="old"}'
             value: 1
+  # The targets vanish after two minutes.
+  - interval: 1m
+    input_series:
+      - series: up{job="headrace",host="a"}
+        values: 1 1 stale
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceTargetsMissing"})
+        eval_time: 1m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="HeadraceTargetsMissing", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+  - interval: 1m
+    input_series: []
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceTargetsMissing", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - labels: '{}'
+            value: 1

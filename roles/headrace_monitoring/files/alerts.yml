@@ -1,5 +1,7 @@
 ---
 # Each alert states the problem and the next step. tests/infra/alerts.yml fires all of them.
+# Every aggregation keeps the labels that identify a cluster. The Helm chart also restricts `up` and
+# the headrace_ metrics to its release.
 groups:
   - name: headrace
     rules:
@@ -12,6 +14,20 @@ groups:
           summary: "{{ $labels.host }} is down"
           description: >-
             Its partitions fail over to other replicas. Check the host and `journalctl -u headrace`.
+      - alert: HeadraceTargetsMissing
+        # `absent` alone would miss a cluster that vanishes while another one remains.
+        expr: >-
+          max by (cluster, namespace, kafka_cluster) (max_over_time(up{job="headrace"}[1h]))
+          unless max by (cluster, namespace, kafka_cluster) (up{job="headrace"})
+          or on () max by (cluster, namespace, kafka_cluster) (absent(up{job="headrace"}))
+        for: 5m
+        labels:
+          severity: critical
+        annotations:
+          summary: Prometheus has no targets for a Headrace cluster
+          description: >-
+            No other alert can fire for it. Check that its nodes exist and that Prometheus
+            discovers them.
       - alert: HeadraceNodeNotReady
         expr: headrace_ready == 0
         for: 5m
@@ -31,8 +47,10 @@ groups:
           description: The node rejects writes until it is restarted. Check the disk first.
       - alert: HeadracePartitionsWithoutLeader
         # A node that is starting does not know the leaders yet.
-        expr: (max(headrace_leaderless_partitions and headrace_ready == 1) or
-          max(headrace_leaderless_partitions)) > 0
+        expr: >-
+          (max by (cluster, namespace, kafka_cluster) (headrace_leaderless_partitions
+          and headrace_ready == 1) or max by (cluster, namespace, kafka_cluster)
+          (headrace_leaderless_partitions)) > 0
         for: 1m
         labels:
           severity: critical
@@ -42,7 +60,7 @@ groups:
             A majority of their replicas is down. List the partitions with `headrace cluster health`
             and restore the affected nodes.
       - alert: HeadracePartitionsUnderReplicated
-        expr: sum(headrace_under_replicated_partitions) > 0
+        expr: sum by (cluster, namespace, kafka_cluster) (headrace_under_replicated_partitions) > 0
         for: 10m
         labels:
           severity: warning
@@ -68,8 +86,9 @@ groups:
           summary: The disk on {{ $labels.host }} will be full within four days
           description: Check headrace_topic_size_bytes for growing topics.
       - alert: HeadraceDiskSlow
-        expr: histogram_quantile(0.99, sum by (host, le) (rate(headrace_journal_round_seconds_bucket[5m])))
-          > 0.1
+        expr: >-
+          histogram_quantile(0.99, sum by (cluster, namespace, kafka_cluster, host, le)
+          (rate(headrace_journal_round_seconds_bucket[5m]))) > 0.1
         for: 10m
         labels:
           severity: warning
@@ -97,7 +116,9 @@ groups:
           summary: A certificate on {{ $labels.host }} expires in {{ $value | humanizeDuration }}
           description: Run ansible/rotate-certificates.yml. No restart is needed.
       - alert: HeadraceTransformStopped
-        expr: sum by (transform) (headrace_transform_partitions{state=~"stopped|failing"}) > 0
+        expr: >-
+          sum by (cluster, namespace, kafka_cluster, transform)
+          (headrace_transform_partitions{state=~"stopped|failing"}) > 0
         for: 5m
         labels:
           severity: warning
@@ -108,8 +129,11 @@ groups:
             Run `headrace transform list {{ $labels.transform }}` for the offset and error.
       - alert: HeadraceTransformBehind
         # Summed first, because lag moves between nodes with leadership.
-        expr: deriv(sum by (transform) (headrace_transform_lag)[15m:]) > 0 and
-          min_over_time(sum by (transform) (headrace_transform_lag)[15m:]) > 1000
+        expr: >-
+          deriv(sum by (cluster, namespace, kafka_cluster, transform)
+          (headrace_transform_lag)[15m:]) > 0
+          and min_over_time(sum by (cluster, namespace, kafka_cluster, transform)
+          (headrace_transform_lag)[15m:]) > 1000
         for: 5m
         labels:
           severity: warning
@@ -119,7 +143,8 @@ groups:
             Records arrive faster than they are processed. Increase `workers` or add CPU cores.
       - alert: HeadraceLinkFailing
         # One alert per link, because an unreachable source affects all its topics.
-        expr: sum by (link) (headrace_link_failing_partitions) > 0
+        expr: >-
+          sum by (cluster, namespace, kafka_cluster, link) (headrace_link_failing_partitions) > 0
         for: 5m
         labels:
           severity: critical
@@ -131,8 +156,10 @@ groups:
       - alert: HeadraceLinkSyncFailing
         # A new controller or coordinator reports only after its first sync.
         expr: >-
-          sum by (link) (max_over_time(headrace_link_sync_errors[1m])) > 0
-          or sum by (link) (max_over_time(headrace_link_failing_groups[1m])) > 0
+          sum by (cluster, namespace, kafka_cluster, link)
+          (max_over_time(headrace_link_sync_errors[1m])) > 0
+          or sum by (cluster, namespace, kafka_cluster, link)
+          (max_over_time(headrace_link_failing_groups[1m])) > 0
         for: 5m
         labels:
           severity: warning
@@ -143,7 +170,9 @@ groups:
             {{ $labels.link }}` for the errors.
       - alert: HeadraceLinkLagging
         # A change of leader leaves a gap in the series, which must not restart the timer.
-        expr: max by (link) (max_over_time(headrace_link_lag_seconds[2m])) > 60
+        expr: >-
+          max by (cluster, namespace, kafka_cluster, link)
+          (max_over_time(headrace_link_lag_seconds[2m])) > 60
         for: 10m
         labels:
           severity: warning
@@ -153,7 +182,7 @@ groups:
             A failover would lose the records that are not copied yet. Run `headrace link status
             {{ $labels.link }}` for the lag of each topic.
       - alert: HeadraceRecordsLost
-        expr: sum(headrace_replicas_with_lost_offsets) > 0
+        expr: sum by (cluster, namespace, kafka_cluster) (headrace_replicas_with_lost_offsets) > 0
         labels:
           severity: critical
         annotations:
@@ -162,7 +191,9 @@ groups:
             No replica had an intact copy. `headrace cluster health` lists the offsets, and
             `headrace partition acknowledge-loss` ends this alert.
       - alert: HeadraceReplicasDiffer
-        expr: max(headrace_partitions_with_differing_replicas) > 0
+        expr: >-
+          max by (cluster, namespace, kafka_cluster) (headrace_partitions_with_differing_replicas)
+          > 0
         labels:
           severity: critical
         annotations:
@@ -171,7 +202,7 @@ groups:
             Consumers can see other records after a leader change. `headrace cluster verify` names
             the replicas and how to replace them, and ends this alert once they are equal.
       - alert: HeadraceClockWrong
-        expr: max(headrace_nodes_with_wrong_clock) > 0
+        expr: max by (cluster, namespace, kafka_cluster) (headrace_nodes_with_wrong_clock) > 0
         for: 5m
         labels:
           severity: warning
@@ -180,7 +211,9 @@ groups:
           description: >-
             Time-based retention is suspended on these nodes. Check time synchronization.
       - alert: HeadraceVersionsDiffer
-        expr: count(count by (version) (headrace_build_info)) > 1
+        expr: >-
+          count by (cluster, namespace, kafka_cluster)
+          (count by (cluster, namespace, kafka_cluster, version) (headrace_build_info)) > 1
         for: 1d
         labels:
           severity: warning
@@ -193,4 +226,5 @@ groups:
         expr: (headrace_disk_free_bytes - headrace_disk_reserve_bytes) /
           clamp_min(-deriv(headrace_disk_free_bytes[6h]), 1) / 86400
       - record: headrace:topic_records:rate5m
-        expr: sum by (topic) (rate(headrace_topic_records_total[5m]))
+        expr: >-
+          sum by (cluster, namespace, kafka_cluster, topic) (rate(headrace_topic_records_total[5m]))

@@ -1,10 +1,9 @@
 ---
 argument_specs:
   main:
-    short_description: Sets up Prometheus and Alertmanager to monitor a cluster
+    short_description: Sets up Prometheus, Alertmanager and Grafana to monitor a cluster
     description:
-      - Installs the distribution's packages and the alert rules, plus a dashboard if Grafana is
-        present.
+      - Installs the packages, the alert rules, and Grafana's data source and dashboard.
     options: &options
       headrace_monitoring_group:
         type: str
@@ -47,6 +46,35 @@ argument_specs:
         type: int
         default: 90
         description: How long to wait until Prometheus has scraped every target.
+      headrace_monitoring_grafana:
+        type: raw
+        default: auto
+        description: >-
+          Whether to install Grafana. If that is not possible, auto continues and true fails. A
+          Grafana that this role did not install only gets the dashboard.
+      headrace_monitoring_grafana_listen_address:
+        type: str
+        default: 127.0.0.1
+        description: Bind address of Grafana, which serves plain HTTP.
+      headrace_monitoring_grafana_port:
+        type: int
+        default: 3000
+        description: Port of Grafana.
+      headrace_monitoring_grafana_password:
+        type: str
+        no_log: true
+        default: ""
+        description: >-
+          Initial password of Grafana's user admin. If empty, one is generated and stored in the
+          inventory's private directory.
+      headrace_monitoring_grafana_repository:
+        type: str
+        default: https://apt.grafana.com
+        description: Grafana's apt repository, or a mirror that also serves gpg-full.key.
+      headrace_monitoring_grafana_package_file:
+        type: str
+        default: ""
+        description: A Grafana deb on the control node, to install instead of using the repository.
   node:
     short_description: Installs node_exporter on a broker host
     options: *options

@@ -14,7 +14,9 @@
 
 - name: Read the cluster's CA certificate
   ansible.builtin.slurp:
-    src: "{{ __headrace_monitoring_cluster.headrace_tls_directory | default('/etc/headrace/tls') }}/ca.crt"
+    src: >-
+      {{ hostvars[__headrace_monitoring_broker].headrace_tls_directory
+         | default('/etc/headrace/tls') }}/ca.crt
   register: __headrace_monitoring_ca
   run_once: true
   delegate_to: "{{ __headrace_monitoring_broker }}"

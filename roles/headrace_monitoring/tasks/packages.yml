@@ -3,7 +3,7 @@
   ansible.builtin.command: # noqa: command-instead-of-module
     argv: "{{ ['dpkg-query', '--show'] + __headrace_monitoring_packages }}"
   register: __headrace_monitoring_installed
-  changed_when: false
+  changed_when: ansible_check_mode and __headrace_monitoring_installed.rc != 0
   failed_when: false
   check_mode: false
 
