@@ -10,6 +10,7 @@ from pathlib import Path
 
 import pytest
 import yaml
+from javatools import cache_dir
 from kubecluster import CHART, ROOT, programs
 from kubeschema import NEWEST, OLDEST, problems
 
@@ -252,6 +253,7 @@ def test_jobs_can_change_only_their_own_release(helm):
 def test_values_of_version_0_2_render_without_newer_defaults(helm):
     """This is what `helm upgrade --reuse-values` does."""
     newer = "clusterProperties topics security rack prometheus jobPodTemplate fixedUser"
+    newer += " commonLabels"
     removed = ",".join(f"{key}=null" for key in newer.split())
     assert pod_specs(render(helm, *TLS, "--set", f"{removed},monitoring=true")) == pod_specs(
         render(helm, *TLS)
@@ -310,6 +312,87 @@ def test_prometheus_finds_and_reaches_the_nodes(helm):
     assert peer["namespaceSelector"]["matchLabels"] == {"kubernetes.io/metadata.name": "monitoring"}
     custom = [{"ipBlock": {"cidr": "10.0.0.0/8"}}]
     assert scrapers(*ALL, *values(networkPolicy={"monitoring": custom})) == custom
+
+
+def test_prometheus_logs_in_only_over_verified_tls(helm):
+    admin = {"address": "any", "port": 9644, "metrics_login": True}
+    login = values(monitoring=True, config={"admin": admin})
+    secret = ("--set", "prometheus.credentialsSecret=scraper")
+    (monitor,) = of_kind(render(helm, *TLS, *login, *secret), "PodMonitor")
+    (endpoint,) = monitor["spec"]["podMetricsEndpoints"]
+    keys = ("username", "password")
+    assert endpoint["basicAuth"] == {key: {"name": "scraper", "key": key} for key in keys}
+    assert endpoint["tlsConfig"] == {
+        "ca": {"secret": {"name": "certificate", "key": "ca.crt"}},
+        "serverName": "headrace-0.headrace-nodes.data.svc.cluster.local",
+    }
+    assert "requires tls" in helm("template", str(CHART), *login, *secret)[1]
+    notes = helm("install", "headrace", str(CHART), "--dry-run=client", *TLS, *login)[1]
+    assert "Set prometheus.credentialsSecret" in notes
+
+
+@pytest.mark.parametrize("number", [2**63 - 1, 2**53, 604_800_000])
+def test_large_integers_keep_their_value(helm, tmp_path, number):
+    settings = {
+        "topics": {"t": {"config": {"flush.ms": number, "retention.ms": number}}},
+        "clusterProperties": {"log.retention.ms": number},
+        "security": {"quotas": {"user:a": {"producer_byte_rate": number}}},
+        "config": {"log_retention_ms": number},
+        "storage": {"size": 2**36},
+    }
+    (tmp_path / "values.yaml").write_text(yaml.safe_dump(settings))
+    objects = render(helm, "--values", str(tmp_path / "values.yaml"))
+    data = of_kind(objects, "ConfigMap")[-1]["data"]
+    texts = (data["cluster.json"], data["security.json"], config(objects))
+    assert [text.count(f": {number}") for text in texts] == [3, 1, 1]
+    size = pod_specs(objects)[1]["containers"][0]["args"][-1].removeprefix("--storage=")
+    assert parse_quantity(size) == 2**36
+
+
+def test_common_labels_reach_all_objects_and_change_nothing_else(helm):
+    settings = (*ALL, "--set", "rack.nodeLabel=zone")
+    objects = render(helm, *settings, *values(commonLabels={"cost-center": "007"}))
+    pods = [o["spec"]["template"] for o in of_kind(objects, "StatefulSet", "Job")]
+    assert {o["metadata"]["labels"].pop("cost-center") for o in objects + pods} == {"007"}
+    assert objects == render(helm, *settings)
+    (monitor,) = of_kind(render(helm, *ALL, "--set", "commonLabels.release=x"), "PodMonitor")
+    assert monitor["metadata"]["labels"]["release"] == "kube-prometheus-stack"
+    assert helm("template", str(CHART), *values(commonLabels={"app.kubernetes.io/name": "x"}))[0]
+
+
+def test_releases_under_one_prometheus_alert_separately(helm, tmp_path):
+    series, alerts = [], {}
+    for index, (name, namespace) in enumerate([("a", "x"), ("b", "x"), ("a", "z"), ("gone", "x")]):
+        text = helm("template", name, str(CHART), "-n", namespace, "--set", "monitoring=true")[1]
+        specs = {o["kind"]: o.get("spec") for o in yaml.load_all(text, yaml.CSafeLoader) if o}
+        (tmp_path / f"{index}.rules").write_text(yaml.safe_dump(specs["PrometheusRule"]))
+        relabelings = specs["PodMonitor"]["podMetricsEndpoints"][0]["relabelings"]
+        labels = "".join(f'{r["targetLabel"]}="{r.get("replacement", "h")}",' for r in relabelings)
+        labels += f'namespace="{namespace}"'
+        alerts[index] = {"namespace": namespace, "kafka_cluster": name, "severity": "critical"}
+        if name != "gone":
+            series += [
+                {"series": f"up{{{labels}}}", "values": "1x10"},
+                {"series": f"headrace_leaderless_partitions{{{labels}}}", "values": f"{index}x10"},
+            ]
+    rules = {rule["alert"]: rule for rule in specs["PrometheusRule"]["groups"][0]["rules"]}
+
+    def fires(alert: str, *releases: int) -> dict:
+        texts = rules[alert]["annotations"].items()
+        expected = [
+            {
+                "exp_labels": alerts[index],
+                "exp_annotations": {k: v.replace("{{ $value }}", str(index)) for k, v in texts},
+            }
+            for index in releases
+        ]
+        return {"alertname": alert, "eval_time": "8m", "exp_alerts": expected}
+
+    checks = [fires("HeadracePartitionsWithoutLeader", 1, 2), fires("HeadraceTargetsMissing", 3)]
+    test = {"interval": "1m", "input_series": series, "alert_rule_test": checks}
+    (tmp_path / "suite.yml").write_text(json.dumps({"rule_files": ["*.rules"], "tests": [test]}))
+    promtool = cache_dir() / "prometheus/usr/bin/promtool"
+    subprocess.run([promtool, "test", "rules", tmp_path / "suite.yml"], check=True)
 
 
 def test_node_port_hosts_can_be_named_in_the_certificate(helm):

@@ -111,6 +111,12 @@ prometheus:
   labels: {release: kube-prometheus-stack}
   # The network policy admits the Prometheus pods of this namespace.
   namespace: monitoring
+  # For config.admin.metrics_login: a Secret with the keys `username` and `password` of a user who
+  # has the ACL `describe cluster`. Requires TLS.
+  credentialsSecret: ""
+
+# Labels for all objects and pods, but not for volume claims. A change restarts the brokers.
+commonLabels: {}
 
 # Merged into the brokers' pod template. Containers, variables, volumes, mounts and ports are merged
 # by entry. Example: {spec: {containers: [{name: headrace, env: [{name: TZ, value: UTC}]}]}}

@@ -11,6 +11,30 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
+{{- include "headrace.commonLabels" . }}
+{{- end }}
+
+{{/* Never add these to a selector or a claim template, which are immutable. */}}
+{{- define "headrace.commonLabels" -}}
+{{- with .Values.commonLabels }}{{ toYaml . | nindent 0 }}{{ end }}
+{{- end }}
+
+{{/* Helm reads numbers as floats, which rounds Kafka's "unlimited", 2^63 - 1, out of range. This
+     restores it in indented JSON or YAML. */}}
+{{- define "headrace.restoreInt64" -}}
+{{- regexReplaceAll "(?m): 9223372036854776000(,?)$" . ": 9223372036854775807${1}" }}
+{{- end }}
+
+{{/* Each release evaluates the rules on its own series only, so that no alert fires twice. */}}
+{{- define "headrace.rules" -}}
+{{- $file := .Files.Get "files/alerts.yml" | fromYaml }}
+{{- $scoped := printf "${1}{namespace=%q,kafka_cluster=%q}" .Release.Namespace .Release.Name }}
+{{- range $file.groups }}
+{{- range .rules }}
+{{- $_ := set . "expr" (regexReplaceAll `\b(up|headrace_\w+)\b` .expr $scoped | replace "}{" ",") }}
+{{- end }}
+{{- end }}
+{{- toYaml $file }}
 {{- end }}
 
 {{- define "headrace.image" -}}
@@ -94,5 +118,5 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- $_ := set $config "tls" (dict "certificate" "/etc/headrace-tls/tls.crt" "key" "/etc/headrace-tls/tls.key" "ca" "/etc/headrace-tls/ca.crt") }}
 {{- $_ := set $config "rpc_tls" .Values.tls.betweenNodes }}
 {{- end }}
-{{- dict "headrace" (mergeOverwrite $config (deepCopy .Values.config)) | toYaml }}
+{{- dict "headrace" (mergeOverwrite $config (deepCopy .Values.config)) | toYaml | include "headrace.restoreInt64" }}
 {{- end }}

@@ -50,7 +50,9 @@ spec:
 {{- $tls := include "headrace.tlsSecret" . -}}
 metadata:
   # Omit the brokers' labels so that no Service selects this pod.
-  labels: {headrace/prepares: {{ .Release.Name }}}
+  labels:
+    headrace/prepares: {{ .Release.Name }}
+    {{- include "headrace.commonLabels" . | nindent 4 }}
 spec:
   restartPolicy: Never
   enableServiceLinks: false

@@ -23,6 +23,7 @@ securityContext:
 {{- if kindIs "bool" .Values.fixedUser }}{{ $fixedUser = .Values.fixedUser }}{{ end -}}
 metadata:
   labels: {{- include "headrace.selector" . | nindent 4 }}
+    {{- include "headrace.commonLabels" . | nindent 4 }}
   annotations:
     # The configuration is part of the pod, so a container that restarts in the middle of a rollout
     # reads the one that belongs to its image.

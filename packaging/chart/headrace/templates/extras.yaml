@@ -34,7 +34,9 @@ spec:
   {{- end }}
 {{- end }}
 {{- if .Values.monitoring }}
-{{- $labels := merge (include "headrace.labels" . | fromYaml) ((.Values.prometheus).labels | default dict) }}
+{{- /* The labels that Prometheus selects by take precedence over commonLabels. */}}
+{{- $own := include "headrace.labels" (dict "Release" .Release "Chart" .Chart "Values" dict) | fromYaml }}
+{{- $labels := merge $own ((.Values.prometheus).labels | default dict) (.Values.commonLabels | default dict) }}
 ---
 apiVersion: monitoring.coreos.com/v1
 kind: PodMonitor
@@ -50,9 +52,21 @@ spec:
       # Labels that the alert rules and the dashboard expect.
       relabelings:
         - {targetLabel: job, replacement: headrace}
+        - {targetLabel: kafka_cluster, replacement: {{ quote .Release.Name }}}
         - {sourceLabels: [__meta_kubernetes_pod_name], targetLabel: host}
       scheme: {{ ternary "https" "http" (ne (include "headrace.tlsSecret" .) "") }}
-      {{- if include "headrace.tlsSecret" . }}
+      {{- if (.Values.prometheus).credentialsSecret }}
+      basicAuth:
+        username: {name: {{ quote .Values.prometheus.credentialsSecret }}, key: username}
+        password: {name: {{ quote .Values.prometheus.credentialsSecret }}, key: password}
+      # Prometheus connects by IP address, and all pods share one certificate.
+      tlsConfig:
+        serverName: {{ .Release.Name }}-0.{{ include "headrace.domain" . }}
+        ca:
+          secret:
+            name: {{ include "headrace.tlsSecret" . | required "prometheus.credentialsSecret requires tls.secretName or tls.issuerRef" | quote }}
+            key: ca.crt
+      {{- else if include "headrace.tlsSecret" . }}
       tlsConfig: {insecureSkipVerify: true}
       {{- end }}
 ---
@@ -61,7 +75,7 @@ kind: PrometheusRule
 metadata:
   name: {{ .Release.Name }}
   labels: {{- toYaml $labels | nindent 4 }}
-spec: {{- .Files.Get "files/alerts.yml" | fromYaml | toYaml | nindent 2 }}
+spec: {{- include "headrace.rules" . | nindent 2 }}
 ---
 apiVersion: v1
 kind: ConfigMap

@@ -74,8 +74,8 @@ metadata:
     headrace/links: {{ toJson . | sha256sum | trunc 16 | quote }}
     {{- end }}
 data:
-  cluster.json: | {{- dict "properties" (.Values.clusterProperties | default dict) "topics" (.Values.topics | default dict) | toPrettyJson | nindent 4 }}
-  security.json: | {{- toPrettyJson $security | nindent 4 }}
+  cluster.json: | {{- dict "properties" (.Values.clusterProperties | default dict) "topics" (.Values.topics | default dict) | toPrettyJson | include "headrace.restoreInt64" | nindent 4 }}
+  security.json: | {{- toPrettyJson $security | include "headrace.restoreInt64" | nindent 4 }}
   {{- with $links }}
   links.json: | {{- dict "links" . | toPrettyJson | nindent 4 }}
   {{- end }}
