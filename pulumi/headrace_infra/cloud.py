@@ -14,9 +14,10 @@ from pulumi import (
     log,
 )
 
-from headrace_infra import instance_types, outputs, replacement, stops
+from headrace_infra import instance_types, outputs, plan, replacement, stops
 from headrace_infra.config import AwsSettings, Settings
 from headrace_infra.dns import Names, NamesArgs
+from headrace_infra.guard import Guard
 from headrace_infra.iam import Access, AccessArgs
 from headrace_infra.network import Network, NetworkArgs
 from headrace_infra.nodes import Machine, Nodes, NodesArgs
@@ -32,6 +33,8 @@ IMAGES = {
     "ubuntu-24.04": ("099720109477", "ubuntu/images/hvm-ssd-gp3/ubuntu-noble-24.04-amd64-server-*"),
     "amazon-linux-2023": ("137112412989", "al2023-ami-2023.*-x86_64"),
 }
+# Prometheus keeps its data on the root volume.
+_MONITOR_ROOT_GIB = 100
 # Part of the key in Pulumi.aws.yaml.
 _PLACEHOLDER_KEY = "PutYourOwnPublicKeyHere"
 # Installs the SSM agent, which Ubuntu and Amazon Linux already include. Unlike dpkg, apt-get
@@ -56,20 +59,23 @@ class AwsHostsArgs:
 
 
 class AwsHosts(ComponentResource):
-    """Broker instances with encrypted data volumes and SSH access through SSM only."""
+    """Instances by role, with encrypted volumes and SSH access through SSM only."""
 
     def __init__(self, name: str, args: AwsHostsArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:AwsHosts", name, {}, opts)
         self._settings = args.settings
         self._aws = args.aws
         self._region = args.region
+        self._hosts = plan.hosts(args.settings)
         self._architectures = self._check_instance_types()
-        if isinstance(key := args.aws.ssh_public_key, str) and _PLACEHOLDER_KEY in key:
-            log.warn("headrace:aws.ssh_public_key is a placeholder; set your own key", self)
-        tags = {**args.aws.tags, "headrace:cluster": name, "managed-by": "pulumi"}
+        self._warn_about_defaults()
+        self._tags = tags = {**args.aws.tags, "headrace:cluster": name, "managed-by": "pulumi"}
+        retired = frozenset(host.name for host in self._hosts if host.node in args.aws.retired)
+        self._is_in_use = len(retired) < len(self._hosts)
         child = ResourceOptions(parent=self)
-        self._vpc_id, subnets, self.network = self._network(name, tags)
-        security = Security(
+        self._vpc_id, self._subnets, self.network = self._network(name, tags)
+        roles = sorted({host.settings.role for host in self._hosts})
+        self._security = Security(
             name,
             SecurityArgs(
                 self._vpc_id,
@@ -77,50 +83,94 @@ class AwsHosts(ComponentResource):
                 args.aws.operator_cidrs,
                 tuple(args.settings.client_ports()),
                 tags,
+                roles=roles,
+                listeners=args.settings.listeners,
+                egress=args.aws.egress,
+                protect=self._is_in_use or None,
             ),
             child,
         )
-        access = Access(name, AccessArgs(tags), child)
-        hosts = {node: args.settings.host_name(node) for node in args.settings.nodes}
-        retired = frozenset(hosts[node] for node in args.aws.retired)
-        zones = {hosts[n]: f"{args.region}{s.zone}" for n, s in args.settings.nodes.items()}
-        volume_zones = {} if args.aws.instance_store else zones
-        storage = Storage(
-            name, StorageArgs(volume_zones, args.aws.data_volume, retired, tags), child
-        )
-        self._volumes = storage.volumes
-        machines = {
-            hosts[node]: self._machine(node, subnets[settings.zone])
-            for node, settings in args.settings.nodes.items()
+        self._access = Access(name, AccessArgs(tags), child)
+        zones = {
+            host.name: f"{args.region}{host.settings.zone}"
+            for host in self._hosts
+            if host.is_broker and not args.aws.instance_store
         }
-        self.nodes = Nodes(
-            name,
-            NodesArgs(
-                machines=machines,
-                security_group_ids=[security.group.id, *args.aws.security_group_ids],
-                keep_addresses=args.aws.keep_addresses,
-                profile=access.profile.name,
-                user_data=Output.from_input(key).apply(user_data),
-                tags=tags,
-                boot_dependencies=[r for r in (self.network, security, access) if r],
-            ),
-            child,
-        )
-        self._dns_names: dict[str, list[Output[str]]] = {}
+        storage = Storage(name, StorageArgs(zones, args.aws.data_volume, retired, tags), child)
+        self._volumes = storage.volumes
+        by_role = {role: self._nodes(name, role) for role in roles}
+        self.nodes = by_role["broker"]
+        self.instances = {
+            host.name: by_role[host.settings.role].instances[host.name] for host in self._hosts
+        }
+        names = None
         if args.aws.dns is not None:
             addresses = {
                 host: instance.private_ip for host, instance in self.nodes.instances.items()
             }
-            self._dns_names = Names(name, NamesArgs(args.aws.dns, addresses), child).by_host
-        self.register_outputs({"hosts": list(machines)})
+            names = Names(name, NamesArgs(args.aws.dns, addresses), child)
+        self._dns_names = names.by_host if names else {}
+        for host in self._hosts:
+            # The instance in turn depends on the routes, the firewall rules and the IAM policy.
+            Guard(
+                f"{host.name}-{host.settings.role}",
+                [r for r in (self.instances[host.name], names) if r],
+                protect=host.name not in retired,
+                parent=self,
+            )
+        self.register_outputs({"hosts": list(self.instances)})
+
+    def _warn_about_defaults(self) -> None:
+        if isinstance(key := self._aws.ssh_public_key, str) and _PLACEHOLDER_KEY in key:
+            log.warn("headrace:aws.ssh_public_key is a placeholder; set your own key", self)
+        if "security" not in self._settings.model_fields_set:
+            log.warn(
+                "headrace:security is not set, so the cluster has no TLS or authentication; "
+                "set it to true, or to false to accept this",
+                self,
+            )
 
     def _check_instance_types(self) -> dict[str, str]:
         """Return the architecture of each instance type in use. Raises ConfigError."""
-        zones: dict[str, set[str]] = {}
-        for node in self._settings.nodes.values():
-            instance_type = node.instance_type or self._aws.instance_type
-            zones.setdefault(instance_type, set()).add(f"{self._region}{node.zone}")
-        return {name: instance_types.check(name, zones[name], self._aws, self) for name in zones}
+        by_type: dict[str, list[plan.Host]] = {}
+        for host in self._hosts:
+            instance_type = host.settings.instance_type or self._aws.instance_type
+            by_type.setdefault(instance_type, []).append(host)
+        return {
+            name: instance_types.check(
+                name,
+                {f"{self._region}{host.settings.zone}" for host in hosts},
+                self._aws,
+                self,
+                has_data=any(host.is_broker for host in hosts),
+            )
+            for name, hosts in by_type.items()
+        }
+
+    def _nodes(self, name: str, role: outputs.Role) -> Nodes:
+        options = ResourceOptions(parent=self)
+        if role != "broker":
+            # A URN includes the types of its parents. Without this one, changing a node's role
+            # would move its running instance to another security group.
+            name = f"{name}-{role}"
+            parent = ComponentResource(f"headrace:infra:{role.title()}Hosts", name, {}, options)
+            parent.register_outputs({})
+            options = ResourceOptions(parent=parent)
+        args = NodesArgs(
+            machines={
+                host.name: self._machine(host.node, self._subnets[host.settings.zone])
+                for host in self._hosts
+                if host.settings.role == role
+            },
+            security_group_ids=[self._security.groups[role].id, *self._aws.security_group_ids],
+            keep_addresses=self._aws.keep_addresses,
+            profile=self._access.profile.name,
+            user_data=Output.from_input(self._aws.ssh_public_key).apply(user_data),
+            tags=self._tags,
+            boot_dependencies=[r for r in (self.network, self._security, self._access) if r],
+            root_gib=_MONITOR_ROOT_GIB if role == "monitor" else None,
+        )
+        return Nodes(name, args, options)
 
     def _machine(self, node: str, subnet_id: Input[str]) -> Machine:
         settings, host = self._settings.nodes[node], self._settings.host_name(node)
@@ -152,8 +202,13 @@ class AwsHosts(ComponentResource):
         if self._aws.network is not None:
             return self._aws.network.vpc_id, self._aws.network.subnets, None
         zones = tuple(sorted({node.zone for node in self._settings.nodes.values()}))
-        args = NetworkArgs(self._region, self._aws.vpc_cidr, zones, tags)
+        args = NetworkArgs(self._region, self._aws.vpc_cidr, zones, tags, self._is_in_use or None)
         network = Network(name, args, ResourceOptions(parent=self))
+        # Setting `network` to this same VPC would delete its routes without changing an instance.
+        # A shared guard would stop covering a zone after a refused attempt to drop its nodes.
+        for host in self._hosts:
+            protect = host.node not in self._aws.retired
+            Guard(f"{host.name}-network", [network], protect=protect, parent=self)
         subnets = {zone: subnet.id for zone, subnet in network.subnets.items()}
         return network.vpc.id, subnets, network
 
@@ -171,41 +226,23 @@ class AwsHosts(ComponentResource):
 
     def exports(self) -> dict[str, Any]:
         """Return the stack outputs (see `headrace_infra.outputs.Outputs`)."""
-        names = [self._settings.host_name(node) for node in self._settings.nodes]
-        instances = self.nodes.instances
-        port = self._settings.client_ports()[0]
-        bootstrap = Output.all(*[instances[name].private_ip for name in names]).apply(
-            lambda addresses: ",".join(f"{address}:{port}" for address in addresses)
-        )
-        nodes = [
-            {
-                "name": name,
-                "rack": settings.zone,
-                "address": instances[name].private_ip,
-                "ssh_host": instances[name].id,
+        details = {
+            name: {
+                "address": instance.private_ip,
+                "ssh_host": instance.id,
                 "host_key": None,
-                "instance_type": settings.instance_type or self._aws.instance_type,
+                "instance_type": host.settings.instance_type or self._aws.instance_type,
                 "volume_ids": [self._volumes[name].id] if name in self._volumes else [],
                 "dns_names": self._dns_names.get(name, []),
             }
-            for name, settings in zip(names, self._settings.nodes.values(), strict=True)
-        ]
-        return {
-            "target": "aws",
-            "cluster": self._settings.name,
-            "nodes": nodes,
-            "seeds": outputs.seeds(names),
-            "bootstrap": bootstrap,
-            "secured": self._settings.security,
-            "open_ports": self._settings.open_ports,
-            "network": {"id": self._vpc_id, "cidr": str(self._aws.vpc_cidr)},
-            "access": {
-                "method": "ssm",
-                "user": _USER,
-                "private_key_file": None,
-                "region": self._region,
-            },
+            for host, (name, instance) in zip(self._hosts, self.instances.items(), strict=True)
         }
+        cidr: Input[str] = str(self._aws.vpc_cidr)
+        if self.network is None:
+            options = InvokeOutputOptions(parent=self)
+            cidr = aws.ec2.get_vpc_output(id=self._vpc_id, opts=options).cidr_block
+        access = {"method": "ssm", "user": _USER, "private_key_file": None, "region": self._region}
+        return plan.exports(self._settings, details, {"id": self._vpc_id, "cidr": cidr}, access)
 
 
 def user_data(ssh_public_key: str) -> str:

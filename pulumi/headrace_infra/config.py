@@ -61,7 +61,7 @@ class _Strict(BaseModel):
 
 
 class NodeSettings(_Strict):
-    """One broker. `zone` is also its rack; `host_number` selects its local subnet address."""
+    """One host. `zone` is also its rack; `host_number` selects its local subnet address."""
 
     zone: str = Field(pattern=r"^[a-z0-9]+$")
     host_number: int | None = Field(default=None, ge=2, le=254)
@@ -69,6 +69,21 @@ class NodeSettings(_Strict):
     # instance or to the node named by `replace`.
     instance_type: str | None = None
     ami: _Ami | None = None
+    role: outputs.Role = "broker"
+
+
+class ListenerSettings(outputs.Listener):
+    """An additional Kafka listener. `client_cidrs` overrides `aws.client_cidrs` for its port."""
+
+    client_cidrs: tuple[_Source, ...] | None = None
+
+
+class Egress(_Strict):
+    """TCP ports in another network that the hosts of a role can connect to."""
+
+    cidr: _Source
+    ports: tuple[Annotated[int, Field(ge=1, le=65_535)], ...] = Field(min_length=1)
+    role: outputs.Role = "broker"
 
 
 class LocalSettings(_Strict):
@@ -153,6 +168,7 @@ class AwsSettings(_Strict):
     ]
     client_cidrs: tuple[_Source, ...] = ()
     operator_cidrs: tuple[_Source, ...] = ()
+    egress: tuple[Egress, ...] = ()
     data_volume: DataVolume = DataVolume()
     # Use local NVMe disks instead of EBS. They are faster but lose their data on every stop.
     instance_store: bool = False
@@ -186,6 +202,7 @@ class Settings(_Strict):
     # `security` enables TLS, authentication and ACLs; `open_ports` keeps unauthenticated ports.
     security: bool = False
     open_ports: bool = True
+    listeners: tuple[ListenerSettings, ...] = ()
     local: LocalSettings = LocalSettings()
     aws: AwsSettings | None = None
     region: str | None = Field(default=None, exclude=True)
@@ -201,6 +218,24 @@ class Settings(_Strict):
     def _check_listeners(self) -> Self:
         if not (self.security or self.open_ports):
             raise ValueError("open_ports: false requires security: true")
+        used_names, used_ports = {"internal", "secure"}, set(outputs.BROKER_HOST_PORTS)
+        for listener in self.listeners:
+            if listener.name.lower() in used_names:
+                raise ValueError(f"listeners: the name {listener.name} is in use; choose another")
+            if listener.port in used_ports:
+                raise ValueError(f"listeners: port {listener.port} is in use; choose another")
+            if not self.security and listener.security_protocol not in (None, "PLAINTEXT"):
+                raise ValueError(f"listeners: {listener.security_protocol} requires security: true")
+            used_names.add(listener.name.lower())
+            used_ports.add(listener.port)
+        return self
+
+    @model_validator(mode="after")
+    def _check_brokers(self) -> Self:
+        if all(node.role != "broker" for node in self.nodes.values()):
+            raise ValueError("nodes has no entry with the role broker")
+        if self.local.replication_network and self.target != "local":
+            raise ValueError("local.replication_network requires target: local")
         return self
 
     @model_validator(mode="after")
@@ -234,7 +269,8 @@ class Settings(_Strict):
                 raise ValueError(
                     f"nodes.{name}.zone is {node.zone!r}; expected a letter from a to h"
                 )
-        ((zone, count),) = Counter(node.zone for node in self.nodes.values()).most_common(1)
+        groups = Counter((node.zone, node.role) for node in self.nodes.values())
+        (zone, _), count = groups.most_common(1)[0]
         if count > _MAX_NODES_PER_ZONE:
             raise ValueError(
                 f"zone {zone} has {count} nodes, but a spread placement group allows "
@@ -324,6 +360,9 @@ def _known_keys(parents: list[str]) -> list[str]:
         ("aws", "data_volume"): DataVolume,
         ("aws", "network"): OwnNetwork,
         ("aws", "dns"): Dns,
+        ("aws", "egress"): Egress,
+        ("listeners",): ListenerSettings,
     }
+    parents = [part for part in parents if not part.isdigit()]
     model = NodeSettings if parents[:1] == ["nodes"] else models.get(tuple(parents))
     return sorted(set(model.model_fields) - {"region"}) if model else []

@@ -8,10 +8,18 @@ from headrace_infra.config import AwsSettings, ConfigError, DataVolume
 _MIB_PER_MB = 10**6 / 2**20
 
 
-def check(name: str, zones: set[str], settings: AwsSettings, parent: pulumi.Resource) -> str:
+def check(
+    name: str,
+    zones: set[str],
+    settings: AwsSettings,
+    parent: pulumi.Resource,
+    *,
+    has_data: bool = True,
+) -> str:
     """Return the type's Debian architecture. Raises ConfigError if the type cannot be used.
 
     The lookups return nothing during a preview in which the provider is not configured yet.
+    Without `has_data`, the type does not have to suit the data disk.
     """
     options = pulumi.InvokeOptions(parent=parent)
     offered = aws.ec2.get_instance_type_offerings(
@@ -26,9 +34,9 @@ def check(name: str, zones: set[str], settings: AwsSettings, parent: pulumi.Reso
             + (f", or zones from {', '.join(sorted(offered))}" if offered else "")
         )
     details = aws.ec2.get_instance_type(instance_type=name, opts=options)
-    if not settings.instance_store:
+    if has_data and not settings.instance_store:
         _warn_about_unusable_capacity(name, details, settings.data_volume, parent)
-    elif details.instance_storage_supported is False:
+    elif has_data and details.instance_storage_supported is False:
         raise ConfigError(
             f"headrace:aws.instance_store: {name} has no instance store; choose a type "
             "such as i4i.xlarge or m7gd.large"

@@ -6,6 +6,7 @@ pulumi stack output --json | headrace-inventory --outputs - --directory inventor
 import argparse
 import json
 import os
+import re
 import shlex
 import shutil
 import sys
@@ -22,6 +23,8 @@ from headrace_infra.outputs import Node, Outputs
 # The udev link contains the EBS volume ID and, unlike the device name, is stable across boots.
 _EBS_LINK = "/dev/disk/by-id/nvme-Amazon_Elastic_Block_Store_"
 _INSTANCE_STORE = "/dev/disk/by-id/nvme-Amazon_EC2_NVMe_Instance_Storage_*"
+_DATA_MOUNT = "/var/lib/headrace"
+_SERVICE_GROUPS = {"monitor": "headrace_monitoring", "connect": "headrace_connect"}
 # Inventory subdirectory for the CA and the superuser's credentials.
 PRIVATE = "private"
 _HEADER = "# Written by headrace_infra.inventory from the outputs of a Pulumi stack: do not edit.\n"
@@ -35,10 +38,16 @@ class _Dumper(yaml.SafeDumper):
 
 
 def hosts(stack: Outputs, ssh_config: Path, package: Path | None = None) -> dict[str, Any]:
-    """Build the inventory, with groups for all brokers, the seeds and each rack."""
-    racks: dict[str, dict[str, Any]] = {}
+    """Build the inventory, with groups for each role, the seeds and each rack."""
+    groups: dict[str, dict[str, Any]] = {}
     for node in stack.nodes:
-        racks.setdefault(f"rack_{node.rack}", {"hosts": {}})["hosts"][node.name] = {}
+        rack = re.sub(r"\W", "_", node.rack)
+        groups.setdefault(f"rack_{rack}", {"hosts": {}})["hosts"][node.name] = {}
+    for host in stack.service_hosts:
+        groups.setdefault(_SERVICE_GROUPS[host.role], {"hosts": {}})["hosts"][host.name] = {
+            "ansible_host": host.ssh_host,
+            "headrace_advertised_address": host.address,
+        }
     group_vars: dict[str, Any] = {
         "headrace_cluster_name": stack.cluster,
         "headrace_seeds": list(stack.seeds),
@@ -46,9 +55,13 @@ def hosts(stack: Outputs, ssh_config: Path, package: Path | None = None) -> dict
     }
     if stack.secured:
         group_vars |= {"headrace_security": True, "headrace_open_ports": stack.open_ports}
+    if stack.listeners:
+        group_vars["headrace_listeners"] = [
+            listener.model_dump(mode="json", exclude_none=True) for listener in stack.listeners
+        ]
     if stack.target == "aws":
         # Until the disk is mounted, data would land on the root disk.
-        group_vars["headrace_data_mount"] = "/var/lib/headrace"
+        group_vars["headrace_data_mount"] = _DATA_MOUNT
     if package is not None:
         group_vars["headrace_package_file"] = str(package.resolve())
     return {
@@ -60,7 +73,7 @@ def hosts(stack: Outputs, ssh_config: Path, package: Path | None = None) -> dict
                     "vars": group_vars,
                 },
                 "headrace_seeds": {"hosts": {name: {} for name in stack.seeds}},
-                **racks,
+                **groups,
             },
         }
     }
@@ -83,7 +96,10 @@ def _host(stack: Outputs, node: Node) -> dict[str, Any]:
         host_vars["headrace_replication_address"] = node.replication_address
     if node.dns_names:
         host_vars["headrace_dns_names"] = list(node.dns_names)
-    if stack.target == "aws" and node.volume_ids:
+    if node.data_devices:
+        host_vars["headrace_data_devices"] = list(node.data_devices)
+        host_vars["headrace_data_mount"] = _DATA_MOUNT
+    elif stack.target == "aws" and node.volume_ids:
         host_vars["headrace_data_device"] = _EBS_LINK + node.volume_ids[0].replace("-", "")
     elif stack.target == "aws":
         host_vars["headrace_data_devices"] = [_INSTANCE_STORE]
@@ -103,7 +119,7 @@ def _connection(stack: Outputs, ssh_config: Path) -> dict[str, Any]:
 
 def ssh_config_text(stack: Outputs, known_hosts: Path) -> str:
     """Render a configuration for `ssh -F`, with strict checking if the host keys are known."""
-    checking = "yes" if all(node.host_key for node in stack.nodes) else "accept-new"
+    checking = "yes" if all(node.host_key for node in stack.all_hosts) else "accept-new"
     common = [
         f"User {stack.access.user}",
         f"UserKnownHostsFile {_ssh_path(known_hosts)}",
@@ -114,7 +130,9 @@ def ssh_config_text(stack: Outputs, known_hosts: Path) -> str:
             f"IdentityFile {_ssh_path(stack.access.private_key_file)}",
             "IdentitiesOnly yes",
         ]
-    if stack.access.method == "ssm":
+    if stack.access.proxy_command:
+        common.append(f"ProxyCommand {stack.access.proxy_command}")
+    elif stack.access.method == "ssm":
         common.append(
             "ProxyCommand aws ssm start-session --target %h --document-name AWS-StartSSHSession"
             f" --parameters portNumber=%p --region {stack.access.region}"
@@ -122,7 +140,7 @@ def ssh_config_text(stack: Outputs, known_hosts: Path) -> str:
     # Match the address as well, because Ansible connects by address.
     blocks = [
         [f"Host {node.name} {node.ssh_host}", f"HostName {node.ssh_host}", *common]
-        for node in stack.nodes
+        for node in stack.all_hosts
     ]
     return "".join("\n    ".join(block) + "\n" for block in blocks)
 
@@ -133,7 +151,7 @@ def _ssh_path(path: Path | str) -> str:
 
 
 def known_hosts_text(stack: Outputs) -> str:
-    lines = [f"{node.ssh_host} {node.host_key}\n" for node in stack.nodes if node.host_key]
+    lines = [f"{node.ssh_host} {node.host_key}\n" for node in stack.all_hosts if node.host_key]
     return "".join(lines)
 
 
@@ -145,7 +163,7 @@ def write(stack: Outputs, directory: Path, package: Path | None = None) -> Path:
     directory.mkdir(parents=True, exist_ok=True)
     stack = _with_existing_seeds(stack, directory / "hosts.yml")
     known_hosts = directory.resolve() / "known_hosts"
-    if any(node.host_key for node in stack.nodes):
+    if any(node.host_key for node in stack.all_hosts):
         _write_atomically(known_hosts, known_hosts_text(stack))
     ssh_config = directory.resolve() / "ssh_config"
     _write_atomically(ssh_config, _HEADER + ssh_config_text(stack, known_hosts))
@@ -226,13 +244,28 @@ def _write_atomically(path: Path, text: str) -> None:
 
 
 def _read_outputs(file: str) -> Outputs:
-    """Read `pulumi stack output --json`, ignoring a program's other outputs. Raises ValueError."""
+    """Read Pulumi's or Terraform's JSON outputs, ignoring unrelated ones. Raises ValueError."""
     data = sys.stdin.buffer.read() if file == "-" else Path(file).read_bytes()
     try:
         exported = dict(json.loads(data))
     except (TypeError, ValueError):
-        raise ValueError(f"--outputs {file}: expected `pulumi stack output --json`") from None
-    return outputs.parse({key: exported[key] for key in Outputs.model_fields if key in exported})
+        raise ValueError(
+            f"--outputs {file}: expected `pulumi stack output --json` or `terraform output -json`"
+        ) from None
+    stack = outputs.parse(
+        {key: _unwrap(exported[key]) for key in Outputs.model_fields if key in exported}
+    )
+    names = [host.name for host in stack.all_hosts]
+    if repeated := sorted({name for name in names if names.count(name) > 1}):
+        raise ValueError(f"--outputs {file}: duplicate host names: {', '.join(repeated)}")
+    if unknown := sorted(set(stack.seeds) - {node.name for node in stack.nodes}):
+        raise ValueError(f"--outputs {file}: seeds that are not in nodes: {', '.join(unknown)}")
+    return stack
+
+
+def _unwrap(output: object) -> object:
+    """Return the value of an output, which Terraform wraps together with its type."""
+    return output["value"] if isinstance(output, dict) and "value" in output else output
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -254,10 +287,12 @@ def main(arguments: Sequence[str] | None = None) -> int:
             stack = engine.Engine(options.stack).outputs()
         path = write(stack, directory, options.package)
     except ValidationError as error:
-        names = ", ".join(sorted({str(problem["loc"][0]) for problem in error.errors()}))
+        names = ", ".join(
+            sorted({".".join(map(str, problem["loc"])) for problem in error.errors()})
+        )
         sys.stderr.write(
-            f"error: missing or invalid stack outputs: {names}; export all of the component's "
-            "exports() and run `pulumi up`, or add --show-secrets if they are secret\n"
+            f"error: missing or invalid stack outputs: {names}; with Pulumi, export all of the "
+            "component's exports() and run `pulumi up`, or add --show-secrets if they are secret\n"
         )
         return 1
     except (engine.EngineError, OSError, ValueError) as error:

@@ -11,6 +11,9 @@ _ENDPOINT_SERVICES = ("ssm", "ssmmessages")
 # The VPC is split into 16 blocks. The last one is subdivided into public subnets for NAT.
 _PRIVATE_BITS = 4
 _PUBLIC_BITS = 8
+# The default route, in halves. Older stacks have an inline route for 0.0.0.0/0, which stays in the
+# table unmanaged, and AWS rejects a second route with the same destination.
+_DEFAULT_ROUTES = {"lower": "0.0.0.0/1", "upper": "128.0.0.0/1"}
 
 
 @dataclass(frozen=True)
@@ -21,6 +24,8 @@ class NetworkArgs:
     cidr: IPv4Network
     zones: tuple[str, ...]
     tags: Mapping[str, Input[str]]
+    # Refuse to replace or delete the VPC. None inherits the component's option.
+    protect: bool | None = None
 
 
 def zone_index(zone: str) -> int:
@@ -52,7 +57,7 @@ class Network(ComponentResource):
             enable_dns_hostnames=True,
             enable_dns_support=True,
             tags={**args.tags, "Name": f"{name}-vpc"},
-            opts=ResourceOptions(parent=self),
+            opts=ResourceOptions(parent=self, protect=args.protect),
         )
         self._gateway = aws.ec2.InternetGateway(
             f"{name}-internet", vpc_id=self.vpc.id, tags=args.tags, opts=self._child()
@@ -80,16 +85,31 @@ class Network(ComponentResource):
         )
 
     def _route(
-        self, zone: str, kind: str, subnet: aws.ec2.Subnet, route: aws.ec2.RouteTableRouteArgs
+        self,
+        zone: str,
+        kind: str,
+        subnet: aws.ec2.Subnet,
+        *,
+        gateway_id: Input[str] | None = None,
+        nat_gateway_id: Input[str] | None = None,
     ) -> aws.ec2.RouteTable:
         name = f"{self._name}-{kind}-{zone}"
         table = aws.ec2.RouteTable(
             f"{name}-routes",
             vpc_id=self.vpc.id,
-            routes=[route],
             tags=self._args.tags,
             opts=self._child(),
         )
+        # With inline routes, the provider would delete all others, such as those for peering.
+        for half, cidr in _DEFAULT_ROUTES.items():
+            aws.ec2.Route(
+                f"{name}-default-{half}",
+                route_table_id=table.id,
+                destination_cidr_block=cidr,
+                gateway_id=gateway_id,
+                nat_gateway_id=nat_gateway_id,
+                opts=self._child(),
+            )
         aws.ec2.RouteTableAssociation(
             f"{name}-association", subnet_id=subnet.id, route_table_id=table.id, opts=self._child()
         )
@@ -98,8 +118,7 @@ class Network(ComponentResource):
     def _nat(self, zone: str) -> aws.ec2.NatGateway:
         """Create a NAT gateway in this zone, so that it survives an outage of another zone."""
         subnet = self._subnet(zone, "public", public_cidr(self._args.cidr, zone))
-        route = aws.ec2.RouteTableRouteArgs(cidr_block="0.0.0.0/0", gateway_id=self._gateway.id)
-        self._route(zone, "public", subnet, route)
+        self._route(zone, "public", subnet, gateway_id=self._gateway.id)
         address = aws.ec2.Eip(
             f"{self._name}-nat-{zone}", domain="vpc", tags=self._args.tags, opts=self._child()
         )
@@ -114,9 +133,8 @@ class Network(ComponentResource):
 
     def _zone(self, zone: str, nat: aws.ec2.NatGateway) -> None:
         subnet = self._subnet(zone, "private", private_cidr(self._args.cidr, zone))
-        route = aws.ec2.RouteTableRouteArgs(cidr_block="0.0.0.0/0", nat_gateway_id=nat.id)
         self.subnets[zone] = subnet
-        self._tables[zone] = self._route(zone, "private", subnet, route)
+        self._tables[zone] = self._route(zone, "private", subnet, nat_gateway_id=nat.id)
 
     def _endpoints(self) -> None:
         """Create endpoints that avoid NAT charges for S3 and keep SSM up if NAT fails."""

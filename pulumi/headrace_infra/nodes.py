@@ -1,4 +1,4 @@
-"""EC2 instances for the brokers, identified by stable names rather than a count."""
+"""EC2 instances, identified by stable names rather than a count."""
 
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
@@ -8,6 +8,7 @@ import pulumi_aws as aws
 from pulumi import ComponentResource, Input, Resource, ResourceHookBinding, ResourceOptions
 
 from headrace_infra import stops
+from headrace_infra.guard import Guard
 
 DATA_DEVICE = "/dev/sdf"
 _ROOT_GIB = 20
@@ -49,6 +50,8 @@ class NodesArgs:
     instance_type: str | None = None
     security_group_id: Input[str] | None = None
 
+    root_gib: int | None = None
+
 
 class Nodes(ComponentResource):
     """One EC2 instance per host, with its data volume attached."""
@@ -74,7 +77,7 @@ class Nodes(ComponentResource):
             self.instances[host] = instance
             if machine.volume_id is None:
                 continue
-            aws.ec2.VolumeAttachment(
+            attachment = aws.ec2.VolumeAttachment(
                 f"{host}-data",
                 device_name=DATA_DEVICE,
                 instance_id=instance.id,
@@ -84,6 +87,7 @@ class Nodes(ComponentResource):
                 # A volume can be attached to only one instance.
                 opts=ResourceOptions(parent=self, delete_before_replace=True),
             )
+            Guard(f"{host}-data", [attachment], protect=not machine.is_retired, parent=self)
         self.register_outputs({"instances": list(self.instances)})
 
     def _instance(self, host: str, machine: Machine) -> aws.ec2.Instance:
@@ -111,7 +115,7 @@ class Nodes(ComponentResource):
             ),
             root_block_device=aws.ec2.InstanceRootBlockDeviceArgs(
                 volume_type="gp3",
-                volume_size=_ROOT_GIB,
+                volume_size=args.root_gib or _ROOT_GIB,
                 encrypted=True,
                 delete_on_termination=True,
                 tags={**args.tags, "Name": f"{host}-root"},
@@ -150,5 +154,7 @@ class Nodes(ComponentResource):
             security_groups=self._security_group_ids,
             description=f"{host}: outlives the machine",
             tags={**self._args.tags, "Name": f"{host}-address"},
-            opts=ResourceOptions(parent=self),
+            opts=ResourceOptions(
+                parent=self, protect=not (machine.is_retired or machine.is_replaced)
+            ),
         )

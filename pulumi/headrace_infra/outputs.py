@@ -13,7 +13,22 @@ REGISTRY_PORT = 8081
 PROXY_PORT = 8082
 CONSOLE_PORT = 8080
 NODE_EXPORTER_PORT = 9100
+GRAFANA_PORT = 3000
+CONNECT_PORT = 8083
 SSH_PORT = 22
+BROKER_HOST_PORTS = (
+    KAFKA_PORT,
+    SECURE_PORT,
+    RPC_PORT,
+    ADMIN_PORT,
+    REGISTRY_PORT,
+    PROXY_PORT,
+    CONSOLE_PORT,
+    NODE_EXPORTER_PORT,
+    SSH_PORT,
+)
+
+Role = Literal["broker", "monitor", "connect"]
 
 # The seeds are the initial controller voters: an odd number, at most five.
 MAX_SEEDS = 5
@@ -31,10 +46,30 @@ class Node(_Output):
     address: str
     ssh_host: str
     host_key: str | None = None
-    instance_type: str
+    instance_type: str = ""
     volume_ids: tuple[str, ...] = ()
     dns_names: tuple[str, ...] = ()
     replication_address: str | None = None
+    data_devices: tuple[str, ...] = ()
+
+
+class ServiceHost(Node):
+    """A host that runs no broker."""
+
+    role: Literal["monitor", "connect"]
+
+
+class Listener(_Output):
+    """An entry of `headrace_listeners`. Ansible evaluates templates in it for each host."""
+
+    name: str = Field(pattern=r"^[A-Za-z0-9_-]+$")
+    port: int = Field(ge=1, le=65_535)
+    address: str | None = None
+    advertised_address: str | None = None
+    advertised_port: int | str | None = None
+    security_protocol: Literal["PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL"] | None = None
+    sasl_mechanisms: tuple[str, ...] | None = None
+    client_certificates: Literal["none", "requested", "required"] | None = None
 
 
 class Access(_Output):
@@ -44,6 +79,7 @@ class Access(_Output):
     user: str
     private_key_file: str | None = None
     region: str | None = None
+    proxy_command: str | None = None
 
 
 class Network(_Output):
@@ -54,9 +90,9 @@ class Network(_Output):
 
 
 class Outputs(_Output):
-    """All outputs of a stack. `seeds` are host names; `bootstrap` is for Kafka clients."""
+    """All outputs of a stack. `nodes` are the brokers, and `seeds` names some of them."""
 
-    target: Literal["local", "aws"]
+    target: str
     cluster: str
     nodes: tuple[Node, ...] = Field(min_length=1)
     seeds: tuple[str, ...] = Field(min_length=1)
@@ -65,6 +101,12 @@ class Outputs(_Output):
     open_ports: bool = True
     network: Network
     access: Access
+    service_hosts: tuple[ServiceHost, ...] = ()
+    listeners: tuple[Listener, ...] = ()
+
+    @property
+    def all_hosts(self) -> tuple[Node, ...]:
+        return (*self.nodes, *self.service_hosts)
 
 
 def client_ports(*, secured: bool, open_ports: bool) -> list[int]:

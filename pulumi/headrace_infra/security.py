@@ -1,28 +1,22 @@
-"""The brokers' security group, with each rule as a separate resource.
+"""A security group per role, with each rule as a separate resource.
 
 There is no SSH rule, because operators use Session Manager. VPC DNS and NTP need no rule.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from ipaddress import IPv4Network
 
 import pulumi_aws as aws
 from pulumi import ComponentResource, Input, Output, ResourceOptions
 
-from headrace_infra.outputs import (
-    ADMIN_PORT,
-    CONSOLE_PORT,
-    KAFKA_PORT,
-    NODE_EXPORTER_PORT,
-    PROXY_PORT,
-    REGISTRY_PORT,
-    RPC_PORT,
-    SECURE_PORT,
-)
+from headrace_infra import plan
+from headrace_infra.config import Egress, ListenerSettings
+from headrace_infra.outputs import KAFKA_PORT, Role
 
+KAFKA_NAMES = plan.KAFKA_NAMES
 # Used in resource names, so these must not change.
-KAFKA_NAMES = {KAFKA_PORT: "kafka", SECURE_PORT: "kafka-secure"}
+_GROUP_NAMES = {"broker": "brokers", "monitor": "monitors", "connect": "connect-workers"}
 
 
 @dataclass(frozen=True)
@@ -34,94 +28,73 @@ class SecurityArgs:
     operator_cidrs: tuple[IPv4Network | Output[str], ...]
     client_ports: tuple[int, ...] = (KAFKA_PORT,)
     tags: Mapping[str, Input[str]] = field(default_factory=dict)
-
-
-def _named(cidrs: tuple[IPv4Network | Output[str], ...]) -> dict[str, Input[str]]:
-    """Key networks by their part of a resource name. Outputs resolve too late, so number them."""
-    literals = [str(cidr) for cidr in cidrs if not isinstance(cidr, Output)]
-    outputs = [cidr for cidr in cidrs if isinstance(cidr, Output)]
-    return {
-        **{cidr.replace("/", "-").replace(".", "-"): cidr for cidr in literals},
-        **{f"network-{index}": cidr for index, cidr in enumerate(outputs)},
-    }
+    roles: Sequence[Role] = ("broker",)
+    listeners: Sequence[ListenerSettings] = ()
+    egress: Sequence[Egress] = ()
+    # Refuse to replace or delete the brokers' group. None inherits the component's option.
+    protect: bool | None = None
 
 
 class Security(ComponentResource):
-    """The brokers' security group."""
+    """Security `groups` by role. `group` is that of the brokers."""
 
     def __init__(self, name: str, args: SecurityArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Security", name, {}, opts)
         self._name = name
         self._tags = args.tags
-        self.group = aws.ec2.SecurityGroup(
-            f"{name}-brokers",
-            vpc_id=args.vpc_id,
-            description="Headrace brokers",
-            tags={**args.tags, "Name": f"{name}-brokers"},
-            opts=ResourceOptions(parent=self),
+        self.groups = {
+            role: aws.ec2.SecurityGroup(
+                f"{name}-{_GROUP_NAMES[role]}",
+                vpc_id=args.vpc_id,
+                description=f"Headrace {_GROUP_NAMES[role]}",
+                tags={**args.tags, "Name": f"{name}-{_GROUP_NAMES[role]}"},
+                opts=ResourceOptions(
+                    parent=self, protect=args.protect if role == "broker" else None
+                ),
+            )
+            for role in args.roles
+        }
+        self.group = self.groups["broker"]
+        firewall = plan.Firewall(
+            args.roles,
+            args.client_ports,
+            args.client_cidrs,
+            args.operator_cidrs,
+            args.listeners,
+            args.egress,
         )
-        client_services = [(KAFKA_NAMES[port], port) for port in args.client_ports]
-        client_services += [("registry", REGISTRY_PORT), ("proxy", PROXY_PORT)]
-        # Prometheus runs on a broker host or in an operator network.
-        monitored = [("admin", ADMIN_PORT), ("node-exporter", NODE_EXPORTER_PORT)]
-        for service, port in (("rpc", RPC_PORT), *client_services, *monitored):
-            self._allow_peers(service, port)
-        for source, cidr in _named(args.client_cidrs).items():
-            for service, port in client_services:
-                self._allow_ingress(source, cidr, service, port)
-        for source, cidr in _named(args.operator_cidrs).items():
-            for service, port in (*monitored, ("console", CONSOLE_PORT)):
-                self._allow_ingress(source, cidr, service, port)
-        for service, port in (("http", 80), ("https", 443)):
-            self._allow_egress(service, port)
+        for flow in firewall.flows():
+            if not isinstance(flow.destination, plan.Remote):
+                self._rule(flow, flow.destination, "from", flow.source)
+            if not isinstance(flow.source, plan.Remote):
+                self._rule(flow, flow.source, "to", flow.destination)
         self.register_outputs({"group_id": self.group.id})
 
-    def _allow_peers(self, service: str, port: int) -> None:
-        aws.vpc.SecurityGroupIngressRule(
-            f"{self._name}-{service}-from-brokers",
-            security_group_id=self.group.id,
-            description=f"{service} from the other brokers",
-            ip_protocol="tcp",
-            from_port=port,
-            to_port=port,
-            referenced_security_group_id=self.group.id,
-            tags=self._tags,
-            opts=ResourceOptions(parent=self),
+    def _rule(self, flow: plan.Flow, role: Role, direction: str, peer: Role | plan.Remote) -> None:
+        """Allow a flow "from" or "to" `peer` in the group of `role`."""
+        description: Input[str]
+        if peer is plan.INTERNET:
+            suffix, description = "out", "package repositories and AWS"
+        elif isinstance(peer, plan.Remote):
+            suffix, description = f"{direction}-{peer.label}", peer.cidr
+        else:
+            suffix = f"{direction}-{_GROUP_NAMES[peer]}"
+            description = f"the {'other ' if peer == role else ''}{_GROUP_NAMES[peer]}"
+        prefix = self._name if role == "broker" else f"{self._name}-{_GROUP_NAMES[role]}"
+        rule = (
+            aws.vpc.SecurityGroupIngressRule
+            if direction == "from"
+            else aws.vpc.SecurityGroupEgressRule
         )
-        aws.vpc.SecurityGroupEgressRule(
-            f"{self._name}-{service}-to-brokers",
-            security_group_id=self.group.id,
-            description=f"{service} to the other brokers",
+        rule(
+            f"{prefix}-{flow.service}-{suffix}",
+            security_group_id=self.groups[role].id,
+            description=Output.concat(f"{flow.service} {direction} ", description),
             ip_protocol="tcp",
-            from_port=port,
-            to_port=port,
-            referenced_security_group_id=self.group.id,
-            tags=self._tags,
-            opts=ResourceOptions(parent=self),
-        )
-
-    def _allow_ingress(self, source: str, cidr: Input[str], service: str, port: int) -> None:
-        aws.vpc.SecurityGroupIngressRule(
-            f"{self._name}-{service}-from-{source}",
-            security_group_id=self.group.id,
-            description=Output.concat(service, " from ", cidr),
-            ip_protocol="tcp",
-            from_port=port,
-            to_port=port,
-            cidr_ipv4=cidr,
-            tags=self._tags,
-            opts=ResourceOptions(parent=self),
-        )
-
-    def _allow_egress(self, service: str, port: int) -> None:
-        aws.vpc.SecurityGroupEgressRule(
-            f"{self._name}-{service}-out",
-            security_group_id=self.group.id,
-            description=f"{service} to package repositories and AWS",
-            ip_protocol="tcp",
-            from_port=port,
-            to_port=port,
-            cidr_ipv4="0.0.0.0/0",
+            from_port=flow.port,
+            to_port=flow.port,
+            cidr_ipv4=peer.cidr if isinstance(peer, plan.Remote) else None,
+            referenced_security_group_id=self.groups[peer].id if isinstance(peer, str) else None,
             tags=self._tags,
             opts=ResourceOptions(parent=self),
         )

@@ -21,6 +21,7 @@ from headrace_infra.outputs import Outputs
 
 _PLAYBOOK_SECONDS = 3600
 _HTTP_SECONDS = 10
+_MONITOR = {"role": "monitor", "zone": "a", "host_number": "10"}
 
 _LOG = logging.getLogger("headrace_infra.up")
 
@@ -126,8 +127,15 @@ def main(arguments: Sequence[str] | None = None) -> int:
         action="store_true",
         help="give local brokers a second network; saved in the stack's settings",
     )
+    parser.add_argument(
+        "--monitor",
+        action="store_true",
+        help="add a host for monitoring.yml; saved in the stack's settings",
+    )
     options = parser.parse_args(arguments)
     settings = {"local.replication_network": "true"} if options.replication_network else {}
+    if options.monitor:
+        settings |= {f"nodes.monitor.{key}": value for key, value in _MONITOR.items()}
     directory = options.inventory or stacks.inventory_directory(options.stack)
     try:
         skip_package = options.machines_only and options.package is None

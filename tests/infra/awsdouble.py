@@ -1,8 +1,9 @@
 """Test double for Pulumi's AWS provider plugin, which no package registry distributes.
 
 The real engine starts it, and it calls a moto server. It supports only this project's resources,
-takes its replacement rules from the provider's documentation, and refreshes only instances, volumes
-and security group rules. Placement groups exist only in state, because moto lacks them.
+takes its replacement rules from the provider's documentation, and refreshes only instances,
+volumes, route tables and security group rules. Placement groups exist only in state, because moto
+lacks them.
 """
 
 # ruff: noqa: N802 - gRPC names the methods
@@ -66,16 +67,40 @@ def subnet(_name: str, inputs: dict) -> tuple[str, dict]:
     return created["Subnet"]["SubnetId"], {}
 
 
+def add_route(table_id: str, cidr: str, inputs: dict) -> tuple[str, dict]:
+    targets = {"GatewayId": inputs.get("gatewayId"), "NatGatewayId": inputs.get("natGatewayId")}
+    EC2.create_route(
+        RouteTableId=table_id,
+        DestinationCidrBlock=cidr,
+        **{key: value for key, value in targets.items() if value},
+    )
+    return f"{table_id}_{cidr}", {}
+
+
 def route_table(_name: str, inputs: dict) -> tuple[str, dict]:
     table_id = EC2.create_route_table(VpcId=inputs["vpcId"])["RouteTable"]["RouteTableId"]
-    for route in inputs["routes"]:
-        targets = {"GatewayId": route.get("gatewayId"), "NatGatewayId": route.get("natGatewayId")}
-        EC2.create_route(
-            RouteTableId=table_id,
-            DestinationCidrBlock=route["cidrBlock"],
-            **{key: value for key, value in targets.items() if value},
-        )
+    for route in inputs.get("routes", []):
+        add_route(table_id, route["cidrBlock"], route)
     return table_id, {}
+
+
+def undeclared_routes(id_: str, inputs: dict) -> list[str]:
+    """Inline routes are exclusive. Without that input, the provider ignores all routes."""
+    if "routes" not in inputs:
+        return []
+    (table,) = EC2.describe_route_tables(RouteTableIds=[id_])["RouteTables"]
+    live = {r.get("DestinationCidrBlock") for r in table["Routes"] if r.get("GatewayId") != "local"}
+    return sorted(live - {None, *(route["cidrBlock"] for route in inputs["routes"])})
+
+
+def read_route_table(id_: str, state: dict) -> dict:
+    added = [{"cidrBlock": cidr} for cidr in undeclared_routes(id_, state)]
+    return {"routes": state["routes"] + added} if added else {}
+
+
+def change_route_table(id_: str, _old: dict, new: dict) -> None:
+    for cidr in undeclared_routes(id_, new):
+        EC2.delete_route(RouteTableId=id_, DestinationCidrBlock=cidr)
 
 
 def endpoint(_name: str, inputs: dict) -> tuple[str, dict]:
@@ -287,7 +312,12 @@ def get_offerings(args: dict) -> dict:
     return {"locations": [offering["Location"] for offering in offerings]}
 
 
+def get_vpc(args: dict) -> dict:
+    return {"cidrBlock": EC2.describe_vpcs(VpcIds=[args["id"]])["Vpcs"][0]["CidrBlock"]}
+
+
 LOOKUPS = {
+    "getVpc": get_vpc,
     "getAmi": get_ami,
     "getInstances": get_instances,
     "getInstanceType": get_instance_type,
@@ -307,7 +337,17 @@ HANDLERS = {
     "aws:ec2/internetGateway:InternetGateway": Handlers(internet_gateway, drop_internet_gateway),
     "aws:ec2/subnet:Subnet": Handlers(subnet, lambda id_, _: EC2.delete_subnet(SubnetId=id_)),
     "aws:ec2/routeTable:RouteTable": Handlers(
-        route_table, lambda id_, _: EC2.delete_route_table(RouteTableId=id_)
+        route_table,
+        lambda id_, _: EC2.delete_route_table(RouteTableId=id_),
+        ("tags", "routes"),
+        change_route_table,
+        read_route_table,
+    ),
+    "aws:ec2/route:Route": Handlers(
+        lambda _, inputs: add_route(inputs["routeTableId"], inputs["destinationCidrBlock"], inputs),
+        lambda _, state: EC2.delete_route(
+            RouteTableId=state["routeTableId"], DestinationCidrBlock=state["destinationCidrBlock"]
+        ),
     ),
     "aws:ec2/routeTableAssociation:RouteTableAssociation": Handlers(
         lambda _, inputs: (
@@ -332,7 +372,9 @@ HANDLERS = {
         lambda id_, _: EC2.delete_nat_gateway(NatGatewayId=id_),
     ),
     "aws:ec2/vpcEndpoint:VpcEndpoint": Handlers(
-        endpoint, lambda id_, _: EC2.delete_vpc_endpoints(VpcEndpointIds=[id_])
+        endpoint,
+        lambda id_, _: EC2.delete_vpc_endpoints(VpcEndpointIds=[id_]),
+        ("tags", "routeTableIds", "subnetIds"),
     ),
     "aws:ec2/securityGroup:SecurityGroup": Handlers(
         lambda name, inputs: (
@@ -438,6 +480,8 @@ class Provider(provider_pb2_grpc.ResourceProviderServicer):
     def Diff(self, request, _context):
         handlers = HANDLERS[type_and_name(request.urn)[0]]
         old, new = unpack(request.old_inputs), unpack(request.news)
+        if "routes" not in new:
+            old.pop("routes", None)
         changed = sorted(key for key in old.keys() | new.keys() if old.get(key) != new.get(key))
         replaces = [key for key in changed if key not in handlers.in_place]
         if "userData" in changed and new.get("userDataReplaceOnChange"):

@@ -72,6 +72,8 @@ class _Mocks(pulumi_mocks.Mocks):
         if args.token == "aws:ec2/getInstanceTypeOfferings:getInstanceTypeOfferings":
             regions = ("eu-central-1", "eu-west-1")
             return {"locations": [region + zone for region in regions for zone in "abc"]}
+        if args.token == "aws:ec2/getVpc:getVpc":
+            return {"cidrBlock": "172.20.0.0/16"}
         raise AssertionError(f"unexpected provider call: {args.token}")
 
 

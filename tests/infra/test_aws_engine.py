@@ -10,6 +10,7 @@ from pathlib import Path
 
 import boto3
 import pytest
+import releasedprogram
 import yaml
 from manual import example
 from moto.server import ThreadedMotoServer
@@ -18,7 +19,7 @@ from headrace_infra import engine, inventory, outputs, paths
 
 REGION, NAME = "eu-central-1", "test"
 NODES = {"a1": {"zone": "a"}, "b1": {"zone": "b"}, "c1": {"zone": "c"}}
-EXTRA_NODES = {"a2": {"zone": "a"}, "b2": {"zone": "b"}}
+EXTRA_NODES = {"a2": {"zone": "a"}, "m1": {"zone": "b", "role": "monitor"}}
 pytestmark = pytest.mark.hosts
 
 
@@ -27,13 +28,15 @@ class Stack:
 
     def __init__(self, directory: Path, image: str) -> None:
         self._directory = directory
-        project = yaml.safe_load((paths.PROJECT_DIRECTORY / "Pulumi.yaml").read_text())
-        project["runtime"] = "python"
-        project["main"] = str(paths.PROJECT_DIRECTORY)
-        (directory / "Pulumi.yaml").write_text(yaml.safe_dump(project))
+        self.use_program(paths.PROJECT_DIRECTORY)
         self._aws = {"ssh_public_key": "ssh-ed25519 AAAAC3Nz", "ami": image, "keep_addresses": True}
         self.change(NODES)
         self.pulumi("stack", "init", NAME)
+
+    def use_program(self, program: Path) -> None:
+        self._program = program
+        project = {"name": "headrace", "runtime": "python", "main": str(program)}
+        (self._directory / "Pulumi.yaml").write_text(yaml.safe_dump(project))
 
     def change(self, nodes: dict, **aws: object) -> None:
         config = {
@@ -56,7 +59,7 @@ class Stack:
         return subprocess.run(
             command,
             cwd=self._directory,
-            env=engine.environment(),
+            env=engine.environment() | {"PYTHONPATH": str(self._program)},
             check=False,
             capture_output=True,
             text=True,
@@ -101,8 +104,13 @@ def images(ec2) -> list[str]:
 
 @pytest.fixture(scope="module")
 def stack(ec2, images, tmp_path_factory) -> Stack:  # noqa: ARG001 - the server must run
+    """A stack that the last release created and this program updated."""
     project = Stack(tmp_path_factory.mktemp("project"), images[0])
-    project.pulumi("up", "--yes")
+    project.use_program(releasedprogram.extract(tmp_path_factory.mktemp("released")))
+    project.pulumi("up", "--yes", "--skip-preview")
+    project.use_program(paths.PROJECT_DIRECTORY)
+    project.upgrade_preview = project.pulumi("preview", "--json")
+    project.pulumi("up", "--yes", "--skip-preview")
     return project
 
 
@@ -146,6 +154,11 @@ def test_up_creates_three_instances_and_is_idempotent(stack, ec2):
     stack.pulumi("preview", "--refresh", "--expect-no-changes")
 
 
+def test_released_stack_only_gains_guards_and_routes(stack):
+    changes = releasedprogram.changes(stack.upgrade_preview)
+    assert changes == {("create", "Guard"), ("create", "Route")}
+
+
 def test_outputs_produce_a_valid_inventory(stack, ec2, tmp_path):
     stack_outputs = outputs.parse(
         json.loads(stack.pulumi("stack", "output", "--json", "--stack", NAME))
@@ -167,7 +180,7 @@ def test_outputs_produce_a_valid_inventory(stack, ec2, tmp_path):
     assert {name: host["headrace_advertised_address"] for name, host in hosts.items()} == addresses
 
 
-def test_refresh_repairs_drift(stack, ec2):
+def test_refresh_repairs_drift_and_keeps_added_routes(stack, ec2):
     changed = ids(ec2)["hr-b1"]
     ec2.stop_instances(InstanceIds=[changed])
     ec2.modify_instance_attribute(InstanceId=changed, InstanceType={"Value": "m5.large"})
@@ -176,7 +189,18 @@ def test_refresh_repairs_drift(stack, ec2):
     )["SecurityGroups"]
     rule = next(r for r in group["IpPermissions"] if r["FromPort"] == 33145)
     ec2.revoke_security_group_ingress(GroupId=group["GroupId"], IpPermissions=[rule])
+    table = next(t for t in ec2.describe_route_tables()["RouteTables"] if len(t["Routes"]) > 1)
+    peering = ec2.create_vpc_peering_connection(
+        VpcId=table["VpcId"], PeerVpcId=ec2.describe_vpcs()["Vpcs"][0]["VpcId"]
+    )["VpcPeeringConnection"]
+    ec2.create_route(
+        RouteTableId=table["RouteTableId"],
+        DestinationCidrBlock="172.31.0.0/16",
+        VpcPeeringConnectionId=peering["VpcPeeringConnectionId"],
+    )
+    tables = ec2.describe_route_tables()["RouteTables"]
     stack.pulumi("up", "--yes", "--refresh")
+    assert ec2.describe_route_tables()["RouteTables"] == tables
     assert types(ec2)["hr-b1"] == "m7i.large"
     (group,) = ec2.describe_security_groups(GroupIds=[group["GroupId"]])["SecurityGroups"]
     assert 33145 in {rule["FromPort"] for rule in group["IpPermissions"]}
@@ -264,6 +288,51 @@ def test_cluster_scales_out_and_in(stack, ec2):
     stack.pulumi("up", "--yes")
     assert ids(ec2) == before
     assert sorted(disks(ec2)) == sorted(before)
+
+
+def essentials(ec2, zone_id: str) -> dict[str, object]:
+    """Return what the brokers need in order to run and be reachable."""
+    iam, route53 = boto3.client("iam"), boto3.client("route53")
+    roles = [role["RoleName"] for role in iam.list_roles()["Roles"]]
+    records = route53.list_resource_record_sets(HostedZoneId=zone_id)["ResourceRecordSets"]
+    return {
+        "instances": {m["InstanceId"]: m["State"]["Name"] for m in machines(ec2).values()},
+        "attachments": {name: disk["Attachments"] for name, disk in disks(ec2).items()},
+        "rules": ec2.describe_security_groups()["SecurityGroups"],
+        "routes": ec2.describe_route_tables()["RouteTables"],
+        "nat": [gateway["State"] for gateway in ec2.describe_nat_gateways()["NatGateways"]],
+        "endpoints": [entry["State"] for entry in ec2.describe_vpc_endpoints()["VpcEndpoints"]],
+        "policies": [iam.list_role_policies(RoleName=role)["PolicyNames"] for role in roles],
+        "names": {record["Name"] for record in records},
+    }
+
+
+@pytest.mark.timeout(900)
+def test_skipping_the_preview_does_not_harm_a_broker(stack, ec2):
+    zone = boto3.client("route53").create_hosted_zone(Name="example.org", CallerReference="guard")
+    dns = {"zone_id": zone["HostedZone"]["Id"].split("/")[-1], "domain": "example.org"}
+    # A pending `replace` leaves the instance itself unprotected.
+    stack.change(NODES, dns=dns, replace="a1")
+    stack.pulumi("up", "--yes", "--skip-preview")
+    before = essentials(ec2, dns["zone_id"])
+    assert list(before["instances"].values()) == ["running"] * 3
+    subnets = {name[-2]: machine["SubnetId"] for name, machine in machines(ec2).items()}
+    same_vpc = {"vpc_id": machines(ec2)["hr-a1"]["VpcId"], "subnets": subnets}
+    for command, nodes, aws in (
+        ("destroy", NODES, {}),
+        ("destroy --continue-on-error", NODES, {}),
+        ("destroy --exclude-protected", NODES, {}),
+        ("destroy --target=**VolumeAttachment::hr-a1-data --target-dependents", NODES, {}),
+        ("up", NODES, {"vpc_cidr": "10.41.0.0/16"}),
+        ("up", {"a1": NODES["a1"]}, {}),
+        ("up --continue-on-error", NODES, {"network": same_vpc}),
+        ("destroy --continue-on-error", NODES, {}),
+    ):
+        stack.change(nodes, dns=dns, **aws)
+        process = stack.run(*command.split(), "--yes", "--skip-preview")
+        assert essentials(ec2, dns["zone_id"]) == before, (command, nodes, aws)
+        assert "protect" in process.stdout + process.stderr
+        assert (process.returncode == 0) == ("--exclude-protected" in command)
 
 
 def test_a_cluster_is_destroyed_only_after_it_was_retired(stack, ec2):

@@ -17,6 +17,7 @@ from headrace_infra.nodes import Machine, Nodes, NodesArgs
 from headrace_infra.security import Security, SecurityArgs
 
 NODES = {"a1": {"zone": "a"}, "b1": {"zone": "b"}, "c1": {"zone": "c"}}
+OWN_VPC = {"vpc_id": "vpc-1", "subnets": {"a": "subnet-1"}}
 INSTANCE = "aws:ec2/instance:Instance"
 VOLUME = "aws:ebs/volume:Volume"
 INGRESS = "aws:vpc/securityGroupIngressRule:SecurityGroupIngressRule"
@@ -415,3 +416,98 @@ def test_components_accept_the_keyword_arguments_of_release_0_1() -> None:
     assert (inputs["ami"], inputs["instanceType"]) == ("ami-1", "m7i.large")
     assert inputs["vpcSecurityGroupIds"] == ["old-brokers-id"]
     assert "old-kafka-from-10-1-0-0-16" in recorded.of(INGRESS)
+
+
+@pytest.fixture(scope="module")
+def all_roles() -> recording.Recorded:
+    nodes = {
+        "a0": {"zone": "a", "role": "monitor"},
+        "a1": {"zone": "a"},
+        "w1": {"zone": "a", "role": "connect"},
+    }
+    listeners = [
+        {"name": "apps", "port": 9094},
+        {"name": "partners", "port": 9095, "client_cidrs": ["10.80.0.0/16"]},
+    ]
+    egress = [
+        {"cidr": "10.70.0.0/16", "ports": [9096, 9096]},
+        {"cidr": "10.70.0.0/16", "ports": [5432], "role": "connect"},
+        {"cidr": "0.0.0.0/0", "ports": [443]},
+    ]
+    options = {"security": True, "open_ports": False, "listeners": listeners}
+    return recording.run(settings(nodes, options, egress=egress, network=OWN_VPC))
+
+
+def allowed(stack: recording.Recorded, type_: str, group: str, peer: str) -> list[int]:
+    return sorted(
+        rule["fromPort"]
+        for rule in (resource.inputs for resource in stack.resources if resource.type == type_)
+        if rule["securityGroupId"] == group
+        and peer in (rule.get("cidrIpv4"), rule.get("referencedSecurityGroupId"))
+    )
+
+
+def test_each_role_reaches_only_its_ports(all_roles):
+    monitor, broker, connect = (
+        instance.inputs["vpcSecurityGroupIds"][0] for instance in all_roles.of(INSTANCE).values()
+    )
+    for source, destination, ports in (
+        (monitor, broker, [9100, 9644]),
+        (connect, broker, [8081, 9093]),
+        (broker, monitor, []),
+    ):
+        assert allowed(all_roles, EGRESS, source, destination) == ports
+        assert allowed(all_roles, INGRESS, destination, source) == ports
+
+
+def test_egress_opens_each_port_once_for_its_role(all_roles):
+    assert allowed(all_roles, EGRESS, "hr-brokers-id", "10.70.0.0/16") == [9096]
+    assert allowed(all_roles, EGRESS, "hr-connect-workers-id", "10.70.0.0/16") == [5432]
+    assert allowed(all_roles, EGRESS, "hr-brokers-id", "0.0.0.0/0") == [80, 443]
+
+
+def test_listeners_are_open_to_their_own_clients(all_roles):
+    assert allowed(all_roles, INGRESS, "hr-brokers-id", "10.50.0.0/16") == [8081, 8082, 9093, 9094]
+    assert allowed(all_roles, INGRESS, "hr-brokers-id", "10.80.0.0/16") == [9095]
+
+
+def test_inventory_has_the_roles_and_listeners(all_roles, tmp_path):
+    assert list(all_roles.of(VOLUME)) == ["hr-a1-data"]
+    groups = inventory.hosts(outputs.parse(all_roles.exports), tmp_path)["all"]["children"]
+    assert {name: list(group["hosts"]) for name, group in groups.items()} == {
+        **{name: ["hr-a1"] for name in ("headrace", "headrace_seeds", "rack_a")},
+        "headrace_monitoring": ["hr-a0"],
+        "headrace_connect": ["hr-w1"],
+    }
+    assert groups["headrace"]["vars"]["headrace_listeners"] == [
+        {"name": "apps", "port": 9094},
+        {"name": "partners", "port": 9095},
+    ]
+
+
+def test_existing_vpc_exports_its_own_cidr(all_roles):
+    assert all_roles.exports["network"] == {"id": "vpc-1", "cidr": "172.20.0.0/16"}
+
+
+def test_route_tables_have_no_inline_routes(stack):
+    routes = [route.inputs for route in stack.of("aws:ec2/route:Route").values()]
+    for name, table in stack.of("aws:ec2/routeTable:RouteTable").items():
+        assert "routes" not in table.inputs
+        own = [route for route in routes if route["routeTableId"] == f"{name}-id"]
+        assert [route["destinationCidrBlock"] for route in own] == ["0.0.0.0/1", "128.0.0.0/1"]
+        assert all(("natGatewayId" in route) == ("private" in name) for route in own)
+
+
+def test_volume_attachments_are_guarded(stack):
+    for name in stack.of("aws:ec2/volumeAttachment:VolumeAttachment"):
+        guard = stack.of("headrace:infra:Guard")[name]
+        assert guard.protect
+        assert name in guard.dependencies
+
+
+@pytest.mark.parametrize(("security", "warns"), [({}, True), ({"security": False}, False)])
+def test_omitting_security_causes_a_warning(monkeypatch, security, warns):
+    messages = []
+    monkeypatch.setattr(pulumi.log, "warn", lambda message, *_: messages.append(message))
+    recording.run(settings({"a1": {"zone": "a"}}, security, network=OWN_VPC))
+    assert any("headrace:security" in message for message in messages) == warns

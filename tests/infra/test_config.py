@@ -141,3 +141,19 @@ def test_invalid_stack_name_is_rejected(program, name, monkeypatch, capsys):
     with pytest.raises(SystemExit):
         program.main([])
     assert f"{name!r} is not a valid stack name" in capsys.readouterr().err
+
+
+@pytest.mark.parametrize(
+    ("changes", "message"),
+    [
+        ({"listeners": [{"name": "a", "port": 33145}]}, "port 33145 is in use"),
+        ({"listeners": [{"name": "a", "port": 1}, {"name": "A", "port": 2}]}, "name A is in use"),
+        ({"listeners": [{"name": "a", "port": 1, "security_protocol": "SSL"}]}, "SSL requires"),
+        ({"listeners": [{"name": "a", "ports": 1}]}, "did you mean port"),
+        ({"nodes": {"a1": {**NODES["a1"], "role": "monitor"}}}, "role broker"),
+        ({"local": {"subnet": "10.234.1.0/24", "replication_network": True}}, "overlaps"),
+    ],
+)
+def test_invalid_listeners_roles_and_networks_are_rejected(changes, message):
+    with pytest.raises(config.ConfigError, match=message):
+        config.parse(values(**changes))

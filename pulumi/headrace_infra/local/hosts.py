@@ -1,4 +1,4 @@
-"""The local target: an image, a network, an SSH key, and a host and volume per node."""
+"""The local target: an image, a network, an SSH key, the hosts and a volume per broker."""
 
 from dataclasses import dataclass
 from typing import Any
@@ -7,7 +7,7 @@ import pulumi
 from pulumi import ComponentResource, Output, ResourceOptions
 from pulumi.dynamic import Resource
 
-from headrace_infra import outputs, paths
+from headrace_infra import paths, plan
 from headrace_infra.config import PROJECT, Settings
 from headrace_infra.local import image, providers
 
@@ -92,7 +92,8 @@ class LocalHosts(ComponentResource):
             {"path": str(paths.stack_directory(scope) / "id_ed25519"), "public_key": None},
             child,
         )
-        self.hosts = {node: self._host(node) for node in args.settings.nodes}
+        self._plan = plan.hosts(args.settings)
+        self.hosts = {host.node: self._host(host) for host in self._plan}
         self._replication_addresses = (
             self._replication_network(name) if args.settings.local.replication_network else {}
         )
@@ -108,78 +109,63 @@ class LocalHosts(ComponentResource):
             providers.NetworkProvider(), f"{name}-replication", {**props, "internal": True}, child
         )
         return {
-            node: Interface(
+            host.node: Interface(
                 providers.InterfaceProvider(),
-                f"{self._settings.host_name(node)}-replication",
+                f"{host.name}-replication",
                 {
-                    "host": self.hosts[node].name,
-                    "host_key": self.hosts[node].host_key,
+                    "host": self.hosts[host.node].name,
+                    "host_key": self.hosts[host.node].host_key,
                     "network": network.name,
-                    "address": str(subnet[settings.host_number or 0]),
+                    "address": str(subnet[host.settings.host_number or 0]),
                 },
                 child,
             ).address
-            for node, settings in self._settings.nodes.items()
+            for host in self._plan
+            if host.is_broker
         }
 
-    def _host(self, node: str) -> Host:
-        host_name = self._settings.host_name(node)
-        volume = Volume(
-            providers.VolumeProvider(),
-            f"{host_name}-data",
-            {"name": f"{host_name}-data", "owner": self._owner},
-            ResourceOptions(parent=self),
-        )
-        number = self._settings.nodes[node].host_number
+    def _volume(self, name: str) -> Volume:
+        props = {"name": name, "owner": self._owner}
+        return Volume(providers.VolumeProvider(), name, props, ResourceOptions(parent=self))
+
+    def _host(self, host: plan.Host) -> Host:
         props = {
-            "name": host_name,
+            "name": host.name,
             "image": self.image.reference,
             "network": self.network.name,
-            "address": str(self._settings.local.subnet[number or 0]),
-            "volume": volume.name,
+            "address": str(self._settings.local.subnet[host.settings.host_number or 0]),
+            "volume": self._volume(f"{host.name}-data").name if host.is_broker else None,
             "authorized_key": self.key.public_key,
             "memory_mib": self._settings.local.memory_mib,
             "owner": self._owner,
             "running": True,
             "host_key": None,
         }
-        return Host(providers.HostProvider(), host_name, props, ResourceOptions(parent=self))
+        return Host(providers.HostProvider(), host.name, props, ResourceOptions(parent=self))
 
     def exports(self) -> dict[str, Any]:
         """Return the stack outputs (see `headrace_infra.outputs.Outputs`)."""
-        nodes = [self._node(node) for node in self._settings.nodes]
-        names = [self._settings.host_name(node) for node in self._settings.nodes]
-        port = self._settings.client_ports()[0]
-        bootstrap = Output.all(*[host.address for host in self.hosts.values()]).apply(
-            lambda addresses: ",".join(f"{address}:{port}" for address in addresses)
-        )
-        return {
-            "target": "local",
-            "cluster": self._settings.name,
-            "nodes": nodes,
-            "seeds": outputs.seeds(names),
-            "bootstrap": bootstrap,
-            "secured": self._settings.security,
-            "open_ports": self._settings.open_ports,
-            "network": {"id": self.network.name, "cidr": self.network.subnet},
-            "access": {
+        return plan.exports(
+            self._settings,
+            {host.name: self._details(host) for host in self._plan},
+            network={"id": self.network.name, "cidr": self.network.subnet},
+            access={
                 "method": "direct",
                 "user": image.USER,
                 "private_key_file": self.key.path,
                 "region": None,
             },
-        }
+        )
 
-    def _node(self, node: str) -> dict[str, Any]:
-        host = self.hosts[node]
-        host_name = self._settings.host_name(node)
-        return {
-            "name": host_name,
-            "rack": self._settings.nodes[node].zone,
-            "address": host.address,
-            "replication_address": self._replication_addresses.get(node),
-            "ssh_host": host.address,
-            "host_key": host.host_key,
+    def _details(self, host: plan.Host) -> dict[str, Any]:
+        container = self.hosts[host.node]
+        details = {
+            "address": container.address,
+            "ssh_host": container.address,
+            "host_key": container.host_key,
             "instance_type": "podman",
-            "volume_ids": [f"{host_name}-data"],
+            "volume_ids": [f"{host.name}-data"] if host.is_broker else [],
         }
+        if host.node in self._replication_addresses:
+            details["replication_address"] = self._replication_addresses[host.node]
+        return details

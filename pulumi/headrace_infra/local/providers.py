@@ -201,7 +201,7 @@ class SshKeyProvider(_Provider):
 class HostProvider(_Provider):
     """A Linux host with systemd and sshd.
 
-    Inputs: name, image, network, address, volume, authorized_key, owner, memory_mib (or None),
+    Inputs: name, image, network, address, authorized_key, owner, volume and memory_mib (or None),
     running (always true). Output: host_key, sshd's ed25519 public key.
     """
 
@@ -243,8 +243,7 @@ class HostProvider(_Provider):
             str(props["address"]),
             "--mac-address",
             podman.mac_address(str(props["address"])),
-            "--volume",
-            f"{props['volume']}:{_DATA_DIRECTORY}",
+            *([f"--volume={props['volume']}:{_DATA_DIRECTORY}"] if props.get("volume") else []),
             *([f"--memory={int(memory)}m"] if memory else []),
             str(props["image"]),
             "/sbin/init",
