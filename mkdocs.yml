@@ -28,6 +28,7 @@ nav:
   - Deploy:
       - Install a cluster: operate/install.md
       - Hosts on AWS: operate/aws.md
+      - Terraform and other clouds: stack-outputs.md
       - Ansible collection and Pulumi package: operate/collection.md
       - Kubernetes: operate/kubernetes.md
       - Data disks: operate/disks.md
@@ -96,3 +97,4 @@ nav:
           - decisions/0019-flow-control.md
           - decisions/0020-one-placement-model.md
           - decisions/0021-one-owner-for-linked-state.md
+          - decisions/0022-listed-node-certificates.md

@@ -99,7 +99,8 @@ def _node_mark(node: NodeSettings) -> Iterator[Alert]:
             "this node's certificate is not marked as a node certificate, so the internal RPC port "
             "trusts any certificate served at the address of a seed or member: once all nodes run "
             "0.3.0 or later, reissue their certificates with the URI urn:headrace:cluster:NAME "
-            "(headrace security request --cluster NAME); no restart is needed"
+            "(headrace security csr --cluster NAME), which needs no restart, or list them in "
+            "tls.node_certificates"
         )
         yield Alert("rpc", None, ("CERTIFICATE_UNMARKED",), text)
 

@@ -335,6 +335,11 @@ class TlsFiles(Model):
     ca: File | None = Field(
         default=None, description="CA certificates for verifying clients and peers (PEM)."
     )
+    node_certificates: File | None = Field(
+        default=None,
+        description="The certificates of all nodes (PEM), for a CA that does not add the cluster's "
+        "URI. The RPC port then accepts only their keys.",
+    )
     min_version: Version = Field(default="1.2", description="Minimum TLS version.")
     principal_mapping_rules: list[MappingRule] = Field(
         default=[],

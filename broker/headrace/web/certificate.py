@@ -23,7 +23,9 @@ TLS_VERSIONS = {"1.2": ssl.TLSVersion.TLSv1_2, "1.3": ssl.TLSVersion.TLSv1_3}
 
 
 def lacks_node_mark(files: TlsFiles) -> bool:
-    """Return whether the certificate has no URI `urn:headrace:cluster:NAME`."""
+    """Return whether the certificate needs the URI `urn:headrace:cluster:NAME` and lacks it."""
+    if files.node_certificates:
+        return False
     try:
         return load_engine().certificate_cluster(read_pem(files.certificate).encode()) is None
     except (OSError, InputError):

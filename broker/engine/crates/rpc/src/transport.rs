@@ -146,7 +146,7 @@ impl Transport {
                 io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset if is_encrypted => {
                     let reason =
                         "the peer closed the connection; check that the certificates of all nodes \
-                     have the same URI urn:headrace:cluster:NAME";
+                     have the same URI urn:headrace:cluster:NAME, or are in tls.node_certificates";
                     io::Error::new(error.kind(), reason)
                 }
                 io::ErrorKind::UnexpectedEof => {

@@ -1,7 +1,8 @@
 //! Decides which certificates belong to nodes. A valid signature is not enough, because the same
 //! CA may sign client certificates.
 //!
-//! A peer is a node if its certificate has all node marks (`urn:headrace:` URIs) of our own.
+//! With `tls.node_certificates`, a peer is a node only if that file has its key. Otherwise it is a
+//! node if its certificate has all node marks (`urn:headrace:` URIs) of our own.
 //! Clusters whose certificates are not marked yet fall back to pinning: the peer must use exactly
 //! the certificate that a seed or member serves at its RPC address.
 
@@ -74,9 +75,13 @@ impl NodeTrust {
         Err(denied(&format!("certificate {subject:?} is not marked as a node of this cluster")))
     }
 
-    /// Returns the peer's certificate, unless it names another cluster.
+    /// Returns the peer's certificate, unless it is unlisted or names another cluster.
     fn peer_certificate<'a>(&self, stream: &'a Stream) -> io::Result<&'a CertificateDer<'static>> {
         let certificate = stream.peer_certificate().ok_or_else(|| denied("no certificate"))?;
+        if self.tls.is_listed(certificate) == Some(false) {
+            let subject = headrace_tls::subject(certificate).unwrap_or_default();
+            return Err(denied(&format!("the key of {subject:?} is not in tls.node_certificates")));
+        }
         match (cluster_of(&self.tls.own_certificate()), cluster_of(certificate)) {
             (Some(local), Some(remote)) if local != remote => Err(denied(&format!(
                 "the peer's certificate is for cluster {remote}, but this node's is for {local}"
@@ -87,7 +92,8 @@ impl NodeTrust {
 
     fn is_marked(&self, certificate: &CertificateDer<'_>) -> bool {
         let required = node_marks(&self.tls.own_certificate());
-        !required.is_empty() && required.is_subset(&node_marks(certificate))
+        let has_marks = || !required.is_empty() && required.is_subset(&node_marks(certificate));
+        self.tls.is_listed(certificate).unwrap_or_else(has_marks)
     }
 
     /// Once an address has served a marked certificate, pinning no longer applies to it.

@@ -25,6 +25,9 @@ pub struct TlsFiles {
     pub key: PathBuf,
     /// The trusted CA certificates, in PEM.
     pub ca: Option<PathBuf>,
+    /// The certificates of all nodes, in PEM. Only their keys are trusted between nodes.
+    #[serde(default)]
+    pub node_certificates: Option<PathBuf>,
     #[serde(default)]
     pub min_version: MinVersion,
     #[serde(default)]
@@ -70,16 +73,23 @@ pub(crate) struct Loaded {
     pub server: Arc<ServerConfig>,
     pub client: Arc<ClientConfig>,
     pub certificate: CertificateDer<'static>,
+    /// The public keys of `node_certificates` and of this node.
+    pub node_keys: Option<Vec<Vec<u8>>>,
     /// The earliest certificate expiry, in Unix seconds.
     pub expires: i64,
 }
 
 impl TlsFiles {
     fn paths(&self) -> impl Iterator<Item = &Path> {
-        [Some(&self.certificate), Some(&self.key), self.ca.as_ref()]
-            .into_iter()
-            .flatten()
-            .map(PathBuf::as_path)
+        [
+            Some(&self.certificate),
+            Some(&self.key),
+            self.ca.as_ref(),
+            self.node_certificates.as_ref(),
+        ]
+        .into_iter()
+        .flatten()
+        .map(PathBuf::as_path)
     }
 }
 
@@ -134,6 +144,10 @@ fn earliest_expiry(path: &Path, chain: &[CertificateDer<'static>]) -> Result<i64
     Ok(earliest)
 }
 
+pub(crate) fn public_key(certificate: &CertificateDer<'_>) -> Option<Vec<u8>> {
+    Some(parse_x509_certificate(certificate).ok()?.1.public_key().raw.to_vec())
+}
+
 static VERSIONS: [&SupportedProtocolVersion; 2] = [&version::TLS13, &version::TLS12];
 
 fn versions(minimum: MinVersion) -> &'static [&'static SupportedProtocolVersion] {
@@ -164,7 +178,12 @@ impl Loaded {
             server_config(files, &provider, &trusted, (chain.clone(), secret.clone_key()))?;
         let client = client_config(files, &provider, &trusted, (chain.clone(), secret))?;
         let certificate = chain[0].clone();
+        let nodes = files.node_certificates.as_ref().zip(contents.last());
+        let nodes = nodes.map(|(path, pem)| certificates(path, pem)).transpose()?;
+        let node_keys =
+            nodes.map(|nodes| nodes.iter().chain([&certificate]).filter_map(public_key).collect());
         Ok(Loaded {
+            node_keys,
             contents,
             server: Arc::new(server),
             client: Arc::new(client),

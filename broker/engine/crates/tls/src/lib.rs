@@ -95,6 +95,13 @@ impl Tls {
         self.0.loaded.load().certificate.clone()
     }
 
+    /// Returns whether `node_certificates` has the certificate's key, or `None` without that file.
+    pub fn is_listed(&self, certificate: &CertificateDer<'_>) -> Option<bool> {
+        let loaded = self.0.loaded.load();
+        let keys = loaded.node_keys.as_ref()?;
+        Some(files::public_key(certificate).is_some_and(|key| keys.contains(&key)))
+    }
+
     /// Performs the server side of the handshake.
     pub async fn accept(&self, stream: Socket) -> io::Result<Stream> {
         let config = Arc::clone(&self.0.loaded.load().server);

@@ -39,6 +39,7 @@ impl TestCa {
             certificate: dir.join(format!("{name}.crt")),
             key: dir.join(format!("{name}.key")),
             ca: Some(dir.join(format!("{name}-ca.crt"))),
+            node_certificates: None,
             min_version: MinVersion::V12,
             client_certificates: ClientCertificates::None,
         };

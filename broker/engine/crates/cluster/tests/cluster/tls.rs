@@ -40,6 +40,7 @@ impl Authority {
             certificate: write("crt", &issued.certificate),
             key: write("key", &issued.key),
             ca: Some(write("ca", self.ca.certificate())),
+            node_certificates: None,
             min_version: MinVersion::V13,
             client_certificates: ClientCertificates::None,
         }
@@ -229,6 +230,32 @@ fn only_current_members_are_served() {
         cluster.node(0).controller_request(remove).await.expect("is removed");
         assert_eq!(member.served_requests().await, 0);
         second.shutdown().await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn only_listed_keys_connect_and_the_list_is_reloaded() {
+    simulate(async {
+        let ca = Authority::new();
+        let mut cluster = Cluster::new(1, true);
+        let list = ca.dir.path().join("nodes.crt");
+        let own = TlsFiles { node_certificates: Some(list.clone()), ..ca.issue("a", Some("blue")) };
+        // Neither a node's names nor its mark make a certificate a node's.
+        let callers = [ca.issue("unmarked", None), ca.issue("marked", Some("blue"))];
+        std::fs::copy(&own.certificate, &list).expect("is copied");
+        let config = NodeConfig { rpc_tls: RpcTls::Required, tls: Some(own), ..cluster.config(0) };
+        cluster.nodes[0] = Some(start(config));
+        cluster.ready().await;
+        let hello = hello_of(cluster.node(0));
+        for listed in &callers {
+            std::fs::copy(&listed.certificate, &list).expect("is copied");
+            tokio::time::sleep(Duration::from_secs(11)).await;
+            for files in &callers {
+                let caller = Caller::connect(&cluster.seeds[0], files, &hello).await;
+                assert_eq!(caller.is_some(), files == listed, "{files:?}");
+            }
+        }
         cluster.stop_all().await;
     });
 }
