@@ -7,6 +7,7 @@ from base64 import b64decode
 
 import httpx
 import pytest
+from confluent_kafka import Producer
 from linking import Link, Side, run
 from records import WAIT_SECONDS, eventually
 
@@ -112,3 +113,40 @@ def test_replay_that_fails_leaves_the_remaining_records(link, tmp_path):
     status, output = run("replay", tmp_path / "f", "--brokers", link.source.bootstrap)
     assert (status, "line 2 failed after 1 record" in output) == (3, True)
     assert (tmp_path / "f.remaining").read_text().splitlines() == lines[1:]
+
+
+@pytest.mark.parametrize("has_stopped", [False, True])
+def test_failback_restores_deletions_whose_tombstones_expired(link, back, tmp_path, has_stopped):
+    compaction = {"segment_ms": "100", "min_cleanable_dirty_ratio": "0"}
+    topic = link.topic(cleanup_policy="compact", delete_retention_ms="100", **compaction)
+
+    def write(side, **values):
+        producer = Producer(side.config)
+        for key, value in values.items():
+            producer.produce(topic, value, key)
+        assert producer.flush(WAIT_SECONDS) == 0
+
+    def state(side):
+        return {key: value for _, key, value, *_ in side.records(topic).values()}
+
+    def is_compacted_away():
+        write(link.source, changed="new")
+        return state(link.source).keys() == {b"kept", b"changed"}
+
+    write(link.source, kept="old", changed="old", deleted="old", rewritten="old")
+    link.create("--standby")
+    link.wait_for_end(topic, 4)
+    link.run("pause")
+    write(link.source, deleted=None, rewritten=None)
+    eventually(is_compacted_away, "the source has removed the tombstones")
+    if has_stopped:
+        link.run("resume")
+        eventually(lambda: link.json("status")["topics"][0]["error"], "the topic stops")
+    link.run("failover", "--yes")
+    write(link.target, rewritten="new")
+
+    file = tmp_path / "saved.jsonl"
+    back.run("failback", "--from", link.target.bootstrap, "--save", file, "--yes")
+    assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0
+    live = {key: value for key, value in state(link.target).items() if value}
+    assert live == {b"kept": b"old", b"changed": b"new", b"rewritten": b"new"}

@@ -20,6 +20,9 @@ Action = Literal["switch", "switch_without_reverse", "failover", "switch_back", 
 # The states in which this cluster owns a topic and no transition is under way.
 OWNED = frozenset({"reversed", "switched", "failed_over"})
 
+# A comparison reads a whole partition in both clusters.
+COMPARISON_TIMEOUT_S = 3600.0
+
 
 class NewMirror(TypedDict):
     name: str
@@ -99,10 +102,11 @@ class Links:
         )
 
     async def unmirrored(
-        self, topic: str, partition: int, fork: Mapping[str, Any], offset: int
+        self, topic: str, partition: int, fork: Mapping[str, Any] | None, offset: int
     ) -> dict[str, Any]:
+        """Return a page of the records beyond a fork or, without one, of the deleted keys."""
         arguments = {"topic": topic, "partition": partition, "fork": fork, "offset": offset}
-        return await self._engine.call("link_unmirrored", arguments)
+        return await self._engine.call("link_unmirrored", arguments, COMPARISON_TIMEOUT_S)
 
     async def begin_transition(self, name: str, topics: list[str], action: Action) -> None:
         arguments = {"name": name, "topics": topics, "action": action}

@@ -123,6 +123,11 @@ class LinkDivergence(BaseModel):
 
 class LinkRecordsQuery(LinkDivergence, _Request):
     offset: Offset = Field(default=0, description="`next_offset` of the previous page.")
+    deletions: StrictBool = Field(
+        default=False,
+        description="Instead, get tombstones for the keys of a diverged, compacted topic that this "
+        "cluster has deleted and compacted away. Reads the partition in both clusters.",
+    )
 
 
 class LinkRecord(BaseModel):

@@ -294,7 +294,7 @@ class LinkService:
         return await failback.rejoin(self._engine, name, request)
 
     async def unmirrored(self, query: LinkRecordsQuery) -> LinkRecords:
-        fork = {"end": query.diverged_at, "aborted": query.aborted}
+        fork = None if query.deletions else {"end": query.diverged_at, "aborted": query.aborted}
         page = await self._links.unmirrored(query.topic, query.partition, fork, query.offset)
         return LinkRecords.model_validate(page)
 

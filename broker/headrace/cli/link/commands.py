@@ -371,6 +371,7 @@ def failback(
             raise CliError(
                 "not all records could be read, so none were deleted; repeat the command"
             )
+        file.save_deletions([p for p in result["partitions"] if p["topic"] in result["recopied"]])
         result |= {"saved": file.count, "file": str(file.path) if file.count else None}
         if file.count and fmt is Format.TEXT:
             note(f"keep {file.path}: it is about to be the only copy of its records")

@@ -35,20 +35,26 @@ class RecordFile:
 
     def save(self, partitions: list[dict[str, Any]]) -> bool:
         """Append the records that are new since the last call. Return whether all are saved."""
+        self._append(page for partition in partitions for page in self._pages(partition))
+        return all(self._next[p["topic"], p["partition"]] >= p["end"] for p in partitions)
+
+    def save_deletions(self, partitions: list[dict[str, Any]]) -> None:
+        """Append the unmirrored tombstones that compaction has already removed."""
+        self._append(page for partition in partitions for page in self._deletions(partition))
+
+    def _append(self, pages: Iterator[list[dict[str, Any]]]) -> None:
         with Progress("saved", enabled=True) as progress:
-            for partition in partitions:
-                for records in self._pages(partition):
-                    with self._open() as file:
-                        for record in records:
-                            progress.advance(file.write(json.dumps(record) + "\n"))
-                    self.count += len(records)
+            for records in filter(None, pages):
+                with self._open() as file:
+                    for record in records:
+                        progress.advance(file.write(json.dumps(record) + "\n"))
+                self.count += len(records)
         for path in (self.path, self.path.parent) if self.count else ():
             descriptor = os.open(path, os.O_RDONLY)
             try:
                 os.fsync(descriptor)
             finally:
                 os.close(descriptor)
-        return all(self._next[p["topic"], p["partition"]] >= p["end"] for p in partitions)
 
     def _open(self) -> TextIO:
         flags = os.O_WRONLY | (os.O_APPEND if self.count else os.O_CREAT | os.O_EXCL)
@@ -62,9 +68,15 @@ class RecordFile:
             if page["next_offset"] <= offset:
                 # A transaction is still open.
                 return
-            if page["records"]:
-                yield page["records"]
+            yield page["records"]
             self._next[key] = page["next_offset"]
+
+    def _deletions(self, partition: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
+        previous, offset = -1, 0
+        while previous < offset:
+            page = self._api.post(self._url, {**partition, "offset": offset, "deletions": True})
+            yield page["records"]
+            previous, offset = offset, page["next_offset"]
 
 
 def replay(file: Path, session: Session, topics: list[str]) -> int:

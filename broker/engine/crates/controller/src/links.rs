@@ -218,6 +218,9 @@ pub struct Fork {
     pub end: i64,
     /// The producer ID and first offset of each transaction that the failover aborted.
     pub aborted: Vec<(i64, i64)>,
+    /// Where the copy ended, if `end` is 0 because the copy is in doubt.
+    #[serde(default)]
+    pub doubted_end: i64,
 }
 
 /// What a topic's final owner tells the previous one, so that it can rejoin as a mirror.

@@ -4,7 +4,7 @@ use headrace_cluster::controller::links::Fork;
 use headrace_coordinators::ServiceDeps;
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::BatchHeader;
-use headrace_wire::messages::fetch::{FetchPartition, FetchTopic};
+use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use headrace_wire::messages::{FetchRequest, ListOffsetsRequest};
 use headrace_wire::records::{Record, RecordIter};
@@ -18,10 +18,12 @@ const PAGE_BYTES: i32 = 256 << 10;
 const EARLIEST: i64 = -2;
 const LATEST: i64 = -1;
 
+#[derive(Default)]
 pub struct Page {
     /// Only those that were committed.
     pub records: Vec<Record>,
     pub next: i64,
+    pub log_start: i64,
     /// Reading ends here.
     pub last_stable: i64,
     pub high_watermark: i64,
@@ -63,22 +65,36 @@ pub(crate) async fn read(
         FetchRequest { max_bytes: PAGE_BYTES, isolation_level: 1, topics, ..Default::default() };
     let data = single(single(local::send(deps, leader, &request).await?.responses)?.partitions)?;
     local::check(data.error_code)?;
-    let aborted = data.aborted_transactions.iter().flatten();
-    let mut committed = AbortedFilter::new(aborted.map(|txn| (txn.first_offset, txn.producer_id)));
-    let (last_stable, high_watermark) = (data.last_stable_offset, data.high_watermark);
-    let mut page = Page { records: Vec::new(), next: fetch_offset, last_stable, high_watermark };
-    let mut batches = data.records.unwrap_or_default().into_bytes();
-    let unreadable = |error| LinkError::Fatal(format!("{name}-{index} cannot be read: {error}"));
-    while let Some((header, batch)) = next_batch(&mut batches)? {
-        page.next = header.next_offset();
-        if committed.accepts(&header) && is_unmirrored(fork, &header) {
-            for record in RecordIter::new(header, &batch).map_err(unreadable)? {
-                let record = record.map_err(unreadable)?;
-                page.records.extend((record.offset >= fetch_offset).then_some(record));
+    Page::of(data, fetch_offset, fork)
+}
+
+impl Page {
+    /// Decodes a `read_committed` response, and keeps the records beyond the fork.
+    pub(crate) fn of(data: PartitionData, fetch_offset: i64, fork: &Fork) -> Result<Page> {
+        let aborted = data.aborted_transactions.iter().flatten();
+        let mut committed =
+            AbortedFilter::new(aborted.map(|txn| (txn.first_offset, txn.producer_id)));
+        let (last_stable, high_watermark) = (data.last_stable_offset, data.high_watermark);
+        let mut page = Page {
+            records: Vec::new(),
+            next: fetch_offset,
+            log_start: data.log_start_offset,
+            last_stable,
+            high_watermark,
+        };
+        let mut batches = data.records.unwrap_or_default().into_bytes();
+        let unreadable = |error| LinkError::Fatal(format!("a batch is invalid: {error}"));
+        while let Some((header, batch)) = next_batch(&mut batches)? {
+            page.next = header.next_offset();
+            if committed.accepts(&header) && is_unmirrored(fork, &header) {
+                for record in RecordIter::new(header, &batch).map_err(unreadable)? {
+                    let record = record.map_err(unreadable)?;
+                    page.records.extend((record.offset >= fetch_offset).then_some(record));
+                }
             }
         }
+        Ok(page)
     }
-    Ok(page)
 }
 
 /// A transaction that the failover aborted may have committed here.

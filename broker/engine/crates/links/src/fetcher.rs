@@ -99,16 +99,23 @@ pub(crate) async fn fetch_once(
     source: &Source,
     remote: &Remote,
     offset: i64,
+    isolation: Isolation,
 ) -> Result<PartitionData> {
     let (leader, reply) = (source.leader(remote).await?, oneshot::channel().0);
     let job = Job { remote: remote.clone(), leader, offset, is_urgent: true, reply };
-    let request = FetchRequest { max_wait_ms: 0, ..request(&[job]) };
+    let request =
+        FetchRequest { max_wait_ms: 0, isolation_level: isolation as i8, ..request(&[job]) };
     let data = source.send(leader.broker, &request).await.and_then(|response| {
         check(response.error_code)?;
         let data = single(single(response.responses)?.partitions)?;
         check(data.error_code).map(|()| data)
     });
     data.inspect_err(|_| source.forget_leader(remote))
+}
+
+pub(crate) enum Isolation {
+    Uncommitted = 0,
+    Committed = 1,
 }
 
 fn size(response: &FetchResponse) -> usize {

@@ -15,10 +15,11 @@ use headrace_wire::records::{Record, RecordIter};
 
 use crate::cursor::next_batch;
 use crate::error::{incomplete, LinkError, Result};
+use crate::fetcher::{fetch_once, Isolation};
+use crate::local;
 use crate::partition::LinkedPartition;
 use crate::reporter::Reporter;
 use crate::source::Bound;
-use crate::{fetcher, local};
 
 /// About 30 MB.
 const MAX_SUSPECTS: usize = 500_000;
@@ -66,7 +67,8 @@ pub(crate) async fn read_source(
     partition: &LinkedPartition,
     offset: i64,
 ) -> Result<Vec<(BatchHeader, Bytes)>> {
-    let data = fetcher::fetch_once(&partition.client.source, &partition.remote, offset).await?;
+    let LinkedPartition { client, remote, .. } = partition;
+    let data = fetch_once(&client.source, remote, offset, Isolation::Uncommitted).await?;
     let mut records = data.records.unwrap_or_default().into_bytes();
     std::iter::from_fn(|| next_batch(&mut records).transpose()).collect()
 }

@@ -5,6 +5,7 @@ mod calls;
 mod checkpoints;
 mod client;
 mod cursor;
+mod deletions;
 mod direct_writers;
 mod error;
 mod exports;
@@ -112,6 +113,19 @@ impl Links {
         from: i64,
     ) -> Result<Page, LinkError> {
         failback::read(&self.registry.deps, partition, fork, from).await
+    }
+
+    /// Returns tombstones for the keys that only this side of a diverged partition has deleted.
+    /// The last page has no `next` beyond `from`.
+    ///
+    /// # Errors
+    /// The partition has not diverged, or is unavailable in either cluster.
+    pub async fn read_deletions(
+        &self,
+        partition: (&str, i32),
+        from: i64,
+    ) -> Result<Page, LinkError> {
+        deletions::read(&self.registry, partition, from).await
     }
 
     /// Connects with new settings and returns the source's cluster ID.

@@ -12,13 +12,17 @@ use headrace_coordinators::DiskReads;
 use headrace_wire::batch::{self, advance_sequence, BatchHeader};
 use headrace_wire::messages::describe_producers::TopicRequest;
 use headrace_wire::messages::DescribeProducersRequest;
+use headrace_wire::records::RecordIter;
 use tokio::time::{sleep, timeout};
 
+use crate::cursor::next_batch;
 use crate::error::{check, incomplete, single, LinkError, Result};
 use crate::partition::LinkedPartition;
 use crate::source::Bound;
 use crate::writer::write_pipelined;
 use crate::{gaps, local};
+
+type Batch = (BatchHeader, Bytes);
 
 const READ_BYTES: usize = 4 << 20;
 const BATCHES_IN_FLIGHT: usize = 256;
@@ -67,7 +71,7 @@ pub(crate) async fn run(
 ///
 /// The source can report an outdated sequence number. It could then take one batch for a duplicate
 /// and accept the next in its place, so nothing follows the first batch that uses the number.
-fn window_len(batches: &[(BatchHeader, Bytes)], is_confirmed: &mut bool) -> usize {
+fn window_len(batches: &[Batch], is_confirmed: &mut bool) -> usize {
     let window = &batches[..batches.len().min(BATCHES_IN_FLIGHT)];
     let first_use = window.iter().position(|(header, _)| header.producer_id < 0);
     let Some(index) = first_use.filter(|_| !*is_confirmed) else { return window.len() };
@@ -127,7 +131,7 @@ async fn verify(
     if is_known || end == switched_at || end <= handle.offsets().log_start {
         return Ok(());
     }
-    let local = single(read(partition, disk, end - 1, 1).await?)?.0;
+    let local = single(read(partition, disk, end - 1, 1).await?)?;
     let leader = client.source.leader(remote).await?;
     let (data, _) =
         client.fetchers.fetch(remote, leader, end - 1, true).await.map_err(|_| incomplete())??;
@@ -136,21 +140,41 @@ async fn verify(
         return Ok(());
     }
     check(data.error_code)?;
-    let records = data.records.unwrap_or_default().into_bytes();
-    let copy = BatchHeader::parse(&records).map_err(|_| incomplete())?;
-    match is_copy(partition, &local, &copy) || local.is_emptied() {
+    let mut records = data.records.unwrap_or_default().into_bytes();
+    let copy = next_batch(&mut records)?.ok_or_else(incomplete)?;
+    match is_copy(partition, &local, &copy) || local.0.is_emptied() {
         true => Ok(()),
         false => Err(foreign()),
     }
 }
 
-fn is_copy(partition: &LinkedPartition, local: &BatchHeader, copy: &BatchHeader) -> bool {
+fn is_copy(partition: &LinkedPartition, original: &Batch, copied: &Batch) -> bool {
+    let (local, copy) = (&original.0, &copied.0);
     let producer = |h: &BatchHeader| (h.producer_id, h.producer_epoch, h.base_sequence);
     (copy.base_offset, copy.last_offset()) == (local.base_offset, local.last_offset())
         && match local.producer_id < 0 {
-            true => copy.producer_id == partition.client.producer_id,
+            // After another client's write, it can be the copy of an earlier batch.
+            true => {
+                copy.producer_id == partition.client.producer_id
+                    && has_equal_records(original, copied)
+            }
             false => producer(copy) == producer(local),
         }
+}
+
+/// Compares the records that both batches have. The source may recompress or compact its own.
+fn has_equal_records(a: &Batch, b: &Batch) -> bool {
+    let records = |(header, bytes): &Batch| {
+        RecordIter::new(*header, bytes).into_iter().flatten().map_while(|record| record.ok())
+    };
+    let mut others = records(b).peekable();
+    records(a).all(|own| {
+        while others.next_if(|other| other.offset < own.offset).is_some() {}
+        let other = others.next_if(|other| other.offset == own.offset);
+        other.is_none_or(|other| {
+            (own.key, own.value, own.headers) == (other.key, other.value, other.headers)
+        })
+    })
 }
 
 /// Returns how far the source has this partition's batches, given that it has those below `end`.
@@ -170,7 +194,7 @@ pub(crate) async fn common_end(
             originals => originals?,
         };
         let pairs = originals.iter().zip(&copies);
-        let equal = pairs.take_while(|((local, _), (copy, _))| is_copy(partition, local, copy));
+        let equal = pairs.take_while(|(local, copy)| is_copy(partition, local, copy));
         let Some(((last, _), _)) = equal.last() else { return Ok(end) };
         end = last.next_offset();
     }
@@ -189,12 +213,13 @@ pub(crate) async fn search_common_end(
     // Unless another client has written to the source, its last batch decides.
     let mut offset = unknown.end - 1;
     while !unknown.is_empty() {
-        let copy = single(gaps::read_source(partition, offset).await?)?.0;
-        let original = single(read(partition, disk, offset, 1).await?)?.0;
+        let theirs = single(gaps::read_source(partition, offset).await?)?;
+        let ours = single(read(partition, disk, offset, 1).await?)?;
+        let (copy, original) = (theirs.0, ours.0);
         let has_same_time =
             copy.is_log_append_time() || copy.max_timestamp_ms == original.max_timestamp_ms;
         let is_mirrored = (copy.base_offset, copy.crc) == (original.base_offset, original.crc);
-        match is_mirrored || (has_same_time && is_copy(partition, &original, &copy)) {
+        match is_mirrored || (has_same_time && is_copy(partition, &ours, &theirs)) {
             true => unknown.start = offset + 1,
             false => unknown.end = offset,
         }
@@ -208,7 +233,7 @@ async fn read(
     disk: &DiskReads,
     offset: i64,
     max_bytes: usize,
-) -> Result<Vec<(BatchHeader, Bytes)>> {
+) -> Result<Vec<Batch>> {
     local::read(&partition.handle, disk, offset, max_bytes).await.map_err(|error| match error {
         PartitionError::OutOfRange { .. } => {
             stopped(partition, &format!("offset {offset} was deleted before it was copied"))
@@ -220,7 +245,7 @@ async fn read(
 /// Copies the batches from offset `next`, and returns the offset after them.
 async fn copy(
     partition: &LinkedPartition,
-    batches: &[(BatchHeader, Bytes)],
+    batches: &[Batch],
     mut next: i64,
     sequence: &mut i32,
 ) -> Result<i64> {

@@ -170,7 +170,7 @@ impl World {
     }
 
     fn audit(&mut self) -> Result<(), String> {
-        let read = |client| clients::consumer::read_all_replicas(client, Vec::new());
+        let read = clients::consumer::read_all_replicas;
         let audit = self.spawn("audit", 0..self.machines.len() as Host, read);
         let offsets =
             self.spawn("audit-offsets", 0..self.machines.len() as Host, clients::offsets::audit);

@@ -79,9 +79,9 @@ impl Takeover {
             || is_unverified.then(|| "its compaction gaps were not verified".to_owned());
         let doubt = mirror.doubt.clone().or_else(unverified);
         let fork = |index| match (&doubt, mirror.forks.get(&index)) {
-            (Some(_), _) => Fork::default(),
+            (Some(_), _) => Fork { doubted_end: common_end(mirror, index), ..Fork::default() },
             (None, Some(fork)) => fork.clone(),
-            (None, None) => Fork { end: common_end(mirror, index), aborted: Vec::new() },
+            (None, None) => Fork { end: common_end(mirror, index), ..Fork::default() },
         };
         let unknown = || is_unknown.then(|| "the end of the reverse copy is unknown".to_owned());
         Some(Takeover {

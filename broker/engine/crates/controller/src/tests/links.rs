@@ -224,7 +224,7 @@ fn a_new_leader_neither_moves_a_fork_nor_clears_a_later_gap() {
     let version = cluster.start(T::Failover).unwrap();
     for end in [9, 10] {
         cluster
-            .report(version, Event::Forked { partition: 0, fork: Fork { end, aborted: vec![] } });
+            .report(version, Event::Forked { partition: 0, fork: Fork { end, ..Fork::default() } });
     }
     assert_eq!([0, 1].map(|index| cluster.drain(version, index))[1], S::FailedOver);
     assert_eq!(cluster.mirror().ends[&0], 9);

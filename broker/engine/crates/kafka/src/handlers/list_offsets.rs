@@ -128,6 +128,8 @@ async fn find(
         Isolation::ReadCommitted => offsets.last_stable,
     };
     match partition.timestamp {
+        // As in Kafka. Links rely on it to see the writes that are not committed yet.
+        LATEST if any_replica => untimed(offsets.log_end, offsets.epoch),
         LATEST => untimed(end, offsets.epoch),
         LAG_FROM..=LAG_FROM_MAX => {
             let committed = partition.timestamp - LAG_FROM;

@@ -105,14 +105,18 @@ pub async fn rejoin(context: &Context, Rejoin { name, topics, copied }: Rejoin) 
 pub struct Unmirrored {
     topic: String,
     partition: i32,
-    fork: Fork,
+    /// Without it, the page has the deleted keys.
+    fork: Option<Fork>,
     offset: i64,
 }
 
 pub async fn unmirrored(context: &Context, args: Unmirrored) -> Outcome {
-    let page =
-        context.links.read_unmirrored((&args.topic, args.partition), &args.fork, args.offset);
-    let page = page.await.map_err(|error| {
+    let partition = (args.topic.as_str(), args.partition);
+    let page = match &args.fork {
+        Some(fork) => context.links.read_unmirrored(partition, fork, args.offset).await,
+        None => context.links.read_deletions(partition, args.offset).await,
+    };
+    let page = page.map_err(|error| {
         Failure::new(
             Code::NoLeader,
             format!("cannot read {}-{}: {error}", args.topic, args.partition),

@@ -59,9 +59,8 @@ pub(super) async fn read(
 }
 
 /// Reads every replica from the start, since each of them could become the leader.
-pub async fn read_all_replicas(mut client: Client, skipped_topics: Vec<&str>) {
-    let is_included = |partition: &TopicPartition| !skipped_topics.contains(&partition.topic);
-    for partition in TopicPartition::all().into_iter().filter(is_included) {
+pub async fn read_all_replicas(mut client: Client) {
+    for partition in TopicPartition::all() {
         while read_replicas(&mut client, partition).await.is_none() {
             client.backoff().await;
         }

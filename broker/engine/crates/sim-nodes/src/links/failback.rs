@@ -3,20 +3,20 @@
 //! The logs fork, by a failover with lag or by a switch with stray writers. Each committed record
 //! must end either in both clusters or among those that the failback saves.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::mpsc;
 
 use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
-use headrace_cluster::controller::links::{Fork, LinkMode, MirrorState, Takeover, Transition};
+use headrace_cluster::controller::links::{LinkMode, MirrorState, Takeover, Transition};
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::controller::ownership::topics::is_unsettled;
-use headrace_history::{Action, Operation, Outcome, Read, Record};
 use headrace_sim_runtime::network::Host;
-use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sleep_between};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick};
 
+use super::branch::Branch;
 use super::operator::{self, Operator, LINK, SOURCE, TARGET};
-use crate::clients::{self, offsets, EVENTS, TABLE, TOPICS};
+use crate::clients::{self, offsets, EVENTS, TOPICS};
 use crate::faults::Faults;
 use crate::world::{World, FAULT_PHASE_MS};
 
@@ -32,7 +32,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let faults = fork(world, &standby, action)?;
     let takeovers = finish_takeover(world, &standby)?;
     let promoted = check_offsets(world, &standby, action)?;
-    let ends = TOPICS.map(|(topic, _)| standby.mirror(world, topic).unwrap_or_default().ends);
+    let forks = TOPICS.map(|(topic, _)| standby.mirror(world, topic).unwrap_or_default().forks);
 
     rejoin(world, &primary, &takeovers, MirrorState::Diverged)?;
     if one_in(2) {
@@ -40,9 +40,9 @@ pub fn run(world: &mut World) -> Result<String, String> {
         world.wait("the clusters did not restart", World::unhealthy_node)?;
     }
     let mut branches = Vec::new();
-    for (takeover, ends) in takeovers.iter().zip(ends) {
+    for (takeover, forks) in takeovers.iter().zip(forks) {
         for &index in takeover.forks.keys() {
-            branches.push(save(world, takeover, index, ends[&index])?);
+            branches.push(Branch::save(world, takeover, index, forks.get(&index))?);
         }
     }
     catch_up(world, &primary)?;
@@ -56,17 +56,21 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let takeovers = finish_takeover(world, &primary)?;
     rejoin(world, &standby, &takeovers, MirrorState::Mirroring)?;
     catch_up(world, &standby)?;
-    let read = |client| clients::consumer::read_all_replicas(client, Vec::new());
-    let audits = [SOURCE, TARGET].map(|cluster| world.spawn("audit", cluster, read));
+    let audits = [SOURCE, TARGET]
+        .map(|cluster| world.spawn("audit", cluster, clients::consumer::read_all_replicas));
     world.wait_for_clients(&audits)?;
 
     let saved: usize = branches.iter().map(|branch| branch.saved.len()).sum();
-    let now = world.recorder.now();
-    world
-        .recorder
-        .edit(|history| branches.iter().for_each(|branch| branch.split_off(history, now)));
+    let deleted: usize = branches.iter().map(|branch| branch.deleted.len()).sum();
+    let (now, mut outcome) = (world.recorder.now(), Ok(()));
+    world.recorder.edit(|history| {
+        outcome = branches.iter().try_for_each(|branch| branch.check_deletions(history));
+        branches.iter().for_each(|branch| branch.split_off(history, now));
+    });
+    outcome?;
     let Faults { injected, enabled, .. } = faults;
-    Ok(format!("{action:?} and failback, {injected} faults of {enabled:?}, saved {saved}"))
+    let saved = format!("saved {saved} records and {deleted} deletions");
+    Ok(format!("{action:?} and failback, {injected} faults of {enabled:?}, {saved}"))
 }
 
 /// Runs clients and faults. The standby takes over at some point, and then gets clients too.
@@ -190,99 +194,4 @@ fn catch_up(world: &mut World, cluster: &Operator) -> Result<(), String> {
                 && cluster.has_equal_ends(world, topic)
         })
     })
-}
-
-/// The part of a partition that only the old primary has.
-struct Branch {
-    partition: String,
-    fork: Fork,
-    /// The standby has said that its records below this offset are no exact copy.
-    doubted_below: i64,
-    /// Offsets and record IDs.
-    saved: Vec<(i64, u64)>,
-}
-
-fn save(world: &mut World, takeover: &Takeover, index: i32, end: i64) -> Result<Branch, String> {
-    let (topic, fork) = (takeover.topic.clone(), takeover.forks[&index].clone());
-    if takeover.doubt.is_some() && topic != TABLE {
-        return Err(format!("the takeover is in doubt: {takeover:?}"));
-    }
-    let doubted_below = takeover.doubt.as_ref().map_or(0, |_| end);
-    let partition = format!("{topic}-{index}");
-    let branch = Branch { partition, fork: fork.clone(), doubted_below, saved: Vec::new() };
-    let (machine, (sender, saved)) = (&world.machines[usize::from(SOURCE.start)], mpsc::channel());
-    let links = machine.links().ok_or("node 0 has stopped")?;
-    let read = machine.spawn(|_| async move {
-        let (mut next, mut end) = (0, i64::MAX);
-        while next < end {
-            let Ok(page) = links.read_unmirrored((&topic, index), &fork, next).await else {
-                sleep_between(100, 100).await;
-                continue;
-            };
-            (next, end) = (page.next, page.high_watermark);
-            for record in &page.records {
-                let _ = sender.send((record.offset, clients::consumer::record_id(record)));
-            }
-            sleep_between(1, 1).await;
-        }
-    });
-    world.wait_for_clients(&[("save", read.ok_or("node 0 has stopped")?)])?;
-    Ok(Branch { saved: saved.try_iter().collect(), ..branch })
-}
-
-impl Branch {
-    fn contains(&self, record: &Record) -> bool {
-        let sequence = record.sequence.as_deref().unwrap_or_default();
-        let producer_id = sequence.split('/').nth(1).and_then(|id| id.parse().ok());
-        let producer_id = producer_id.filter(|_| record.transaction.is_some());
-        let aborted = self.fork.aborted.iter().find(|(id, _)| Some(*id) == producer_id);
-        record.offset >= Some(aborted.map_or(self.fork.end, |(_, first)| *first))
-    }
-
-    /// Makes the branch a partition of its own in the history, with the saved records as its final
-    /// read. The checker then finds any record that is in neither partition, or in both.
-    fn split_off(&self, history: &mut Vec<Operation>, now: u64) {
-        let (name, mut added) = (format!("{} (saved)", self.partition), Vec::new());
-        let saved: BTreeSet<u64> = self.saved.iter().map(|(_, id)| *id).collect();
-        // These reads span the fork.
-        history.retain(|op| !(op.client == "source-group" && matches!(op.action, Action::Read(_))));
-        for op in history.iter_mut() {
-            let (is_primary, template) = (op.client.starts_with("source-"), op.clone());
-            match &mut op.action {
-                Action::Produce(record) if record.partition == self.partition => {
-                    if is_primary && (saved.contains(&record.id) || self.contains(record)) {
-                        record.partition.clone_from(&name);
-                    } else if record.offset.is_none_or(|offset| offset >= self.fork.start()) {
-                        // The primary may have had it, if only from the reverse copy.
-                        let (partition, sequence) = (name.clone(), Some(record.id.to_string()));
-                        // A mirrored value removes an earlier one of its key from the branch.
-                        let tombstone = record.tombstone || (is_primary && record.offset.is_some());
-                        let copy = Record {
-                            partition,
-                            sequence,
-                            tombstone,
-                            offset: None,
-                            ..record.clone()
-                        };
-                        let (outcome, action) = (Outcome::Unknown, Action::Produce(copy));
-                        added.push(Operation { outcome, action, start: 0, ..template });
-                    }
-                }
-                Action::Read(read) if read.partition == self.partition => {
-                    read.records.retain(|(offset, _)| *offset >= self.doubted_below);
-                }
-                Action::Compacted { partition } if *partition == self.partition => {
-                    let action = Action::Compacted { partition: name.clone() };
-                    added.push(Operation { action, ..template });
-                }
-                _ => {}
-            }
-        }
-        let (partition, records) = (name, self.saved.clone());
-        let read =
-            Read { partition, records, read_committed: true, is_final: true, from: 0, to: 0 };
-        let (client, action) = ("failback".to_owned(), Action::Read(read));
-        added.push(Operation { client, start: now, end: now, outcome: Outcome::Ok, action });
-        history.append(&mut added);
-    }
 }

@@ -4,9 +4,12 @@
 //! the source, or an operator keeps switching topics back and forth. One group keeps moving between
 //! the clusters. Both must end with logs and offsets that fit the one history.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headrace_cluster::controller::links::{LinkMode, MirrorState, Transition};
+use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
+use headrace_history::{Action, Operation, Outcome};
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick};
 
 use super::operator::{high_watermarks, Operator, SOURCE, TARGET};
@@ -14,6 +17,8 @@ use crate::clients::moving_group::{self, LinkView};
 use crate::clients::{self, EVENTS, TABLE, TOPICS};
 use crate::faults::Faults;
 use crate::world::{World, FAULT_PHASE_MS};
+
+const SOURCE_AUDIT: &str = "source audit";
 
 pub fn run(world: &mut World) -> Result<String, String> {
     let operator = Operator::new(TARGET, SOURCE);
@@ -88,12 +93,45 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
             None => {}
         }
     }
-    let skipped = stopped.clone();
+    world.wait("the logs were not compared", |world| {
+        operator.obstacle(world, |_, m| !m.ends.keys().any(|&index| is_unsettled(m, index)))
+    })?;
     let audits = [
-        world.spawn("audit", TARGET, |client| clients::consumer::read_all_replicas(client, vec![])),
-        world
-            .spawn("audit", SOURCE, |client| clients::consumer::read_all_replicas(client, skipped)),
+        world.spawn("audit", TARGET, clients::consumer::read_all_replicas),
+        world.spawn(SOURCE_AUDIT, SOURCE, clients::consumer::read_all_replicas),
         world.spawn("moving", TARGET, moving_group::audit),
     ];
-    world.wait_for_clients(&audits).map(|()| stopped)
+    world.wait_for_clients(&audits)?;
+    for topic in &stopped {
+        let mirror = operator.mirror(world, topic).ok_or("no node is running")?;
+        for &index in mirror.ends.keys() {
+            let (partition, end) = (format!("{topic}-{index}"), common_end(&mirror, index));
+            let mut outcome = Ok(());
+            world.recorder.edit(|history| outcome = check_beyond(history, &partition, end));
+            outcome?;
+        }
+    }
+    Ok(stopped)
+}
+
+/// Checks the source's records from `end` on: each was sent, and is in that log only once. What
+/// remains of its reads must then fit the target's log.
+fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<(), String> {
+    let sent = history.iter().filter(|op| op.outcome != Outcome::Rejected);
+    let sent = BTreeSet::from_iter(sent.filter_map(|op| match &op.action {
+        Action::Produce(record) if record.partition == partition => Some(record.id),
+        _ => None,
+    }));
+    for op in history.iter_mut().filter(|op| op.client.starts_with(SOURCE_AUDIT)) {
+        let Action::Read(read) = &mut op.action else { continue };
+        if read.partition == partition {
+            let mut unread = sent.clone();
+            if let Some((offset, id)) = read.records.iter().find(|(_, id)| !unread.remove(id)) {
+                return Err(format!("the source has an extra record {id} at {partition}@{offset}"));
+            }
+            read.records.retain(|(offset, _)| *offset < end);
+            (read.to, read.is_final) = (end, false);
+        }
+    }
+    Ok(())
 }

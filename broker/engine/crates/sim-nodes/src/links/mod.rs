@@ -1,5 +1,6 @@
 //! Runs with two clusters and a link between them.
 
+mod branch;
 mod failback;
 mod migration;
 mod operator;

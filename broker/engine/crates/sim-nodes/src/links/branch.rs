@@ -1,0 +1,230 @@
+//! Turns a log that has forked into two partitions of the history. No read record is dropped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::mpsc;
+
+use headrace_cluster::controller::links::{Fork, Takeover};
+use headrace_history::{Action, Operation, Outcome, Read, Record};
+use headrace_sim_runtime::system::sleep_between;
+
+use super::operator::SOURCE;
+use crate::clients::{self, TABLE};
+use crate::world::World;
+
+/// What the failback has saved of one partition.
+pub struct Branch {
+    partition: String,
+    fork: Fork,
+    /// The standby's copy is in doubt, so the records before the fork are saved too.
+    is_whole: bool,
+    /// Offsets and record IDs.
+    pub saved: Vec<(i64, u64)>,
+    /// The keys for which the failback has made tombstones.
+    pub deleted: BTreeSet<String>,
+}
+
+fn is_primary(op: &Operation) -> bool {
+    op.client.starts_with("source-")
+}
+
+impl Branch {
+    /// `failover` is where the standby's copy ended, unless the topic was switched.
+    pub fn save(
+        world: &mut World,
+        takeover: &Takeover,
+        index: i32,
+        failover: Option<&Fork>,
+    ) -> Result<Branch, String> {
+        let (topic, fork) = (takeover.topic.clone(), takeover.forks[&index].clone());
+        if takeover.doubt.is_some() && (topic != TABLE || failover.is_none()) {
+            return Err(format!("the takeover is in doubt: {takeover:?}"));
+        }
+        let mut branch = Branch {
+            partition: format!("{topic}-{index}"),
+            fork: failover.unwrap_or(&fork).clone(),
+            is_whole: takeover.doubt.is_some(),
+            saved: Vec::new(),
+            deleted: BTreeSet::new(),
+        };
+        let (machine, (sender, done)) =
+            (&world.machines[usize::from(SOURCE.start)], mpsc::channel());
+        let links = machine.links().ok_or("node 0 has stopped")?;
+        let read = machine.spawn(|_| async move {
+            let (mut next, mut end) = (0, i64::MAX);
+            while next < end {
+                if let Ok(page) = links.read_unmirrored((&topic, index), &fork, next).await {
+                    (next, end) = (page.next, page.high_watermark);
+                    let records = page.records.iter();
+                    branch
+                        .saved
+                        .extend(records.map(|r| (r.offset, clients::consumer::record_id(r))));
+                }
+                sleep_between(1, 100).await;
+            }
+            let (mut from, mut next) = (-1, 0);
+            while from < next {
+                if let Ok(page) = links.read_deletions((&topic, index), next).await {
+                    (from, next) = (next, page.next);
+                    let keys = page.records.iter().filter_map(|record| record.key.as_ref());
+                    branch.deleted.extend(keys.map(|key| String::from_utf8_lossy(key).into()));
+                }
+                sleep_between(1, 100).await;
+            }
+            let _ = sender.send(branch);
+        });
+        world.wait_for_clients(&[("save", read.ok_or("node 0 has stopped")?)])?;
+        done.try_recv().map_err(|error| error.to_string())
+    }
+
+    fn produced<'h>(&self, history: &'h [Operation]) -> BTreeMap<u64, (&'h Operation, &'h Record)> {
+        let produced = history.iter().filter_map(|op| match &op.action {
+            Action::Produce(record) if record.partition == self.partition => {
+                Some((record.id, (op, record)))
+            }
+            _ => None,
+        });
+        produced.collect()
+    }
+
+    /// Returns the offset and ID of each record that a replica has at the end.
+    fn audited(&self, history: &[Operation]) -> BTreeSet<(i64, u64)> {
+        let reads = history.iter().filter_map(|op| match &op.action {
+            Action::Read(read) if read.is_final && read.partition == self.partition => Some(read),
+            _ => None,
+        });
+        reads.flat_map(|read| read.records.iter().copied()).collect()
+    }
+
+    /// Returns the offset up to which a replay of the branch replaces each key's records.
+    fn replaced(&self, history: &[Operation]) -> BTreeMap<String, i64> {
+        let produced = self.produced(history);
+        let saved =
+            self.saved.iter().filter_map(|(at, id)| Some((produced.get(id)?.1.key.clone()?, *at)));
+        saved.chain(self.deleted.iter().map(|key| (key.clone(), i64::MAX))).collect()
+    }
+
+    /// Checks that a replay deletes exactly the mirrored values that the primary has deleted.
+    pub fn check_deletions(&self, history: &[Operation]) -> Result<(), String> {
+        let (produced, replaced) = (self.produced(history), self.replaced(history));
+        let is_committed = |id| {
+            history.iter().filter(|op| op.outcome == Outcome::Ok).any(|op| {
+                matches!(op.action, Action::CommitTransaction { transaction: t, .. } if t == id)
+            })
+        };
+        let keyed = |(offset, id)| {
+            let (_, record) = produced.get(&id)?;
+            Some((record.key.as_ref()?, (offset, record.tombstone)))
+        };
+        let last: BTreeMap<_, _> = self.audited(history).into_iter().filter_map(keyed).collect();
+        for (key, (offset, is_tombstone)) in last {
+            let is_mirrored_value = offset < self.fork.end && !is_tombstone;
+            let (mut may_be_deleted, mut is_deleted) = (false, false);
+            for (op, record) in produced.values().filter(|(_, r)| r.tombstone) {
+                if record.key.as_ref() == Some(key)
+                    && is_mirrored_value
+                    && op.outcome != Outcome::Rejected
+                {
+                    may_be_deleted |= record.offset.is_none_or(|later| later > offset);
+                    is_deleted |=
+                        record.offset > Some(offset) && record.transaction.is_none_or(is_committed);
+                }
+            }
+            if self.deleted.contains(key) && !may_be_deleted {
+                return Err(format!("the failback deletes key {key} at offset {offset}"));
+            }
+            if is_deleted && replaced.get(key) <= Some(&offset) {
+                return Err(format!("the failback resurrects key {key} at offset {offset}"));
+            }
+        }
+        Ok(())
+    }
+
+    fn is_beyond_fork(&self, record: &Record, offset: Option<i64>) -> bool {
+        let sequence = record.sequence.as_deref().unwrap_or_default();
+        let producer_id = sequence.split('/').nth(1).and_then(|id| id.parse().ok());
+        let producer_id = producer_id.filter(|_| record.transaction.is_some());
+        let aborted = self.fork.aborted.iter().find(|(id, _)| Some(*id) == producer_id);
+        offset >= Some(aborted.map_or(self.fork.end, |(_, first)| *first))
+    }
+
+    /// Returns the primary's records that the standby never got.
+    fn unmirrored(&self, history: &[Operation]) -> BTreeSet<u64> {
+        let saved: BTreeMap<u64, i64> = self.saved.iter().map(|(at, id)| (*id, *at)).collect();
+        let (audited, replaced) = (self.audited(history), self.replaced(history));
+        let mut produced = self.produced(history);
+        produced.retain(|id, (op, record)| {
+            let offset = record.offset.or(saved.get(id).copied());
+            // It fell into a compaction gap, and the failback has saved what replaces it.
+            let is_skipped = |offset| {
+                let replaced = record.key.as_ref().and_then(|key| replaced.get(key));
+                !audited.contains(&(offset, *id)) && replaced > Some(&offset)
+            };
+            let is_missing =
+                if self.is_whole { offset.is_some_and(is_skipped) } else { saved.contains_key(id) };
+            is_primary(op) && (is_missing || self.is_beyond_fork(record, offset))
+        });
+        produced.into_keys().collect()
+    }
+
+    /// Makes the branch a partition of its own in the history, with the saved records as its final
+    /// read. The checker then finds any record that is missing from its partition, or in the other.
+    pub fn split_off(&self, history: &mut Vec<Operation>, now: u64) {
+        let (name, mut added) = (format!("{} (saved)", self.partition), Vec::new());
+        let unmirrored = self.unmirrored(history);
+        for op in history.iter_mut() {
+            let (is_primary, template) = (is_primary(op), op.clone());
+            match &mut op.action {
+                Action::Produce(record) if record.partition == self.partition => {
+                    if unmirrored.contains(&record.id) {
+                        record.partition.clone_from(&name);
+                    } else if self.is_whole {
+                        let action =
+                            Action::Produce(Record { partition: name.clone(), ..record.clone() });
+                        added.extend(is_primary.then_some(Operation { action, ..template }));
+                    } else if record.offset.is_none_or(|offset| offset >= self.fork.start()) {
+                        // The primary may have had it, if only from the reverse copy. A mirrored
+                        // value removes an earlier one of its key from the branch.
+                        let tombstone = record.tombstone || (is_primary && record.offset.is_some());
+                        added.push(possible_copy(
+                            &template,
+                            Record { tombstone, ..record.clone() },
+                            &name,
+                        ));
+                    }
+                }
+                Action::Read(read) if is_primary && read.partition == self.partition => {
+                    let read =
+                        split_read(read, &name, self.fork.end, |id| unmirrored.contains(&id));
+                    added.push(Operation { action: Action::Read(read), ..template });
+                }
+                Action::Compacted { partition } if *partition == self.partition => {
+                    let action = Action::Compacted { partition: name.clone() };
+                    added.push(Operation { action, ..template });
+                }
+                _ => {}
+            }
+        }
+        let (partition, records) = (name, self.saved.clone());
+        let read =
+            Read { partition, records, read_committed: true, is_final: true, from: 0, to: 0 };
+        let (client, action) = ("failback".to_owned(), Action::Read(read));
+        added.push(Operation { client, start: now, end: now, outcome: Outcome::Ok, action });
+        history.append(&mut added);
+    }
+}
+
+/// Returns an operation that permits a record once in another partition, unless it was rejected.
+fn possible_copy(op: &Operation, record: Record, partition: &str) -> Operation {
+    let (partition, sequence) = (partition.to_owned(), Some(record.id.to_string()));
+    let action = Action::Produce(Record { partition, sequence, offset: None, ..record });
+    let outcome = if op.outcome == Outcome::Ok { Outcome::Unknown } else { op.outcome };
+    Operation { outcome, action, start: 0, ..op.clone() }
+}
+
+/// Moves the records from offset `end` on, and those selected by ID, to a read of `partition`.
+fn split_read(read: &mut Read, partition: &str, end: i64, moves: impl Fn(u64) -> bool) -> Read {
+    let (moved, kept) = read.records.iter().partition(|(offset, id)| *offset >= end || moves(*id));
+    let other = Read { partition: partition.to_owned(), records: moved, ..read.clone() };
+    (read.records, read.to) = (kept, read.to.min(end));
+    other
+}
