@@ -1,6 +1,6 @@
 ---
 # Adds every inventory host without a running broker to the cluster. Hosts that already run a broker
-# are not modified.
+# are not modified, except that they learn the new nodes' certificates if those are issued elsewhere.
 
 - name: Find the new hosts
   hosts: headrace
@@ -12,8 +12,9 @@
       tags: [always]
   tasks:
     - name: Check whether the broker is running
-      ansible.builtin.command: # noqa: command-instead-of-module - read-only query
-        cmd: systemctl is-active headrace.service
+      # After an interrupted run, a broker may be active but still waiting to join.
+      ansible.builtin.shell: # noqa: command-instead-of-module - read-only query
+        cmd: systemctl is-active headrace.service && test ! -e /run/headrace/waiting
       register: __headrace_add_state
       changed_when: false
       failed_when: false
@@ -35,6 +36,23 @@
       when: headrace_security | default(false) | bool
     - role: headrace_preflight
       tags: [preflight]
+  tasks:
+    - name: Check the package version
+      ansible.builtin.import_role:
+        name: headrace_install
+        tasks_from: check
+      tags: [preflight]
+
+    - name: Check the certificates that were issued elsewhere
+      ansible.builtin.include_role:
+        name: headrace_tls
+        tasks_from: check
+        apply:
+          tags: [preflight]
+      tags: [preflight]
+      when:
+        - headrace_security | default(false) | bool
+        - headrace_certificate_directory | default('', true) != ''
 
 - name: Install, configure, tune and start the new nodes
   hosts: headrace_new
@@ -53,5 +71,16 @@
       tags: [configure]
     - role: headrace_tune
       tags: [tune]
-    - role: headrace_bootstrap
+  tasks:
+    - name: Copy root's CLI credentials from another node
+      ansible.builtin.import_role:
+        name: headrace_access
+        tasks_from: copy
+      tags: [access]
+      when: headrace_security | default(false) | bool
+
+    - name: Start the brokers
+      # Comes last, because a rerun skips the hosts whose broker is running.
+      ansible.builtin.import_role:
+        name: headrace_bootstrap
       tags: [bootstrap]

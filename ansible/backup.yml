@@ -28,12 +28,26 @@
       run_once: true
       when: __headrace_backup_path is not directory
 
-    - name: Save each node's configuration
-      # Unreachable hosts drop out here, so that the export runs on one that is up.
-      ansible.builtin.fetch:
+    - name: Read each node's configuration
+      # Unreachable hosts drop out here.
+      ansible.builtin.slurp:
         src: /etc/headrace/headrace.yaml
+      register: __headrace_backup_node
+
+    - name: Save each node's configuration
+      ansible.builtin.copy:
+        content: "{{ __headrace_backup_node.content | b64decode }}"
         dest: "{{ __headrace_backup_path }}/{{ inventory_hostname }}.yaml"
-        flat: true
+        mode: "0600"
+        backup: true
+      delegate_to: localhost
+      become: false
+
+    - name: Continue without the brokers that are down
+      ansible.builtin.command:
+        argv: [headrace, cluster, info]
+      changed_when: false
+      check_mode: false
 
     - name: Export cluster metadata
       ansible.builtin.command:
@@ -48,6 +62,7 @@
         content: "{{ __headrace_backup.stdout }}\n"
         dest: "{{ __headrace_backup_path }}/cluster.yaml"
         mode: "0600"
+        backup: true
       delegate_to: localhost
       become: false
       run_once: true

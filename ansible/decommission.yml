@@ -14,6 +14,7 @@
   any_errors_fatal: true
   vars:
     __headrace_decommission_remaining: "{{ groups['headrace'] | difference(ansible_play_hosts_all) }}"
+    __headrace_decommission_peer: "{{ __headrace_decommission_probe.results[-1].item }}"
   roles:
     - role: headrace_ansible
       tags: [always]
@@ -24,10 +25,24 @@
         fail_msg: select the hosts to decommission with --limit
         quiet: true
 
+    - name: Find a remaining broker that is up
+      ansible.builtin.command:
+        argv: [headrace, cluster, info]
+      register: __headrace_decommission_probe
+      loop: "{{ __headrace_decommission_remaining | sort }}"
+      loop_control:
+        break_when:
+          - __headrace_decommission_probe.rc | default(1) == 0
+      delegate_to: "{{ item }}"
+      changed_when: false
+      failed_when: false
+      ignore_unreachable: true
+      any_errors_fatal: false
+
     - name: Start decommissioning the node
       ansible.builtin.command:
         argv: [headrace, cluster, decommission, "{{ headrace_advertised_address }}", --no-wait]
-      delegate_to: "{{ __headrace_decommission_remaining | first }}"
+      delegate_to: "{{ __headrace_decommission_peer }}"
       register: __headrace_decommission_result
       changed_when: true
       # On a rerun the node may already be gone. The error text depends on the broker version.
@@ -38,12 +53,14 @@
     - name: Wait until the node is removed (see `headrace cluster reassignments --watch`)
       ansible.builtin.command:
         argv: [headrace, cluster, info, --format=json]
-      delegate_to: "{{ __headrace_decommission_remaining | first }}"
+      delegate_to: "{{ __headrace_decommission_peer }}"
       register: __headrace_decommission_info
       until: >-
         __headrace_decommission_info.rc == 0 and headrace_advertised_address not in
-        (__headrace_decommission_info.stdout | from_json).nodes
-        | map(attribute='internal_rpc_address') | list
+        __headrace_decommission_nodes | map(attribute='internal_rpc_address')
+        + __headrace_decommission_nodes | map(attribute='kafka') | flatten | map(attribute='address')
+      vars:
+        __headrace_decommission_nodes: "{{ (__headrace_decommission_info.stdout | from_json).nodes }}"
       retries: "{{ (headrace_decommission_timeout_seconds | default(86400) | int / 5) | int }}"
       delay: 5
       changed_when: false
@@ -55,3 +72,4 @@
         state: stopped
         enabled: false
       ignore_unreachable: true
+      any_errors_fatal: false

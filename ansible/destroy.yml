@@ -13,6 +13,9 @@
     - role: headrace_ansible
       tags: [always]
   tasks:
+    - name: Require all hosts before changing any
+      ansible.builtin.ping:
+
     - name: Revert the tuner's changes
       # If the CLI is missing, an earlier run already reverted them.
       ansible.builtin.shell:

@@ -65,7 +65,8 @@
         state: absent
       when: headrace_remove_data | bool and __headrace_remove_dpkg.rc != 0
 
-    - name: Remove the package cache
+    - name: Remove the package cache and the unit's drop-in file
       ansible.builtin.file:
-        path: /var/cache/headrace-install
+        path: "{{ item }}"
         state: absent
+      loop: [/var/cache/headrace-install, /etc/systemd/system/headrace.service.d/data-mount.conf]

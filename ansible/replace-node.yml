@@ -12,17 +12,31 @@
   ansible.builtin.import_playbook: add-nodes.yml
 
 - name: Remove the lost node
-  hosts: headrace_new:&headrace
+  # After an interruption, the replacement is no longer new.
+  hosts: headrace
   become: true
   gather_facts: false
   any_errors_fatal: true
   tasks:
+    - name: Require a replacement
+      ansible.builtin.assert:
+        that: groups.headrace_new is defined or ansible_play_hosts_all | length == 1
+        fail_msg: no new host has joined; to resume, select the replacement with --limit
+        quiet: true
+      run_once: true
+      when: headrace_replaced is defined
+
     - name: Reassign the lost node's replicas to its replacement
       ansible.builtin.command:
         argv: >-
-          {{ ['headrace', 'cluster', 'replace', headrace_replaced, headrace_advertised_address,
-              '--no-wait'] }}
-      changed_when: true
+          {{ ['headrace', 'cluster', 'replace', '--no-wait', headrace_replaced,
+              hostvars[groups.headrace_new[0] | default(inventory_hostname)].headrace_advertised_address] }}
+      register: __headrace_replace_result
+      changed_when: __headrace_replace_result.rc == 0
+      # On a rerun the lost node may already be gone.
+      failed_when:
+        - __headrace_replace_result.rc != 0
+        - groups.headrace_new is defined or 'is no node of this' not in __headrace_replace_result.stderr
       run_once: true
       when: headrace_replaced is defined
 
@@ -30,8 +44,14 @@
       ansible.builtin.command:
         argv: [headrace, cluster, health, --format=json]
       register: __headrace_replace_health
-      until: __headrace_replace_health.rc == 0
+      # If the named node is no member but another is down, the address is wrong.
+      until: >-
+        __headrace_replace_health.rc == 0
+        or (__headrace_replace_result.rc | default(0) != 0
+            and (__headrace_replace_health.stdout | default('{}', true) | from_json).nodes_down | default([])
+                | length > 0)
       retries: "{{ (headrace_replace_timeout_seconds | default(86400) | int / 5) | int }}"
       delay: 5
       changed_when: false
       run_once: true
+      when: not ansible_check_mode

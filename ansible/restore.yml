@@ -4,6 +4,20 @@
 #
 #   ansible-playbook ansible/restore.yml -i inventories/production -e headrace_backup_folder=/srv/backup
 
+- name: Check the control node and reach the hosts
+  hosts: headrace
+  gather_facts: false
+  roles:
+    - role: headrace_ansible
+      tags: [always]
+  tasks:
+    - name: Continue without the brokers that are down
+      ansible.builtin.command:
+        argv: [headrace, cluster, info]
+      become: true
+      changed_when: false
+      check_mode: false
+
 - name: Restore cluster metadata
   hosts: headrace
   become: true
@@ -15,9 +29,6 @@
     __headrace_backup_path: >-
       {{ [playbook_dir if [playbook_dir, __headrace_backup_setting] | path_join is exists
           else '.' | realpath, __headrace_backup_setting | expanduser] | path_join }}
-  roles:
-    - role: headrace_ansible
-      tags: [always]
   tasks:
     - name: Import the backup
       ansible.builtin.command:

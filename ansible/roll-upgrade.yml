@@ -1,8 +1,7 @@
 ---
 # Upgrades a cluster one node at a time, observing the first node as a canary. If a node fails to
 # start, it is rolled back to its previous package and the run stops. Rerun to resume.
-#
-#   ansible-playbook ansible/roll-upgrade.yml -e headrace_package_file=dist/headrace_0.4.0_amd64.deb
+# Set the new package in the inventory first.
 
 - name: Upgrade, with the first node as a canary
   ansible.builtin.import_playbook: site.yml

@@ -3,11 +3,16 @@
 #
 # Running brokers are restarted one at a time, and only if their package or configuration changed.
 
-- name: Check the control node
+- name: Check the control node and reach the hosts
   hosts: headrace
   gather_facts: false
   roles:
     - role: headrace_ansible
+      tags: [always]
+  tasks:
+    - name: Continue without the hosts that are down
+      # They make the run fail at its end.
+      ansible.builtin.ping:
       tags: [always]
 
 - name: Run preflight checks
@@ -20,6 +25,23 @@
       when: headrace_security | default(false) | bool
     - role: headrace_preflight
       tags: [preflight]
+  tasks:
+    - name: Check the package version
+      ansible.builtin.import_role:
+        name: headrace_install
+        tasks_from: check
+      tags: [preflight]
+
+    - name: Check the certificates that were issued elsewhere
+      ansible.builtin.include_role:
+        name: headrace_tls
+        tasks_from: check
+        apply:
+          tags: [preflight]
+      tags: [preflight]
+      when:
+        - headrace_security | default(false) | bool
+        - headrace_certificate_directory | default('', true) != ''
 
 - name: Install, configure and tune
   hosts: headrace
@@ -43,7 +65,7 @@
   hosts: headrace
   become: true
   gather_facts: false
-  any_errors_fatal: true
+  # A broker that cannot start postpones the restarts, but not the changes that need none.
   roles:
     - role: headrace_bootstrap
       tags: [bootstrap]
@@ -55,12 +77,22 @@
   any_errors_fatal: true
   tags: [roll]
   tasks:
+    - name: Determine the inventory's package, so that no other staged one is installed
+      ansible.builtin.include_role:
+        name: headrace_install
+        tasks_from: plan
+        apply:
+          tags: [roll]
+      when: __headrace_install_needed is not defined
+
     - name: Check the cluster and determine the restart order
       ansible.builtin.include_role:
         name: headrace_roll
         tasks_from: cluster
         apply:
           tags: [roll]
+      vars:
+        headrace_roll_optional: true
       when: not ansible_check_mode
 
     - name: Determine the restart order without querying the cluster (check mode)
@@ -119,6 +151,24 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
+  pre_tasks:
+    - name: Report postponed restarts
+      ansible.builtin.include_role:
+        name: headrace_roll
+        tasks_from: postponed
+        apply:
+          tags: [roll]
+      tags: [roll]
+      when: __headrace_roll_postponed | default('') != ''
+
+    - name: Finish replacing the certificates
+      ansible.builtin.include_role:
+        name: headrace_tls
+        tasks_from: finish
+        apply:
+          tags: [tls]
+      tags: [tls]
+      when: __headrace_tls_unfinished | default(false)
   roles:
     - role: headrace_verify
       tags: [verify]

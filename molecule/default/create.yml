@@ -11,7 +11,7 @@
       ansible.builtin.command:
         argv: >-
           {{ [ansible_playbook_python, '-m', 'headrace_infra.up', '--stack=molecule', '--machines-only']
-             + (['--package=' ~ package] if package else []) }}
+             + (['--package=' ~ package] if package else []) + options | default([]) }}
         chdir: "{{ project }}"
       environment:
         PYTHONPATH: "{{ project }}/pulumi"

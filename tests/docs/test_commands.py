@@ -8,6 +8,7 @@ import re
 import shlex
 import subprocess
 import sys
+import textwrap
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
@@ -204,7 +205,7 @@ def blocks(page: Path) -> list[Block]:
 def test_yaml_examples_are_valid(tmp_path):
     """Validate keys and values only, because the example files and addresses do not exist."""
     examples = [
-        (page, text)
+        (page, textwrap.dedent(text))
         for page in PAGES
         for _, language, text in FENCE.findall(page.read_text(encoding="utf-8"))
         # The tests of the collection run that page's examples.
@@ -226,12 +227,14 @@ def test_yaml_examples_are_valid(tmp_path):
         # CLI manifests use the same keys without the prefix.
         access = {}
         for key, value in yaml.safe_load(text).items():
-            assert any(f"{key} |" in spec for spec in specs), f"no role accepts {key}"
+            assert any(re.search(rf"{key}( \||:)", spec) for spec in specs), (
+                f"no role accepts {key}"
+            )
             access[key.removeprefix("headrace_").removesuffix("_users")] = value
         if "cluster_properties" in access:
             access["properties"] = access.pop("cluster_properties")
             clusterapply.read(json.dumps(access), "the example")
-        elif not access.keys() & {"package_repository", "links"}:
+        elif access.keys() & {"users", "roles", "absent", "quotas"}:
             read(json.dumps(access), "the example")
 
 

@@ -5,6 +5,7 @@ The tests run in file order and share the hosts of one `make up`.
 
 from __future__ import annotations
 
+import json
 from pathlib import Path
 
 import flights
@@ -72,6 +73,47 @@ def test_check_mode_finds_nothing_to_do_on_a_live_cluster(hosts):
     run = hosts.play("site.yml", "--check").must_pass()
     assert run.changed == dict.fromkeys(hosts.names, 0)
     assert hosts.started() == started
+
+
+def test_check_mode_names_restarts_certificates_and_invalid_settings(hosts):
+    def preview(**variables):
+        options = ("--check", "--diff", "--tags=tls,configure,roll", "-e", json.dumps(variables))
+        return hosts.play("site.yml", *options)
+
+    output = (
+        preview(headrace_dns_names=["new.example.com"], headrace_proxy_port=0).must_pass().one_line
+    )
+    for name in hosts.names:
+        assert f"restart of {name}: the configuration differs" in output
+        assert f"{name}, new.example.com: the names differ" in output
+    assert (
+        "log_levle" in preview(headrace_node_properties={"log_levle": "info"}).must_fail().one_line
+    )
+
+
+def test_access_and_topics_change_while_a_host_is_down(hosts):
+    down, up, _ = hosts.names
+    hosts.run(up, "headrace user create leaver")
+    started = hosts.started()
+    variables = {
+        "headrace_absent_users": ["leaver"],
+        "headrace_topics": {"flights": {"config": {"retention.ms": 123456789}}},
+        "headrace_proxy_port": 0,
+        "ansible_ssh_retries": 0,
+    }
+    podman.run("stop", down)
+    try:
+        run = hosts.play("site.yml", "-e", json.dumps(variables)).must_fail()
+        assert (
+            f"restarted, because these hosts are unreachable or have failed: {down}" in run.one_line
+        )
+        assert "leaver" not in hosts.run(up, "headrace user list")
+        assert "123456789" in hosts.run(up, "headrace topic describe flights")
+        assert len(hosts.started().items() & started.items()) >= 2
+    finally:
+        podman.run(*podman.runtime_options(), "start", down)
+    hosts.wait_healthy()
+    hosts.play("site.yml", "--tags=configure").must_pass()
 
 
 def test_rolling_restart_causes_no_produce_errors(hosts):

@@ -96,7 +96,7 @@ def broken(tmp_path_factory):
     def remove_engine(tree: Path) -> None:
         next(tree.glob("opt/headrace/python/lib/*/site-packages/headrace/_engine*.so")).unlink()
 
-    return repackage(tmp_path_factory.mktemp("broken"), "broken", remove_engine)
+    return repackage(tmp_path_factory.mktemp("broken"), "later.broken", remove_engine)
 
 
 def test_rolling_restart_does_not_begin_while_a_node_is_down(hosts):
@@ -146,12 +146,14 @@ def test_failed_rolling_restart_resumes_at_the_failed_node(hosts):
         with unable_to_start(hosts, broken):
             run = hosts.play("roll-restart.yml", f"--limit={broken}").must_fail()
             assert f'{broken}: "Start the broker" failed' in run.one_line
-            assert "still in maintenance mode" in run.one_line
+            assert "The node is out of service" in run.one_line
+            assert not hosts.admin("/v1/restart_permit")
             assert hosts_with_marker(hosts) == [broken]
             load.wait_for(RATE)
 
             # While that node is broken, the others must not restart despite pending changes.
             run = hosts.play("site.yml", config, SHORT_READY_TIMEOUT).must_fail()
+            assert "No node was restarted" in run.one_line
             assert "the broker is not ready after 10 s" in run.one_line
             others = {node["id"] for node in hosts.cluster["nodes"] if node["host"] != broken}
             assert {node: hosts.started()[node] for node in others}.items() <= started.items()
@@ -204,6 +206,32 @@ def test_cluster_configuration_and_topics_are_applied_without_a_restart(hosts):
     assert hosts.admin("/v1/topics/declared")["partitions"] == 4
     assert "created topic" not in hosts.play("site.yml", *options).must_pass().one_line
     assert hosts.started() == started
+
+
+def test_a_package_whose_canary_crashes_goes_no_further(hosts, newer):
+    version, package = newer
+    before, tags = versions(hosts), "--tags=preflight,install,roll"
+    options = (
+        tags,
+        f"--extra-vars=headrace_package_file={package} headrace_upgrade_bake_seconds=5",
+    )
+    play_until("Wait for the canary bake time", "roll-upgrade.yml", INVENTORY, *options)
+    upgraded = versions(hosts)
+    canary, other = (hosts.names[upgraded.index(wanted)] for wanted in (version, before[0]))
+    hosts.run(canary, "systemctl kill --signal=KILL headrace.service")
+    hosts.run(canary, "until [ $(systemctl show -P NRestarts headrace) = 1 ]; do sleep 1; done")
+    hosts.run(canary, "systemctl start headrace.service")
+    assert "the broker crashed" in hosts.play("site.yml", *options).must_fail().one_line
+    assert not hosts.admin("/v1/restart_permit")
+    limited = hosts.play("site.yml", *options, f"--limit={other}").must_fail()
+    assert f"has not passed its bake time on {canary}" in limited.one_line
+    hosts.play("roll-restart.yml", f"--limit={other}").must_pass()
+    refused = hosts.play("site.yml").must_fail()
+    assert f"downgrade Headrace from {version} to {before[0]}" in refused.one_line
+    assert set(refused.changed.values()) == {0}
+    assert versions(hosts) == upgraded
+    hosts.play("site.yml", tags, "--extra-vars=headrace_allow_downgrade=true").must_pass()
+    assert versions(hosts) == before
 
 
 def test_rolling_upgrade_causes_no_produce_errors(hosts, newer):

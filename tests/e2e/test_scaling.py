@@ -103,3 +103,8 @@ def test_empty_host_replaces_a_lost_node(hosts, load):
     assert len(after) == 3
     assert len(after - before) == 1, "the replacement must get a new node ID"
     assert hosts.run(lost, "headrace config get headrace.rpc_tls") == "required\n"
+    assert "sasl.password=" in hosts.run(lost, "cat /etc/headrace/client.properties")
+    # A rerun does not skip the removal, which refuses a running node.
+    option = f"--extra-vars=headrace_replaced={hosts.bootstrap.partition(':')[0]}"
+    rerun = hosts.play("replace-node.yml", f"--limit={lost}", option).must_fail()
+    assert "is still running" in rerun.one_line

@@ -29,15 +29,15 @@ def setting(hosts, key: str) -> set[str]:
     return {hosts.run(name, f"headrace config get headrace.{key}").strip() for name in hosts.names}
 
 
-def serials(hosts) -> list[str]:
-    """Return the serial numbers of the certificates that the brokers present."""
-    numbers = []
+def public_keys(hosts) -> list[str]:
+    """Return the public keys of the certificates that the brokers present."""
+    keys = []
     for node in hosts.cluster["nodes"]:
         address = node["kafka"].rpartition(":")[0]
         command = f"openssl s_client -connect {address}:9093 </dev/null 2>/dev/null"
-        command += " | openssl x509 -noout -serial"
-        numbers.append(subprocess.check_output(["bash", "-c", command], text=True, timeout=30))
-    return numbers
+        command += " | openssl x509 -noout -pubkey"
+        keys.append(subprocess.check_output(["bash", "-c", command], text=True, timeout=30))
+    return keys
 
 
 def test_a_clone_without_the_secrets_is_refused_before_any_change(hosts, second_clone, tmp_path):
@@ -55,7 +55,7 @@ def test_a_clone_without_the_secrets_is_refused_before_any_change(hosts, second_
 
 def test_a_clone_with_the_vault_rotates_certificates_without_a_restart(hosts, second_clone):
     """test_scaling.py adds nodes from such a clone."""
-    started, before, errors = hosts.started(), serials(hosts), []
+    started, before, errors = hosts.started(), public_keys(hosts), []
     producer = Producer({**hosts.client(), "error_cb": errors.append})
     producer.produce("headrace-verify", b"before")
     assert producer.flush(60) == 0
@@ -63,10 +63,10 @@ def test_a_clone_with_the_vault_rotates_certificates_without_a_restart(hosts, se
     run = second_clone("site.yml", names, "--diff", "-v", vault=True).must_pass()
     assert hosts.client()["sasl.password"] not in run.text
     assert "PRIVATE KEY" not in run.text
-    eventually(lambda: not set(serials(hosts)) & set(before), "certificates with the new name")
-    before = serials(hosts)
+    eventually(lambda: not set(public_keys(hosts)) & set(before), "certificates with the new name")
+    before = public_keys(hosts)
     second_clone("rotate-certificates.yml", names, vault=True).must_pass()
-    eventually(lambda: not set(serials(hosts)) & set(before), "rotated certificates")
+    eventually(lambda: not set(public_keys(hosts)) & set(before), "rotated certificates")
     producer.produce("headrace-verify", b"after")
     assert producer.flush(60) == 0
     assert errors == []

@@ -11,3 +11,5 @@ for directory in (ROOT / "pulumi", ROOT / "tests/infra"):
 
 # The tests in host/ need a running cluster, passed with --hosts.
 collect_ignore = ["host"] if not any(arg.startswith("--hosts") for arg in sys.argv) else []
+# So do those in company/, whose file Molecule names.
+collect_ignore.append("company")

@@ -8,6 +8,7 @@ import sys
 from pathlib import Path
 
 import pytest
+from companypki import Pki
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
@@ -125,3 +126,13 @@ def test_a_client_certificate_is_signed_with_an_encrypted_key(tmp_path: Path) ->
     assert "add --key <(ansible-vault view ca.key)" in sign(command).stderr
     certificate = x509.load_pem_x509_certificate(sign(f"{command} --key <({view})").stdout.encode())
     assert certificate.subject.rfc4514_string() == "CN=ann"
+
+
+def test_a_ca_with_its_own_kind_of_key_identifier_signs_until_it_expires(params, tmp_path):
+    pki = Pki(tmp_path / "pki", subjectKeyIdentifier="01:02:03:04")
+    issuing = pki.directory / "issuing.crt"
+    params |= {"ca": issuing.read_text(), "ca_key": issuing.with_suffix(".key").read_text()}
+    pki.openssl("verify -CAfile root.crt -untrusted issuing.crt", signed(params))
+    expired = pki.openssl("x509 -req -in issuing.csr -key issuing.key -days 0")
+    with pytest.raises(AssertionError, match="the CA expired"):
+        signed(params, ca=expired)

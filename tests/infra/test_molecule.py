@@ -17,7 +17,7 @@ SCENARIO_SECONDS = 3000
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(SCENARIO_SECONDS + 300)]
 
 
-@pytest.mark.parametrize("scenario", ["default", "secured"])
+@pytest.mark.parametrize("scenario", ["default", "secured", "company"])
 def test_a_scenario_passes(scenario):
     package = up.find_package(None)
     program = Path(sys.executable).with_name("molecule")

@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 from playbooks import play
+from records import eventually
 from singlehost import newest_package, single_host
 
 from headrace_infra.local import image, podman
@@ -134,7 +135,8 @@ def backlogs(host) -> list[int]:
 
 def test_check_mode_does_not_modify_a_fresh_host(host, disks, inventory):
     before = changed_paths(host)
-    play("site.yml", inventory, "--check", "--diff").must_pass()
+    preview = play("site.yml", inventory, "--check", "--diff").must_pass()
+    assert f"format {disks[0]} with xfs for {MOUNT}" in preview.one_line
     assert changed_paths(host) == before
     assert signatures(disks[0]) == []
 
@@ -161,6 +163,7 @@ def test_site_installs_a_node_with_its_data_on_the_disk(host, disks, inventory):
     assert "noatime" in mounted[2]
     assert host.exit_status("test", "-f", f"{DATA}/identity.json") == 0
     assert host.run("stat", "-c", "%U %a", DATA).split() == ["headrace", "750"]
+    assert DATA in host.run("systemctl", "show", "-p", "RequiresMountsFor", "headrace.service")
 
 
 def test_tuner_reports_applied_and_unsupported_settings(host):
@@ -199,7 +202,6 @@ def test_tune_playbook_repairs_drift_without_a_restart(host, inventory):
 
 def test_failed_tuner_is_reported_and_can_be_accepted(host, inventory):
     drop_in = "/etc/systemd/system/headrace.service.d"
-    host.run("mkdir", drop_in)
     host.run("sh", "-c", f"printf '[Service]\\nLimitNOFILE=1024\\n' > {drop_in}/low.conf")
     try:
         run = play("tune.yml", inventory).must_fail()
@@ -207,7 +209,7 @@ def test_failed_tuner_is_reported_and_can_be_accepted(host, inventory):
         accepted = '--extra-vars={"headrace_accept_untuned": ["file_limits"]}'
         play("tune.yml", inventory, accepted).must_pass()
     finally:
-        host.run("rm", "-r", drop_in)
+        host.run("rm", f"{drop_in}/low.conf")
     play("tune.yml", inventory).must_pass()
 
 
@@ -240,6 +242,20 @@ def test_mount_tuning_and_data_survive_a_reboot(host, disks, inventory):
     selection = f"--partition {position['partition']} --offset {position['offset']} --num 1"
     consume = f"timeout 60 headrace topic consume headrace-verify {selection} {options}"
     assert json.loads(host.run("sh", "-c", consume))["value"] == "kept"
+
+
+def test_retention_can_be_lowered_on_a_full_disk(host, inventory):
+    free = int(host.run("df", "--output=avail", "--block-size=1", MOUNT).split()[1])
+    host.run("fallocate", "--length", str(free - (16 << 20)), f"{MOUNT}/filler")
+    topics = {"headrace-verify": {"config": {"retention.ms": 1234567}}}
+    variables = {"headrace_topics": topics, "headrace_verify_timeout_seconds": 2}
+    try:
+        eventually(lambda: host.exit_status("headrace", "cluster", "health"), "a full disk")
+        run = play("site.yml", inventory, "-e", json.dumps(variables)).must_fail()
+        assert "The inventory was applied, but" in run.one_line
+        assert "1234567" in host.run("headrace", "topic", "describe", "headrace-verify")
+    finally:
+        host.run("rm", f"{MOUNT}/filler")
 
 
 def test_data_directory_is_not_created_if_its_disk_is_missing(host, inventory):

@@ -280,6 +280,21 @@ def test_secured_node_keeps_plaintext_only_with_open_ports(tmp_path):
     assert node["http_proxy"] == {**node["admin"], "port": 8082}
 
 
+def test_listeners_follow_the_built_in_one_and_replication_has_its_own_address(tmp_path):
+    public = {"address": "10.8.0.2", "port": 9094, "name": "public"}
+    advertised = {"advertised_address": "b.example.com", "advertised_port": 443}
+    node = rendered(
+        tmp_path,
+        headrace_security=True,
+        headrace_listeners=[public | advertised | {"client_certificates": "required"}],
+        headrace_replication_address="10.7.0.2",
+    )["headrace"]
+    security = {"security_protocol": "SASL_SSL", "client_certificates": "required"}
+    assert node["kafka_api"][1] == public | security
+    assert node["advertised_kafka_api"][1] == public | {"address": "b.example.com", "port": 443}
+    assert node["rpc_server"]["address"] == node["advertised_rpc_api"]["address"] == "10.7.0.2"
+
+
 def test_a_new_cluster_is_closed_and_an_existing_one_keeps_its_ports(tmp_path):
     packaged = (ROOT / "broker/headrace/settings/default_config.yaml").read_text()
     rendered(tmp_path, headrace_security=True, headrace_node_properties={"admin": {"login": False}})
@@ -336,7 +351,7 @@ def test_tasks_that_handle_secrets_do_not_print_them():
     for path in TASK_FILES:
         for task in (task for task in tasks(path) if "block" not in task):
             template = task.get("ansible.builtin.template", {}).get("src", "none")
-            sources = (path.parents[1] / "templates").glob(template.replace("{{ item }}", "*"))
+            sources = (path.parents[1] / "templates").glob(re.sub("{{.*}}", "*", template))
             if secret.search(str(task)):
                 # The user module masks passwords itself.
                 assert task.get("no_log") or "headrace_user" in task, task["name"]
@@ -360,6 +375,10 @@ def test_preflight_names_every_problem_with_its_variable(tmp_path, monkeypatch):
                 "headrace_preflight_min_free_bytes": 10**18,
                 "headrace_data_mount": "/not/mounted",
                 "headrace_rpc_port": 70_000,
+                "headrace_replication_address": "10.7.0.1",
+                "headrace_listeners": [
+                    {"name": "public", "address": "any", "port": 9644, "security_protocol": "ssl"}
+                ],
             },
             "roles": [{"role": "headrace_preflight"}],
         }
@@ -374,6 +393,10 @@ def test_preflight_names_every_problem_with_its_variable(tmp_path, monkeypatch):
         "headrace_package_file: /none.deb does not exist",
         "headrace_admin_port are 9092, 70000, 9644: they must differ",
         "headrace_seeds lists nowhere",
+        "headrace_replication_address: 10.7.0.1 is not an address of this host",
+        "public: SSL needs headrace_security",
+        "public: set an advertised_address",
+        "public: the broker already uses port 9644",
         "headrace_seeds has 2 hosts",
         "headrace_advertised_address 10.9.0.1 is not an address of this host",
     ):

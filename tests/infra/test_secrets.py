@@ -113,6 +113,7 @@ def test_a_ca_can_be_rotated_but_no_step_can_be_skipped(secrets, tmp_path):
         for target, (ca, key) in enumerate(steps):
             text = problems(secrets, ca=ca, ca_key=key, nodes={"a": installed})
             assert ("is not the CA of a" in text) == (abs(current - target) > 1)
+            assert ("unreachable: b" in text) == (abs(current - target) == 1)
     assert "is not the key of" in problems(secrets, ca_key=new_key)
 
 

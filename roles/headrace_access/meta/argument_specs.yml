@@ -5,7 +5,7 @@ argument_specs:
     description:
       - Also writes client configuration files with the superuser's credentials, on the control node
         and for root on each broker host.
-    options:
+    options: &options
       headrace_access_superuser:
         type: str
         default: "{{ headrace_superuser | default('admin') }}"
@@ -70,3 +70,6 @@ argument_specs:
         type: str
         default: headrace
         description: Inventory group that contains all brokers.
+  copy:
+    short_description: Copies root's CLI credentials from another node
+    options: *options

@@ -18,6 +18,41 @@
     headrace_ports_group: "{{ headrace_access_group }}"
   when: headrace_open_ports is not defined
 
+- name: Check for the secure listener if restarts were postponed
+  ansible.builtin.command:
+    cmd: grep -q SASL_ {{ headrace_configure_file | default('/etc/headrace/headrace.yaml') | quote }}
+  register: __headrace_access_listening
+  changed_when: false
+  failed_when: false
+  when: __headrace_roll_postponed | default('') != ''
+
+- name: Refuse to enforce ACLs before clients can authenticate
+  ansible.builtin.fail:
+    msg: "Security needs a restart, which was postponed because {{ __headrace_roll_postponed }}"
+  when: __headrace_access_listening.rc | default(0) != 0
+
+- name: Create the private directory on the control node
+  ansible.builtin.file:
+    path: "{{ __headrace_secrets_path }}"
+    state: directory
+    mode: "0700"
+  delegate_to: localhost
+  become: false
+  run_once: true
+  when: __headrace_secrets_path is not directory
+
+- name: Keep the private directory out of Git
+  # Otherwise the file is created with the CA.
+  ansible.builtin.copy:
+    content: "*\n"
+    dest: "{{ __headrace_secrets_path }}/.gitignore"
+    mode: "0644"
+    force: false
+  delegate_to: localhost
+  become: false
+  run_once: true
+  when: headrace_certificate_directory | default('', true) != ''
+
 - name: Apply users, ACLs and quotas
   ansible.builtin.import_tasks: apply.yml
   run_once: true
@@ -35,24 +70,15 @@
   no_log: true
   when: __headrace_access_program.stat.exists
 
-- name: Create the private directory on the control node
-  ansible.builtin.file:
-    path: "{{ __headrace_secrets_path }}"
-    state: directory
-    mode: "0700"
-  delegate_to: localhost
-  become: false
-  run_once: true
-  when: __headrace_secrets_path is not directory
-
 - name: Write superuser credentials on the control node
   ansible.builtin.template:
-    src: "{{ item }}.j2"
-    dest: "{{ __headrace_secrets_path }}/{{ item }}"
+    src: "{{ item.0 }}.properties.j2"
+    dest: "{{ __headrace_secrets_path }}/{{ [item.0, item.1.name, 'properties'] | select | join('.') }}"
     mode: "0600"
   vars:
     __headrace_access_ca_file: "{{ __headrace_secrets_ca_path }}/ca.crt"
-  loop: [client.properties, client-java.properties]
+    __headrace_access_listener: "{{ item.1 }}"
+  loop: "{{ ['client', 'client-java'] | product([{'name': ''}] + headrace_listeners | default([], true)) }}"
   delegate_to: localhost
   become: false
   no_log: true

@@ -21,7 +21,19 @@ __headrace_access_desired:
   roles: "{{ headrace_access_roles }}"
   absent: "{{ headrace_access_absent_users }}"
   quotas: "{{ headrace_access_quotas }}"
+# The client files describe __headrace_access_listener, or else the built-in listener.
 __headrace_access_brokers: >-
-  {{ groups[headrace_access_group] | map('extract', hostvars, 'headrace_advertised_address')
-     | map('regex_replace', '^(.*:.*)$', '[\1]')
-     | map('regex_replace', '$', ':' ~ headrace_access_secure_port) | join(',') }}
+  {%- for host in groups[headrace_access_group] -%}
+  {%- set own = hostvars[host].headrace_listeners | default(headrace_listeners) | default([], true)
+  | selectattr('name', 'eq', __headrace_access_listener.name | default('')) | first | default({}) -%}
+  {{- own.advertised_address | default(own.address) | default(hostvars[host].headrace_advertised_address)
+  | regex_replace('^(.*:.*)$', '[\1]') }}:
+  {{- own.advertised_port | default(own.port) | default(headrace_access_secure_port) }}
+  {{- '' if loop.last else ',' }}
+  {%- endfor -%}
+__headrace_access_protocol: "{{ __headrace_access_listener.security_protocol | default('SASL_SSL') | upper }}"
+# The mechanism for the superuser's password, if the listener has one.
+__headrace_access_mechanism: >-
+  {{ __headrace_access_listener.sasl_mechanisms | default(['SCRAM-SHA-512'], true) | map('upper')
+     | reject('eq', 'OAUTHBEARER') | sort | last | default('')
+     if 'SASL' in __headrace_access_protocol else '' }}

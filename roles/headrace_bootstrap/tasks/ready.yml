@@ -1,7 +1,11 @@
 ---
 - name: Wait until the broker is ready
+  # One that was already running need only have joined: with a full disk, it is not ready until this
+  # run has lowered retention.
   ansible.builtin.uri:
-    url: "{{ headrace_bootstrap_admin_url }}/v1/status/ready"
+    url: >-
+      {{ headrace_bootstrap_admin_url }}/v1/{{
+      'cluster/uuid' if __headrace_bootstrap_started else 'status/ready' }}
     unix_socket: "{{ headrace_bootstrap_admin_socket }}"
     use_proxy: false
     timeout: 10

@@ -67,6 +67,40 @@
   # In check mode, a fresh host has no configuration directory, group or binary yet.
   when: __headrace_configure_state.stdout_lines[0] == 'installed'
 
+- name: Validate the configuration and compare it with the active one (check mode)
+  # Check mode skips the template's validation. It also provides neither a pending package nor a
+  # new data directory, which the configuration may need.
+  ansible.builtin.shell:
+    cmd: |
+      set -e
+      file=$(mktemp)
+      trap 'rm "$file"' EXIT
+      cat >"$file"
+      cmp --silent "$file" {{ headrace_configure_file | quote }} || echo differs
+      headrace config lint --config "$file" >&2
+    stdin: "{{ lookup('ansible.builtin.template', 'headrace.yaml.j2') }}"
+    stdin_add_newline: false
+  register: __headrace_configure_preview
+  changed_when: false
+  failed_when:
+    - __headrace_configure_preview.rc != 0
+    - not __headrace_install_needed | default(false) and __headrace_configure_mkdir is not changed
+  check_mode: false
+  when: ansible_check_mode and __headrace_configure_state.stdout_lines[0] == 'installed'
+
+- name: Warn about a configuration that only the real run can validate
+  ansible.builtin.debug:
+    msg: "WARNING: the installed version rejects it: {{ __headrace_configure_preview.stderr }}"
+  when: __headrace_configure_preview.rc | default(0) != 0
+
+- name: Order the broker after the mount of its data directory
+  ansible.builtin.include_tasks: mount.yml
+  # The unit's StateDirectory covers a mount at /var/lib/headrace.
+  when:
+    - __headrace_configure_state.stdout_lines[0] == 'installed'
+    - headrace_configure_data_directory != '/var/lib/headrace/data'
+      or headrace_data_mount | default('') == '/var/lib/headrace/data'
+
 - name: Remove the unpacked package
   ansible.builtin.file:
     path: "{{ headrace_configure_package_directory }}/unpacked"

@@ -35,11 +35,13 @@
          else __headrace_configure_current_mode.stdout | default(__headrace_configure_joining_mode)
               or 'accepted' }}
   vars:
-    # With --limit, running nodes keep their mode. If one peer requires TLS, all connect with it,
+    # With --limit or a host down, running nodes keep their mode. If one requires TLS, all use it,
     # so a new node can require it too. Otherwise it must also accept plaintext.
     __headrace_configure_joining_mode: >-
       {{ 'required' if 0 in __headrace_configure_peers.results | map(attribute='rc', default=1)
-         else 'preferred' }}
+                       or 'required' in __headrace_configure_current_modes
+         else __headrace_configure_lowest_mode
+         if ansible_play_hosts_all is superset(groups[headrace_configure_group]) else 'preferred' }}
     __headrace_configure_targets_all: >-
       {{ groups[headrace_configure_group] | difference(ansible_play_hosts) | length == 0 }}
     __headrace_configure_current_modes: >-

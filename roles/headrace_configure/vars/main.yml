@@ -5,10 +5,10 @@ __headrace_configure_node:
   seed_servers: "{{ __headrace_configure_seeds }}"
   empty_seed_starts_cluster: false
   rpc_server:
-    address: "{{ headrace_configure_listen_address }}"
+    address: "{{ headrace_replication_address | default(headrace_configure_listen_address, true) }}"
     port: "{{ headrace_configure_rpc_port | int }}"
   advertised_rpc_api:
-    address: "{{ headrace_advertised_address }}"
+    address: "{{ headrace_replication_address | default(headrace_advertised_address, true) }}"
     port: "{{ headrace_configure_rpc_port | int }}"
   kafka_api:
     - name: internal
@@ -78,13 +78,32 @@ __headrace_configure_open: >-
 __headrace_configure_steps: ["off", accepted, preferred, required]
 __headrace_configure_seeds: >-
   [{% for seed in headrace_seeds %}
-  {"host": {{ hostvars[seed]['headrace_advertised_address'] | to_json }},
+  {"host": {{ hostvars[seed].headrace_replication_address
+              | default(hostvars[seed].headrace_advertised_address, true) | to_json }},
    "port": {{ hostvars[seed]['headrace_rpc_port'] | default(headrace_configure_rpc_port) | int }}}
   {{ "" if loop.last else "," }}
   {% endfor %}]
+# Entries for headrace_listeners, which follow the built-in listeners.
+__headrace_configure_listeners: >-
+  {%- set bound, advertised = [], [] -%}
+  {%- for listener in headrace_listeners | default([], true) -%}
+  {%- set _ = bound.append({'name': listener.name | string,
+  'address': listener.address | default(headrace_configure_listen_address), 'port': listener.port | int,
+  'security_protocol': 'SASL_SSL' if headrace_configure_security | bool else 'PLAINTEXT'}
+  | combine(listener | dictsort | selectattr(0, 'match', 'security_|sasl_|client_') | items2dict(0, 1))) -%}
+  {%- set _ = advertised.append({'name': listener.name | string,
+  'address': listener.advertised_address | default(listener.address) | default(headrace_advertised_address),
+  'port': listener.advertised_port | default(listener.port) | int}) -%}
+  {%- endfor -%}
+  {{ {'kafka_api': bound, 'advertised_kafka_api': advertised} }}
+__headrace_configure_node_list: >-
+  {{ {'tls': {'node_certificates': headrace_configure_tls_directory ~ '/nodes.crt'}}
+     if headrace_configure_security | bool and headrace_certificate_directory | default('') else {} }}
 __headrace_configure_content: >-
   {{ {'headrace': __headrace_configure_node
         | combine({'seed_servers': __headrace_configure_seeds | from_json})
         | combine(__headrace_configure_secured if headrace_configure_security | bool else {})
+        | combine(__headrace_configure_listeners, __headrace_configure_node_list,
+                  recursive=true, list_merge='append')
         | combine(headrace_configure_properties, recursive=true)}
      | combine({'tuner': headrace_configure_tuners} if headrace_configure_tuners else {}) }}

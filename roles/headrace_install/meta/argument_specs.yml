@@ -34,6 +34,16 @@ argument_specs:
         type: int
         default: 300
         description: How long to wait for the apt lock.
+      headrace_install_allow_downgrade:
+        type: bool
+        default: "{{ headrace_allow_downgrade | default(false) }}"
+        description: Allow a package that is older than the installed one.
   apply:
     short_description: Installs the staged package
+    options: *options
+  check:
+    short_description: Refuses a downgrade, and changes nothing
+    options: *options
+  plan:
+    short_description: Determines the inventory's package, without staging it
     options: *options

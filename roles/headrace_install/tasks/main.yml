@@ -1,4 +1,8 @@
 ---
+- name: Check the version unless preflight did
+  ansible.builtin.include_tasks: check.yml
+  when: __headrace_install_downgrade is not defined
+
 - name: Compare the installed package with the target package
   ansible.builtin.include_tasks: plan.yml
 
@@ -11,6 +15,31 @@
   register: __headrace_install_service
   changed_when: false
   check_mode: false
+
+- name: Look for a canary that this run would bypass
+  # The rolling restart observes a canary in the play again, but only before running brokers.
+  ansible.builtin.command:
+    argv: [grep, -qxF, "{{ __headrace_install_target }}", "{{ headrace_install_directory }}/canary"]
+  register: __headrace_install_canaries
+  loop: >-
+    {{ groups[headrace_roll_group | default('headrace')] | default([]) | reject('eq', inventory_hostname)
+       | reject('in', ansible_play_hosts_all if __headrace_install_service.stdout == 'active' else [])
+       if __headrace_install_needed | bool and __headrace_install_record.stdout else [] }}
+  delegate_to: "{{ item }}"
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  ignore_unreachable: true
+  any_errors_fatal: false
+
+- name: Refuse a package whose canary has not passed
+  ansible.builtin.fail:
+    msg: >-
+      This package has not passed its bake time on {{ item }}. Run roll-upgrade.yml on that host
+      first, or accept the package by deleting {{ headrace_install_directory }}/canary there
+  loop: >-
+    {{ __headrace_install_canaries.results | selectattr('rc', 'defined') | rejectattr('rc')
+       | map(attribute='item') }}
 
 - name: Create the package cache directory
   ansible.builtin.file:

@@ -11,7 +11,9 @@
   ignore_unreachable: true
   # With run_once or any_errors_fatal, even an ignored unreachable host would end the play.
   any_errors_fatal: false
-  when: inventory_hostname == ansible_play_batch | first
+  when:
+    - inventory_hostname == ansible_play_batch | first
+    - item in ansible_play_hosts or item not in ansible_play_hosts_all
 
 - name: Fail if unreachable hosts may hold an existing cluster
   ansible.builtin.assert:

@@ -22,3 +22,5 @@ headrace_preflight_min_memory_mib: 1024
 headrace_preflight_min_free_bytes: 2147483648
 headrace_preflight_max_clock_skew_seconds: 10
 headrace_preflight_address_is_local: true
+headrace_preflight_listeners: "{{ headrace_listeners | default([], true) }}"
+headrace_preflight_replication_address: "{{ headrace_replication_address | default('', true) }}"

@@ -16,10 +16,15 @@ import subprocess
 import sys
 import time
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
 
 PROGRAMS = {"ss": "iproute", "cmp": "diffutils", "tar": "tar"}
 WILDCARDS = {"*", "any", "0.0.0.0", "::"}  # noqa: S104 - compared, not bound
+DEFAULT_DATA = "/var/lib/headrace/data"
+PROTOCOLS = ("PLAINTEXT", "SSL", "SASL_PLAINTEXT", "SASL_SSL")
 ALL_PORTS = "1-65535/tcp"
 
 
@@ -108,6 +113,57 @@ def zone_of(addresses: list[str]) -> str:
     return output("firewall-cmd", "--get-default-zone")
 
 
+def is_local(address: str) -> bool:
+    """Return whether the address is a wildcard, or resolves to one of an interface."""
+    own = re.findall(r" inet6? ([^/ ]+)", output("ip", "-oneline", "address"))
+    return address in WILDCARDS or any(
+        str(ipaddress.ip_address(resolved)) in own for resolved in resolve(address)[:1]
+    )
+
+
+def endpoint_problems(address: str, port: int, zones: str) -> Iterator[str]:
+    if not is_local(address):
+        yield f"{address} is not an address of this host"
+    if port in occupied_ports(address):
+        yield f"another process is listening on port {port}"
+    if zones and blocked_ports(zones, zone := zone_of(resolve(address)), [port]):
+        command = f"firewall-cmd --permanent --zone={zone} --add-port={port}/tcp"
+        yield f"firewalld blocks it; run `{command} && firewall-cmd --reload`"
+
+
+def setting_problems(listener: dict[str, Any], *, security: bool) -> Iterator[str]:
+    protocol = str(listener.get("security_protocol", "PLAINTEXT")).upper()
+    if protocol not in PROTOCOLS:
+        yield f"security_protocol must be one of {', '.join(PROTOCOLS)}"
+    elif protocol != "PLAINTEXT" and not security:
+        yield f"{protocol} needs headrace_security"
+    if listener.get("advertised_address", listener.get("address")) in WILDCARDS:
+        yield "set an advertised_address that clients can connect to"
+    if int(listener["port"]) not in range(1, 65536):
+        yield "the port must be between 1 and 65535"
+
+
+def listener_problems(request: dict[str, Any], zones: str) -> Iterator[str]:
+    """Check the replication address and the listeners that the inventory adds."""
+    bound = [(request["listen_address"], port) for port in request["ports"]]
+    if address := request["replication_address"]:
+        bound.append((address, request["rpc_port"]))
+        for problem in endpoint_problems(*bound[-1], zones):
+            yield f"headrace_replication_address: {problem}"
+    names = ["internal", "secure"]
+    for listener in request["listeners"]:
+        address, port = listener.get("address", request["listen_address"]), int(listener["port"])
+        problems = [*setting_problems(listener, security=request["security"])]
+        problems += endpoint_problems(address, port, zones)
+        if (name := str(listener["name"]).lower()) in names:
+            problems.append(f"the name must differ from {', '.join(names)}")
+        if any(p == port and (a == address or {a, address} & WILDCARDS) for a, p in bound):
+            problems.append(f"the broker already uses port {port}")
+        names.append(name)
+        bound.append((address, port))
+        yield from (f"headrace_listeners, {name}: {problem}" for problem in problems)
+
+
 def probe(request: dict[str, Any]) -> dict[str, Any]:
     clock = time.time()
     addresses = resolve(request["address"])
@@ -117,6 +173,8 @@ def probe(request: dict[str, Any]) -> dict[str, Any]:
     data = Path(request["data_directory"])
     reboot = output("apt-config", "shell", "reboot", "Unattended-Upgrade::Automatic-Reboot/b")
     library, version = platform.libc_ver()
+    elsewhere = request["rpc_port"] if request["replication_address"] else None
+    ports = [port for port in request["ports"] if port != elsewhere]
     return {
         "clock": clock,
         "sent_at": request["sent_at"],
@@ -125,7 +183,11 @@ def probe(request: dict[str, Any]) -> dict[str, Any]:
         "free_bytes": shutil.disk_usage(next(filter(Path.is_dir, [data, *data.parents]))).free,
         "occupied": occupied_ports(request["listen_address"]),
         "zone": zone,
-        "blocked": blocked_ports(zones, zone, request["ports"]) if zones else [],
+        "blocked": blocked_ports(zones, zone, ports) if zones else [],
+        "listener_problems": list(listener_problems(request, zones)),
+        "has_data": any(
+            os.access(f"{path}/identity.json", os.F_OK) for path in (data, DEFAULT_DATA)
+        ),
         "missing_programs": [
             f"{name} ({package})" for name, package in PROGRAMS.items() if not shutil.which(name)
         ],

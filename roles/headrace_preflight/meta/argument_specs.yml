@@ -78,3 +78,24 @@ argument_specs:
         type: bool
         default: true
         description: Whether the advertised address must be one of the host's own (false behind NAT).
+      headrace_preflight_listeners:
+        type: list
+        default: "{{ headrace_listeners | default([], true) }}"
+        description: Kafka listeners in addition to the built-in one. Set headrace_listeners.
+        elements: dict
+        options:
+          name: {type: str, required: true, description: The same on every host.}
+          port: {type: int, required: true, description: Port to listen on.}
+          address: {type: str, description: Address to listen on.}
+          advertised_address: {type: str, description: Name or address that clients connect to.}
+          advertised_port: {type: int, description: Port that clients connect to.}
+          security_protocol: {type: str, description: The security.protocol of its clients.}
+          sasl_mechanisms: {type: list, elements: str, description: Enabled SASL mechanisms.}
+          client_certificates:
+            type: str
+            choices: [none, requested, required]
+            description: Whether clients present a certificate.
+      headrace_preflight_replication_address:
+        type: str
+        default: "{{ headrace_replication_address | default('', true) }}"
+        description: A separate address for the RPC port. Set headrace_replication_address.

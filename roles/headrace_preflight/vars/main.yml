@@ -24,6 +24,18 @@ __headrace_preflight_members: "{{ groups[headrace_preflight_group] | default([])
 __headrace_preflight_addresses: >-
   {{ __headrace_preflight_members | map('extract', hostvars, 'headrace_advertised_address')
      | select('defined') | list }}
+__headrace_preflight_listeners: >-
+  {{ __headrace_preflight_members | map('extract', hostvars, 'headrace_listeners')
+     | map('default', [], true) }}
+__headrace_preflight_endpoints: >-
+  {%- set endpoints = [] -%}
+  {%- for host in __headrace_preflight_members -%}
+  {%- for listener in hostvars[host].headrace_listeners | default([], true) -%}
+  {%- set _ = endpoints.append(listener.advertised_address | default(listener.address) | default(host)
+  ~ ':' ~ listener.advertised_port | default(listener.port)) -%}
+  {%- endfor -%}
+  {%- endfor -%}
+  {{ endpoints }}
 __headrace_preflight_racks: >-
   {{ __headrace_preflight_members | map('extract', hostvars, 'headrace_rack')
      | map('default', '') | reject('none') | map('string') | select | list }}
@@ -80,7 +92,10 @@ __headrace_preflight_checks:
       {{ ansible_facts['memtotal_mb'] }} MiB of memory, but headrace_preflight_min_memory_mib is
       {{ headrace_preflight_min_memory_mib }}
   - name: free space
-    ok: "{{ __headrace_preflight_host.free_bytes | int >= headrace_preflight_min_free_bytes | int }}"
+    # On an existing node, the run may be the cure.
+    ok: >-
+      {{ __headrace_preflight_host.has_data
+         or __headrace_preflight_host.free_bytes | int >= headrace_preflight_min_free_bytes | int }}
     message: >-
       {{ __headrace_preflight_host.free_bytes }} bytes free for
       {{ headrace_preflight_data_directory }}, but headrace_preflight_min_free_bytes is
@@ -149,6 +164,30 @@ __headrace_preflight_checks:
     message: >-
       headrace_advertised_address is missing or duplicated in group {{ headrace_preflight_group }}:
       {{ __headrace_preflight_addresses | join(', ') }}
+  - name: listeners
+    ok: "{{ __headrace_preflight_host.listener_problems | length == 0 }}"
+    message: "{{ __headrace_preflight_host.listener_problems | join('; ') }}"
+  - name: same listeners
+    ok: >-
+      {{ __headrace_preflight_listeners | map('map', attribute='name') | map('sort') | unique | length <= 1 }}
+    message: headrace_listeners must have the same names on every host
+  - name: unique listeners
+    ok: "{{ __headrace_preflight_endpoints | unique == __headrace_preflight_endpoints }}"
+    message: >-
+      each host must advertise its own address or port in headrace_listeners:
+      {{ __headrace_preflight_endpoints | join(', ') }}
+  - name: listener overrides
+    ok: >-
+      {{ not (headrace_preflight_listeners
+              and headrace_node_properties | default({}) | select('search', 'kafka_api$')) }}
+    message: >-
+      kafka_api or advertised_kafka_api in headrace_node_properties would replace headrace_listeners
+  - name: all hosts of a new cluster
+    ok: >-
+      {{ ansible_play_hosts_all | difference(ansible_play_hosts) | intersect(headrace_seeds) | length == 0
+         or ansible_play_hosts | map('extract', hostvars, ['__headrace_preflight_probe', 'stdout'])
+            | map('from_json') | map(attribute='has_data') is any }}
+    message: a new cluster needs all of its seeds, but some are unreachable
   - name: seeds are members
     ok: "{{ headrace_seeds | difference(__headrace_preflight_members) | length == 0 }}"
     message: >-

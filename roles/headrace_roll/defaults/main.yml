@@ -24,3 +24,9 @@ headrace_roll_ready_timeout_seconds: 300
 headrace_roll_accept_unavailable_topics: []
 headrace_roll_bake_seconds: 0
 headrace_roll_fall_back: true
+headrace_roll_optional: false
+headrace_roll_before_tasks: ""
+headrace_roll_after_tasks: ""
+headrace_roll_patch: false
+headrace_roll_reboot: if_needed
+headrace_roll_patch_timeout_seconds: 1800

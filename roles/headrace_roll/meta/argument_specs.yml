@@ -93,6 +93,33 @@ argument_specs:
         default: true
         description: >-
           Whether to roll back the package and configuration of a node that fails to start.
+      headrace_roll_optional:
+        type: bool
+        default: false
+        description: >-
+          Skip the health check and the permit if no node needs a restart, and postpone the restarts
+          if the cluster is unhealthy. The entry point postponed then reports the failure.
+      headrace_roll_before_tasks:
+        type: str
+        default: ""
+        description: File of your own tasks, which run on each node before it is drained.
+      headrace_roll_after_tasks:
+        type: str
+        default: ""
+        description: File of your own tasks, which run on each node once it is back in service.
+      headrace_roll_patch:
+        type: bool
+        default: false
+        description: Update the operating system's packages while the node is drained.
+      headrace_roll_reboot:
+        type: str
+        default: if_needed
+        description: Whether to reboot a patched host.
+        choices: [if_needed, always, never]
+      headrace_roll_patch_timeout_seconds:
+        type: int
+        default: 1800
+        description: How long to wait for the updates, and for the reboot.
   done:
     short_description: Releases the restart permit
     options: *options
@@ -101,4 +128,7 @@ argument_specs:
     options: *options
   order:
     short_description: Populates the headrace_roll_order group, starting with any interrupted node
+    options: *options
+  postponed:
+    short_description: Fails if the restarts were postponed
     options: *options

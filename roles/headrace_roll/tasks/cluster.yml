@@ -1,4 +1,12 @@
 ---
+- name: Fail if a file of your own tasks is missing
+  ansible.builtin.fail:
+    msg: "{{ __headrace_roll_hook_file }} does not exist"
+  loop: "{{ [headrace_roll_before_tasks, headrace_roll_after_tasks] | select }}"
+  loop_control:
+    loop_var: __headrace_roll_hook
+  when: __headrace_roll_hook_file is not file
+
 - name: Start any broker left stopped by an interrupted run
   # A broker that cannot start fails this task when the timeout expires.
   ansible.builtin.shell: # noqa: command-instead-of-module
@@ -22,7 +30,9 @@
 
 - name: Verify that cluster membership matches the inventory
   ansible.builtin.assert:
-    that: __headrace_roll_actual | symmetric_difference(__headrace_roll_expected) | length == 0
+    that:
+      - __headrace_roll_ids | length == __headrace_roll_expected | length
+      - __headrace_roll_ids.values() | unique | length == __headrace_roll_actual | unique | length
     fail_msg: >-
       the cluster has {{ __headrace_roll_actual | sort | join(', ') }}, but inventory group
       {{ headrace_roll_group }} has {{ __headrace_roll_expected | sort | join(', ') }}
@@ -53,32 +63,19 @@
       {{ ansible_play_hosts | map('extract', hostvars, '__headrace_roll_uuid')
          | map(attribute='json.cluster_uuid') | unique | list }}
 
-- name: Check cluster health
-  ansible.builtin.include_tasks: health.yml
-  vars:
-    # Consecutive checks precede each restart, so a run that restarts nothing need not wait.
-    __headrace_roll_samples: 0
+- name: Check which nodes need a restart
+  ansible.builtin.import_tasks: check_restart.yml
+  when: headrace_roll_optional | bool
 
-- name: Find the controller leader
-  ansible.builtin.set_fact:
-    __headrace_roll_last: >-
-      {{ dict(groups[headrace_roll_group]
-              | zip(groups[headrace_roll_group]
-                    | map('extract', hostvars, 'headrace_advertised_address')))
-         | dict2items | selectattr('value', 'in', __headrace_roll_controller)
-         | map(attribute='key') | list }}
-  vars:
-    __headrace_roll_controller: >-
-      {{ __headrace_roll_brokers.json
-         | selectattr('node_id', 'equalto', __headrace_roll_health.json.controller_id)
-         | map(attribute='internal_rpc_address') | list }}
-
-- name: Acquire the restart permit
+- name: Check cluster health and acquire the restart permit
   ansible.builtin.include_tasks:
-    file: permit.yml
+    file: gate.yml
     apply:
       run_once: true
-  when: not ansible_check_mode
+  when: >-
+    not headrace_roll_optional | bool
+    or ansible_play_hosts | map('extract', hostvars, '__headrace_roll_reasons') is any
+    or ansible_play_hosts | map('extract', hostvars, '__headrace_roll_owed_seconds') is any
 
 - name: Determine the restart order
   ansible.builtin.include_tasks: order.yml

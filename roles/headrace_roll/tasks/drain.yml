@@ -9,12 +9,8 @@
 
 - name: Look up the node ID
   ansible.builtin.set_fact:
-    __headrace_roll_node_url: "{{ headrace_roll_admin_url }}/v1/brokers/{{ __headrace_roll_id }}"
-  vars:
-    __headrace_roll_id: >-
-      {{ __headrace_roll_brokers.json
-         | selectattr('internal_rpc_address', 'equalto', headrace_advertised_address)
-         | map(attribute='node_id') | first }}
+    __headrace_roll_node_url: >-
+      {{ headrace_roll_admin_url }}/v1/brokers/{{ __headrace_roll_ids[inventory_hostname] }}
 
 - name: Wait until the node is safe to restart
   ansible.builtin.uri:
@@ -51,6 +47,12 @@
     owner: root
     group: root
     mode: "0644"
+
+- name: Run your own tasks before the restart
+  ansible.builtin.include_tasks: "{{ __headrace_roll_hook_file }}"
+  vars:
+    __headrace_roll_hook: "{{ headrace_roll_before_tasks }}"
+  when: headrace_roll_before_tasks != ''
 
 - name: Enter maintenance mode under the restart permit
   ansible.builtin.uri:

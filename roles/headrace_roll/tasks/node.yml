@@ -11,6 +11,38 @@
     - name: Drain the node
       ansible.builtin.include_tasks: drain.yml
 
+    - name: Update the operating system
+      ansible.builtin.command:
+        argv:
+          - timeout
+          - "{{ headrace_roll_patch_timeout_seconds | string }}"
+          - bash
+          - -c
+          - "{{ lookup('ansible.builtin.file', 'patch.sh') }}"
+        expand_argument_vars: false
+      register: __headrace_roll_patched
+      changed_when: true
+      when: headrace_roll_patch | bool
+
+    - name: Save the current configuration for rollback
+      ansible.builtin.copy:
+        src: "{{ headrace_roll_config_file }}"
+        dest: "{{ headrace_roll_former_file }}"
+        remote_src: true
+        owner: root
+        group: headrace
+        mode: "0640"
+      changed_when: false
+
+    - name: Mark the node as the canary until it has passed
+      ansible.builtin.shell:
+        cmd: >-
+          { cat wanted; echo {{ headrace_roll_bake_seconds | int }}; }
+          >{{ __headrace_roll_canary_file | quote }}
+        chdir: "{{ headrace_roll_package_directory }}"
+      changed_when: true
+      when: __headrace_roll_is_canary
+
     - name: Record that the broker is stopping
       ansible.builtin.set_fact:
         __headrace_roll_step: "stopped"
@@ -26,16 +58,6 @@
         tasks_from: apply
       when: __headrace_roll_package_differs | bool
 
-    - name: Save the current configuration for rollback
-      ansible.builtin.copy:
-        src: "{{ headrace_roll_config_file }}"
-        dest: "{{ headrace_roll_former_file }}"
-        remote_src: true
-        owner: root
-        group: headrace
-        mode: "0640"
-      changed_when: false
-
     - name: Activate the staged configuration
       ansible.builtin.copy:
         src: "{{ headrace_roll_staged_file }}"
@@ -45,6 +67,16 @@
         group: headrace
         mode: "0640"
       when: __headrace_roll_config_differs | bool
+
+    - name: Reboot the host
+      ansible.builtin.reboot:
+        reboot_timeout: "{{ headrace_roll_patch_timeout_seconds | int }}"
+        # Unlike the kernel's boot ID, this also changes in a container.
+        boot_time_command: systemctl show --property=UserspaceTimestampMonotonic
+      register: __headrace_roll_rebooted
+      when:
+        - headrace_roll_patch | bool and headrace_roll_reboot != 'never'
+        - headrace_roll_reboot == 'always' or 'reboot required' in __headrace_roll_patched.stdout_lines
 
     - name: Reload the systemd unit
       ansible.builtin.systemd_service:
@@ -82,12 +114,14 @@
       when:
         - __headrace_roll_step == 'in maintenance mode'
         - __headrace_roll_maintenance_exit.status | default(0) in [200, 204]
+        # Otherwise the next run has to finish the node, so that those tasks run.
+        - headrace_roll_after_tasks == ''
 
     - name: Roll back the node
       ansible.builtin.include_tasks: rollback.yml
       when:
         - __headrace_roll_step == 'stopped'
-        - headrace_roll_fall_back | bool
+        - headrace_roll_fall_back | bool and __headrace_roll_rebooted | default({}) is not failed
         - __headrace_roll_package_differs | bool or __headrace_roll_config_differs | bool
 
     - name: Abort the rolling restart
@@ -101,5 +135,6 @@
           {{ {'before maintenance mode': 'The node was not touched.',
               'in maintenance mode': 'The node left maintenance mode; the broker was not restarted.',
               'rolled back': 'The node was rolled back to its previous package and configuration.',
-              'stopped': 'The node is still in maintenance mode. Check journalctl -u headrace
+              'in service': 'The node was restarted and is back in service.',
+              'stopped': 'The node is out of service. Check journalctl -u headrace
               on the host; site.yml starts the broker again.'}[__headrace_roll_step] }}

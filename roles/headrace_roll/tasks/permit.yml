@@ -62,7 +62,9 @@
 - name: Fail if another rolling restart is in progress
   ansible.builtin.assert:
     that: __headrace_roll_no_permits or __headrace_roll_acquire.status == 200
-    fail_msg: "{{ __headrace_roll_acquire.json.message | default('') }}"
+    fail_msg: >-
+      {{ __headrace_roll_acquire.json.message | default('') }}. If that run has ended, run
+      `headrace cluster restart-permit --release` on a node
     quiet: true
   when: __headrace_roll_acquire is not skipped
   vars: &permit_support

@@ -32,6 +32,16 @@
     status_code: [200, 204]
   changed_when: true
 
+- name: Record that the node is back in service
+  ansible.builtin.set_fact:
+    __headrace_roll_step: in service
+
+- name: Run your own tasks after the restart
+  ansible.builtin.include_tasks: "{{ __headrace_roll_hook_file }}"
+  vars:
+    __headrace_roll_hook: "{{ headrace_roll_after_tasks }}"
+  when: headrace_roll_after_tasks != ''
+
 - name: Remove the restart marker file
   ansible.builtin.file:
     path: "{{ headrace_roll_mark }}"

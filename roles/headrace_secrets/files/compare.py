@@ -3,6 +3,7 @@
 Reads the fields of `Secrets` as JSON and prints one line per problem. Never prints a secret.
 """
 
+import datetime as dt
 import json
 import re
 import sys
@@ -50,7 +51,8 @@ def ca_problem(secrets: Secrets) -> str | None:
             return f"The cluster already has a CA, but {certificate} does not exist."
         return _unreachable_problem(secrets, "ca", certificate)
     if secrets.ca_key is None:
-        return f"The CA key {key} does not exist."
+        advice = "For certificates that are issued elsewhere, set headrace_certificate_directory."
+        return f"The CA key {key} does not exist. {advice}"
     try:
         ours = x509.load_pem_x509_certificates(secrets.ca.encode())
         public_key = load_pem_private_key(secrets.ca_key.encode(), password=None).public_key()
@@ -59,13 +61,28 @@ def ca_problem(secrets: Secrets) -> str | None:
     if public_key != ours[0].public_key():
         return f"{key} is not the key of the first certificate in {certificate}."
     hosts = [host for host, text in installed.items() if not _is_compatible(ours, text)]
-    return f"{certificate} is not the CA of {', '.join(hosts)}." if hosts else None
+    problem = f"is not the CA of {', '.join(hosts)}" if hosts else _validity_problem(ours[0])
+    absent = [host for host in secrets.hosts if host not in secrets.nodes]
+    if absent and not problem and any(_bundle(text) != ours for text in installed.values()):
+        problem = f"has changed, which needs all hosts; unreachable: {', '.join(absent)}"
+    return problem and f"{certificate} {problem}."
+
+
+def _validity_problem(signer: x509.Certificate) -> str | None:
+    begin, end = signer.not_valid_before_utc, signer.not_valid_after_utc
+    return (
+        None if begin <= dt.datetime.now(dt.UTC) < end else f"is valid only from {begin} to {end}"
+    )
+
+
+def _bundle(node_text: str) -> list[x509.Certificate]:
+    return x509.load_pem_x509_certificates("\n".join(CERTIFICATE.findall(node_text)).encode())
 
 
 def _is_compatible(ours: list[x509.Certificate], node_text: str) -> bool:
     """Return whether each bundle trusts the other's signer, which is its first certificate."""
     try:
-        theirs = x509.load_pem_x509_certificates("\n".join(CERTIFICATE.findall(node_text)).encode())
+        theirs = _bundle(node_text)
     except ValueError:
         return False
     return all(

@@ -34,21 +34,23 @@
   ignore_unreachable: true
   # With run_once or any_errors_fatal, even an ignored unreachable host would end the play.
   any_errors_fatal: false
-  when: inventory_hostname == ansible_play_batch | first
+  when:
+    - inventory_hostname == ansible_play_batch | first
+    - item in ansible_play_hosts or item not in ansible_play_hosts_all
 
 - name: Compare them with the secrets on the control node
   ansible.builtin.command:
     argv: ["{{ ansible_playbook_python }}", "{{ role_path }}/files/compare.py"]
     stdin: >-
-      {{ {'required': headrace_secrets_required,
+      {{ {'required': __headrace_secrets_compared,
           'replace': headrace_secrets_replace,
           'hosts': groups[headrace_secrets_group],
           'nodes': __headrace_secrets_reached | items2dict(key_name='item', value_name='stdout'),
           'ca_directory': __headrace_secrets_ca_path,
           'ca': lookup('ansible.builtin.file', __headrace_secrets_ca)
-                if 'ca' in headrace_secrets_required and __headrace_secrets_ca is file else none,
+                if 'ca' in __headrace_secrets_compared and __headrace_secrets_ca is file else none,
           'ca_key': lookup('ansible.builtin.file', __headrace_secrets_key)
-                if 'ca' in headrace_secrets_required and __headrace_secrets_key is file else none,
+                if 'ca' in __headrace_secrets_compared and __headrace_secrets_key is file else none,
           'user': __headrace_secrets_user,
           'password': __headrace_secrets_password if 'password' in headrace_secrets_required else '',
           'password_file': none if __headrace_secrets_inventory_password else __headrace_secrets_file}

@@ -2,6 +2,17 @@
 - name: Inspect the data disk
   ansible.builtin.import_tasks: inspect.yml
 
+- name: Report the disks to be formatted
+  ansible.builtin.debug:
+    msg: >-
+      format {{ __headrace_storage_disk.members }}{{
+      ' as a new RAID 0 array' if __headrace_storage_disk.array == 'create' else '' }} with
+      {{ headrace_storage_filesystem }} for {{ __headrace_storage_disk.mount }}{{
+      ', unless the existing array has a file system'
+      if __headrace_storage_disk.array == 'assemble' else '' }}
+  changed_when: ansible_check_mode
+  when: __headrace_storage_disk.type == '' and __headrace_storage_disk.source == ''
+
 - name: Install missing disk tools
   when: __headrace_storage_disk.packages != '' and not ansible_check_mode
   block:

@@ -70,15 +70,8 @@ def sign(params: dict[str, Any]) -> dict[str, Any]:
     ca_chain = x509.load_pem_x509_certificates(params["ca"].encode())
     key: Any = serialization.load_pem_private_key(params["ca_key"].encode(), password=None)
     public_key = x509.load_pem_x509_csr(params["request"].encode()).public_key()
-    names = x509.SubjectAlternativeName(
-        [
-            *(_alt_name(name) for name in dict.fromkeys(params["names"])),
-            x509.UniformResourceIdentifier(f"urn:headrace:cluster:{params['cluster']}"),
-            *([x509.UniformResourceIdentifier(NODE_URI)] if params.get("node") else []),
-        ]
-    )
-    signer = ca_chain[0]
-    if not params.get("renew") and _is_reusable(params["present"], signer, public_key, names):
+    names, signer = _alt_names(params), ca_chain[0]
+    if not renewal_reason(params):
         return {
             "certificate": params["present"].rstrip() + "\n",
             "ca": params["ca"].rstrip() + "\n",
@@ -105,12 +98,12 @@ def _issue(
     key: Any,
 ) -> str:
     """Sign a leaf certificate and return it with its intermediates, in PEM."""
-    issuer_key: Any = ca_chain[0].public_key()
-    identifier = x509.AuthorityKeyIdentifier.from_issuer_public_key(issuer_key)
+    if (end := ca_chain[0].not_valid_after_utc) <= _now():
+        sys.exit(f"the CA expired on {end}")
     certificate = (
         builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage(purposes), critical=False)
-        .add_extension(identifier, critical=False)
+        .add_extension(_identifier(ca_chain[0]), critical=False)
         .sign(key, hashes.SHA256())
     )
     intermediates = [cert for cert in ca_chain if cert.subject != cert.issuer]
@@ -120,21 +113,44 @@ def _issue(
     return b"".join(chain).decode()
 
 
-def _is_reusable(
-    current_pem: str, signer: x509.Certificate, public_key: Any, names: x509.SubjectAlternativeName
-) -> bool:
-    """Check the issuer, key and names, and that a third of the lifetime remains."""
+def renewal_reason(params: dict[str, Any]) -> str:
+    """Return why the node needs a new certificate, or an empty string. Needs no CA key."""
     try:
-        certificate = x509.load_pem_x509_certificates(current_pem.encode())[0]
+        certificate = x509.load_pem_x509_certificates(params["present"].encode())[0]
+        signer = x509.load_pem_x509_certificates(params["ca"].encode())[0]
         certificate.verify_directly_issued_by(signer)
-        current_names = certificate.extensions.get_extension_for_class(
-            x509.SubjectAlternativeName
-        ).value
+        names = certificate.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        issuer = certificate.extensions.get_extension_for_class(x509.AuthorityKeyIdentifier).value
+        public_key = x509.load_pem_x509_csr(params["request"].encode()).public_key()
     except Exception:  # noqa: BLE001 - reissue on any parsing or verification error
-        return False
+        return "it has none from this CA"
     begin, end = certificate.not_valid_before_utc, certificate.not_valid_after_utc
-    is_fresh = end - _now() > (end - begin) / 3
-    return is_fresh and certificate.public_key() == public_key and current_names == names
+    reasons = {
+        "renewal requested": params.get("renew"),
+        "it expires soon": end - _now() <= (end - begin) / 3,
+        "the key differs": certificate.public_key() != public_key,
+        "the names differ": names != _alt_names(params),
+        "the CA's key identifier differs": issuer != _identifier(signer),
+    }
+    return ", ".join(reason for reason, applies in reasons.items() if applies)
+
+
+def _alt_names(params: dict[str, Any]) -> x509.SubjectAlternativeName:
+    uris = [
+        f"urn:headrace:cluster:{params['cluster']}",
+        *([NODE_URI] if params.get("node") else []),
+    ]
+    names = map(_alt_name, dict.fromkeys(params["names"]))
+    return x509.SubjectAlternativeName([*names, *map(x509.UniformResourceIdentifier, uris)])
+
+
+def _identifier(signer: x509.Certificate) -> x509.AuthorityKeyIdentifier:
+    """Copy the CA's own identifier, because CAs derive it in different ways (RFC 5280, 4.2.1.2)."""
+    try:
+        own = signer.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
+    except x509.ExtensionNotFound:
+        own = x509.SubjectKeyIdentifier.from_public_key(signer.public_key())
+    return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
 
 
 def _builder(

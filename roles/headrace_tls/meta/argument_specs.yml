@@ -6,7 +6,8 @@ argument_specs:
       - Node keys are generated on the nodes, and the CA key never leaves the control node. A
         certificate is renewed when a third of its lifetime remains, and the broker reloads it
         without a restart.
-    options:
+      - With headrace_certificate_directory, checks and installs certificates issued elsewhere.
+    options: &options
       headrace_cluster_name:
         type: str
         required: true
@@ -43,3 +44,30 @@ argument_specs:
         type: bool
         default: false
         description: Renew certificates even if they are not close to expiry.
+      headrace_tls_keep_key:
+        type: bool
+        default: false
+        description: Certify the node's current key again, instead of a new one.
+      headrace_tls_group:
+        type: str
+        default: headrace
+        description: Inventory group that contains all brokers.
+      headrace_tls_certificate_directory:
+        type: str
+        default: "{{ headrace_certificate_directory | default('', true) }}"
+        description: >-
+          Directory on the control node with certificates that are issued elsewhere. Set
+          headrace_certificate_directory, which other roles also read.
+      headrace_tls_allow_older:
+        type: bool
+        default: false
+        description: Install a supplied certificate even if the node has a newer one.
+  check:
+    short_description: Checks the certificates and plans their replacement, and changes nothing
+    options: *options
+  request:
+    short_description: Writes a signing request for a new key to headrace_certificate_directory
+    options: *options
+  finish:
+    short_description: Installs postponed certificates, and stops trusting the replaced keys
+    options: *options

@@ -22,7 +22,9 @@
       until: >-
         __headrace_verify_health.status == 200
         and __headrace_verify_health.json.is_healthy | default(false) | bool
-      retries: "{{ (headrace_verify_timeout_seconds | int / 2) | int }}"
+      retries: >-
+        {{ 1 if ansible_play_hosts_all | difference(ansible_play_hosts)
+           else headrace_verify_timeout_seconds | int // 2 }}
       delay: 2
       failed_when: false
 
@@ -32,7 +34,7 @@
           __headrace_verify_health.status == 200
           and __headrace_verify_health.json.is_healthy | default(false) | bool
         fail_msg: >-
-          not healthy after {{ headrace_verify_timeout_seconds }} s:
+          The inventory was applied, but the cluster is not healthy:
           {{ __headrace_verify_health.json | default(__headrace_verify_health.msg) | to_json }}
         quiet: true
 

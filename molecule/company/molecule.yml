@@ -1,0 +1,31 @@
+---
+# Ansible-native scenario: our playbooks manage the hosts and the inventory.
+prerun: false
+dependency:
+  name: galaxy
+  enabled: false
+ansible:
+  executor:
+    args:
+      ansible_playbook:
+        - --inventory=${MOLECULE_PROJECT_DIRECTORY}/inventories/molecule/hosts.yml
+        - --inventory=${MOLECULE_PROJECT_DIRECTORY}/molecule/company/inventory.yml
+  cfg:
+    defaults:
+      roles_path: ${MOLECULE_PROJECT_DIRECTORY}/roles
+      inject_facts_as_vars: false
+      interpreter_python: /usr/bin/python3
+      callback_result_format: yaml
+      forks: 10
+      timeout: 60
+    ssh_connection:
+      pipelining: true
+      retries: 3
+  playbooks:
+    create: create.yml
+    prepare: prepare.yml
+    converge: ../default/converge.yml
+    verify: verify.yml
+    destroy: ../default/destroy.yml
+scenario:
+  test_sequence: [destroy, create, prepare, converge, idempotence, verify, destroy]

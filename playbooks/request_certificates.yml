@@ -1,0 +1,3 @@
+---
+- name: Import request-certificates.yml
+  ansible.builtin.import_playbook: ../ansible/request-certificates.yml

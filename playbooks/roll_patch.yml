@@ -1,0 +1,3 @@
+---
+- name: Import roll-patch.yml
+  ansible.builtin.import_playbook: ../ansible/roll-patch.yml

@@ -1,0 +1,21 @@
+---
+- name: Create the unit's drop-in directory
+  ansible.builtin.file:
+    path: /etc/systemd/system/headrace.service.d
+    state: directory
+    mode: "0755"
+
+- name: Require the mount of the data directory
+  ansible.builtin.copy:
+    content: |
+      # Written by Ansible: edit the inventory, not this file.
+      [Unit]
+      RequiresMountsFor="{{ headrace_configure_data_directory | replace('%', '%%') }}"
+    dest: /etc/systemd/system/headrace.service.d/data-mount.conf
+    mode: "0644"
+  register: __headrace_configure_drop_in
+
+- name: Reload systemd # noqa: no-handler
+  ansible.builtin.systemd_service:
+    daemon_reload: true
+  when: __headrace_configure_drop_in is changed
