@@ -3,11 +3,15 @@
 from __future__ import annotations
 
 import json
+import signal
+import subprocess
+import sys
 from base64 import b64decode
 
 import httpx
 import pytest
 from confluent_kafka import Producer
+from devcluster import headrace
 from linking import Link, Side, run
 from records import WAIT_SECONDS, eventually
 
@@ -17,6 +21,17 @@ def back(link, source_cluster):
     """Return the link of the same name in the other direction."""
     with Link(link.name, link.target, source_cluster).removed_afterward() as reverse:
         yield reverse
+
+
+def write(side, topic, **values):
+    producer = Producer(side.config)
+    for key, value in values.items():
+        producer.produce(topic, value, key)
+    assert producer.flush(WAIT_SECONDS) == 0
+
+
+def state(side, topic):
+    return {key: value for value, key, *_ in side.records(topic).values()}
 
 
 def saved_values(file):
@@ -92,6 +107,8 @@ def test_failover_reports_what_it_knew_before_a_restart(start_cluster, link_name
     assert (loss["end"], loss["records"], loss["exact"]) == (3, None, False)
     primary.restart_stopped()
     eventually(lambda: "not mirrored: 5 records" in link.run("status"), "the loss is known")
+    link.source.send(topic, 2)
+    eventually(lambda: "not mirrored: 7 records" in link.run("status"), "later writes count")
     eventually(lambda: late in link.problems().get("not_mirrored", ()), "the new topic is named")
 
 
@@ -120,33 +137,101 @@ def test_failback_restores_deletions_whose_tombstones_expired(link, back, tmp_pa
     compaction = {"segment_ms": "100", "min_cleanable_dirty_ratio": "0"}
     topic = link.topic(cleanup_policy="compact", delete_retention_ms="100", **compaction)
 
-    def write(side, **values):
-        producer = Producer(side.config)
-        for key, value in values.items():
-            producer.produce(topic, value, key)
-        assert producer.flush(WAIT_SECONDS) == 0
-
-    def state(side):
-        return {key: value for _, key, value, *_ in side.records(topic).values()}
-
     def is_compacted_away():
-        write(link.source, changed="new")
-        return state(link.source).keys() == {b"kept", b"changed"}
+        write(link.source, topic, changed="new")
+        return state(link.source, topic).keys() == {b"kept", b"changed"}
 
-    write(link.source, kept="old", changed="old", deleted="old", rewritten="old")
+    write(link.source, topic, kept="old", changed="old", deleted="old", rewritten="old")
     link.create("--standby")
     link.wait_for_end(topic, 4)
     link.run("pause")
-    write(link.source, deleted=None, rewritten=None)
+    write(link.source, topic, deleted=None, rewritten=None)
     eventually(is_compacted_away, "the source has removed the tombstones")
     if has_stopped:
         link.run("resume")
         eventually(lambda: link.json("status")["topics"][0]["error"], "the topic stops")
     link.run("failover", "--yes")
-    write(link.target, rewritten="new")
+    # The new value is hidden until this transaction has timed out.
+    blocker = Producer(
+        link.target.config | {"transactional.id": topic, "transaction.timeout.ms": 5000}
+    )
+    blocker.init_transactions(WAIT_SECONDS)
+    blocker.begin_transaction()
+    blocker.produce(topic, None, "other")
+    blocker.flush(WAIT_SECONDS)
+    write(link.target, topic, rewritten="new")
 
     file = tmp_path / "saved.jsonl"
     back.run("failback", "--from", link.target.bootstrap, "--save", file, "--yes")
     assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0
-    live = {key: value for key, value in state(link.target).items() if value}
+    live = {key: value for key, value in state(link.target, topic).items() if value}
     assert live == {b"kept": b"old", b"changed": b"new", b"rewritten": b"new"}
+
+
+def test_failback_finds_offsets_that_the_primary_has_lost_and_reused(
+    start_cluster, link_name, tmp_path
+):
+    primary, standby = start_cluster(1), start_cluster(1)
+    link = Link(link_name, Side(primary.bootstrap), standby)
+    # After two lost records, its log ends before, at or after the standby's.
+    strays = {link.topic(keys, cleanup_policy="compact"): keys for keys in ("x", "xy", "xyz")}
+    for topic in strays:
+        write(link.source, topic, a="shared")
+    primary.down()
+    subprocess.run(["cp", "-a", "--sparse=always", primary.folder, tmp_path / "copy"], check=True)
+    primary.restart_stopped()
+    link.create("--standby")
+    for topic in strays:
+        write(link.source, topic, b="lost", c="lost")
+        link.wait_for_end(topic, 3)
+    primary.down()
+    link.run("failover", "--yes")
+    primary.folder.rename(tmp_path / "lost")
+    (tmp_path / "copy").rename(primary.folder)
+    primary.restart_stopped()
+    for topic, keys in strays.items():
+        write(link.source, topic, **dict.fromkeys(keys, "stray"))
+
+    options = ("--from", standby.bootstrap, "--save", tmp_path / "f", "--yes")
+    result = Link(link_name, link.target, primary).json("failback", *options)
+    assert result["recopied"] == sorted(strays)
+    assert saved_values(tmp_path / "f") == [b"stray"] * 6
+
+
+def test_an_abandoned_failback_keeps_its_fork(link, back, tmp_path):
+    topic = link.topic(cleanup_policy="compact")
+    write(link.source, topic, a="shared")
+    link.create("--standby")
+    link.wait_for_end(topic, 1)
+    link.run("failover", "--yes")
+    write(link.source, topic, b="primary", c="primary")
+    write(link.target, topic, d="promoted")
+    body = {"servers": [link.target.bootstrap]}
+    httpx.post(f"http://{back.admin}/v1/links/{back.name}/failback", json=body, timeout=60)
+    assert "--topic TOPIC" in back.refusal("failover", "--yes")
+    back.run("failover", "--topic", topic, "--yes")
+    link.run("failback", "--from", link.source.bootstrap, "--save", tmp_path / "f", "--yes")
+    assert saved_values(tmp_path / "f") == [b"promoted"]
+
+
+def test_failback_names_the_records_that_it_cannot_save(link, back):
+    topic = link.topic()
+    link.create("--standby")
+    link.run("failover", "--yes")
+    link.source.send(topic, 3)
+    headrace("topic", "trim", topic, "--before", "2", "--brokers", link.source.bootstrap)
+    output = back.run("failback", "--from", link.target.bootstrap, "--dry-run")
+    assert f"{topic}-0 (offsets 0 to 1)" in output
+
+
+def test_a_replay_that_is_terminated_accounts_for_every_record(link, tmp_path):
+    topic, count = link.topic(), 60_000
+    record = {"partition": 0, "timestamp": 0, "key": None, "value": "YQ==", "headers": []}
+    (tmp_path / "f").write_text(f"{json.dumps({'topic': topic, **record})}\n" * count)
+    (tmp_path / "f.remaining").touch()
+    command = [sys.executable, "-m", "headrace", "link", "replay", tmp_path / "f"]
+    with subprocess.Popen([*command, "--brokers", link.source.bootstrap]) as process:
+        eventually(lambda: link.source.bounds(topic)[1], "the first records", interval=0.01)
+        process.send_signal(signal.SIGTERM)
+    remaining = (tmp_path / "f.remaining").read_text().splitlines()
+    assert link.source.bounds(topic)[1] + len(remaining) == count

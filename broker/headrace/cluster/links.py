@@ -92,9 +92,12 @@ class Links:
     async def set_omissions(self, name: str, omissions: list[str]) -> None:
         await self._engine.call("link_omissions", {"name": name, "omissions": omissions})
 
-    async def plan_rejoin(self, takeovers: list[Any]) -> list[tuple[dict[str, Any], int]]:
+    async def plan_rejoin(
+        self, takeovers: list[Any], servers: Iterable[tuple[str, int]], security: Mapping[str, Any]
+    ) -> list[tuple[dict[str, Any], int]]:
         """Return another cluster's takeovers as they apply here, with the partition counts."""
-        return await self._engine.call("link_plan_rejoin", {"topics": takeovers})
+        arguments = {"topics": takeovers, "servers": list(map(list, servers)), "security": security}
+        return await self._engine.call("link_plan_rejoin", arguments, COMPARISON_TIMEOUT_S)
 
     async def rejoin(self, name: str, takeovers: list[Any], copied: list[str]) -> None:
         await self._engine.call(

@@ -6,7 +6,7 @@ import asyncio
 import time
 from typing import TYPE_CHECKING, Any
 
-from headrace.cluster.kafka import LATEST, Kafka, TopicPartition
+from headrace.cluster.kafka import EARLIEST, LATEST, Kafka, TopicPartition
 from headrace.cluster.links import Links
 from headrace.cluster.partitions import Partitions
 from headrace.errors import DeadlineError, InvalidArgumentError, RefusedError
@@ -14,6 +14,7 @@ from headrace.links.acls import CLUSTER
 from headrace.links.models import LinkDivergence, LinkFailback
 from headrace.links.remote import parse_servers, read_export
 from headrace.links.selection import Selection
+from headrace.links.status import UNFINISHED
 from headrace.source.cluster import SourceCluster
 from headrace.source.errors import SourceError
 from headrace.source.inventory import ANY_ACL, parse_acls
@@ -32,14 +33,18 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
     """Make the topics read-only mirrors. Those that have diverged wait for a resync."""
     links, kafka = Links(engine), Kafka.as_node(engine)
     takeover = await _read_takeover(kafka, request)
-    planned = await links.plan_rejoin(takeover["topics"])
+    servers = parse_servers(request.servers)
+    security = request.security.model_dump() if request.security else {}
+    planned = await links.plan_rejoin(takeover["topics"], servers, security)
     names = [topic["topic"] for topic, _ in planned]
     caveats = await _caveats(kafka, takeover) if planned else {}
+    indexes = [TopicPartition(t["topic"], i) for t, count in planned for i in range(count)]
+    starts = await kafka.offsets(dict.fromkeys(indexes, EARLIEST))
     if planned and not request.dry_run:
         settings = {key: takeover[key] for key in SETTINGS} | {
             "mode": "standby",
-            "servers": [server._asdict() for server in parse_servers(request.servers)],
-            "security": request.security.model_dump() if request.security else {},
+            "servers": [server._asdict() for server in servers],
+            "security": security,
         }
         is_new = all(link["name"] != name for link in await links.all())
         await links.put(name, settings, create=is_new)
@@ -49,7 +54,6 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
         fenced = (await links.get(name))["topics"]
         ends = {TopicPartition(t["name"], int(i)): e for t in fenced for i, e in t["ends"].items()}
     else:
-        indexes = [TopicPartition(t["topic"], i) for t, count in planned for i in range(count)]
         ends = await kafka.offsets(dict.fromkeys(indexes, LATEST))
     result = LinkFailback(topics=names, partitions=[], recopied=[], warnings=[])
     for topic, count in planned:
@@ -59,10 +63,24 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
         if differs or topic["doubt"] or count > len(topic["forks"]):
             result.recopied.append(topic["topic"])
         if doubt := topic["doubt"]:
-            message = "the other cluster may already have some of the saved records"
+            message = "the other cluster's copy was not exact, so review the saved records"
             result.warnings.append(f"{topic['topic']}: {message}: {doubt.partition(';')[0]}")
+    caveats["unmirrored records have already expired or been deleted here, and cannot be saved"] = [
+        f"{p.topic}-{p.partition} (offsets {first} to {start - 1})"
+        for p in result.partitions
+        if (first := min([p.diverged_at, *(offset for _, offset in p.aborted)]))
+        < (start := starts[TopicPartition(p.topic, p.partition)])
+    ]
+    own = [t for link in await links.all() if link["name"] == name for t in link["topics"]]
+    caveats[f"the other cluster no longer has these topics; {abandon_hint(name)}"] = sorted(
+        {topic["name"] for topic in own if topic["state"] in UNFINISHED}.difference(names)
+    )
     result.warnings += [f"{abridged(found)}: {cause}" for cause, found in caveats.items() if found]
     return result
+
+
+def abandon_hint(name: str) -> str:
+    return f"make them writable again with: headrace link failover {name} --topic TOPIC"
 
 
 def _divergence(

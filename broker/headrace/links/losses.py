@@ -20,7 +20,11 @@ if TYPE_CHECKING:
 FAILED_OVER = {"failing_over", "failed_over"}
 
 
-def of_topic(topic: MirrorTopicView, status: LinkTopic | None = None) -> list[LinkLoss]:
+def of_topic(
+    topic: MirrorTopicView,
+    status: LinkTopic | None = None,
+    source_ends: dict[str, int] | None = None,
+) -> list[LinkLoss]:
     """Use what the failover has stored, or else what the leaders reported in `status`."""
     forks = {fork["partition"]: fork for fork in topic["forks"]}
     reported = {partition.partition: partition for partition in status.partitions} if status else {}
@@ -38,6 +42,8 @@ def of_topic(topic: MirrorTopicView, status: LinkTopic | None = None) -> list[Li
             loss.exact = fork["is_settled"] and is_comparable
         if fork and fork["source_end"] is not None:
             loss.source_end, loss.contact_ms = fork["source_end"], fork["contact_ms"]
+        # Nothing fences the old primary, so its logs can still grow.
+        loss.source_end = (source_ends or {}).get(f"{topic['name']}-{index}", loss.source_end)
         if is_comparable and loss.end is not None and loss.source_end is not None:
             # After a restart, the mirror can be ahead of the stored offset.
             loss.source_end = loss.source_end if loss.exact else max(loss.source_end, loss.end)
@@ -91,8 +97,8 @@ async def find_unmirrored(
 
 async def find_stranded(
     link: LinkView, remote: Remote, source: SourceMetadata, intact: set[str], problems: Problems
-) -> None:
-    """Report the records that the source has beyond the offsets at which the logs part."""
+) -> dict[str, int]:
+    """Report the source's records beyond the forks, and return the ends of those partitions."""
     ends = {
         topic["name"]: {fork["partition"]: fork["end"] for fork in topic["forks"]}
         for topic in link["topics"]
@@ -100,12 +106,15 @@ async def find_stranded(
         if not any(fork["is_lower_bound"] for fork in topic["forks"])
     }
     message = "the source has records that this cluster lacks, beyond the offset of the switch or "
-    message += "failover; stop their producers and copy them by hand"
+    message += "failover; stop their producers, then fail back or copy them by hand"
     names = await _owned_by_source(remote, set(ends))
+    stranded = {}
     for tp, end in sorted((await remote.end_offsets(source, names)).items()):
         if (excess := end - ends[tp.topic].get(tp.partition, 0)) > 0:
             resource = f"{tp.topic}-{tp.partition} ({counted(excess, 'record')})"
             problems.warning("records_left_at_source", message, resource)
+            stranded[f"{tp.topic}-{tp.partition}"] = end
+    return stranded
 
 
 async def _owned_by_source(remote: Remote, names: set[str]) -> set[str]:

@@ -240,10 +240,15 @@ class LinkService:
         link = await self._links.get(name)
         # Naming its topics abandons an unfinished failback.
         also = UNFINISHED if request.topics else set()
+        left = [t["name"] for t in link["topics"] if t["state"] in UNFINISHED - also]
+        warnings = [f"{abridged(left)}: in a failback; {failback.abandon_hint(name)}"] * bool(left)
+        if all(topic["state"] != "mirroring" for topic in link["topics"]):
+            _refuse("no topic is mirroring", warnings)
         names = _select(link, request.topics, "mirroring", "switching", *also)
         status = await self.status(name)
         before = {topic.name: topic for topic in status.topics if topic.name in names}
-        warnings = [describe(p) for p in status.problems if p.code == OFFSETS_FAILED]
+        codes = {OFFSETS_FAILED, "records_skipped"}
+        warnings += [describe(p) for p in status.problems if p.code in codes]
         topics, paused = await self._views(name, names), False
         if not request.dry_run:
             topics = await self._run(name, names, "failover")

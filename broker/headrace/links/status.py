@@ -75,7 +75,9 @@ def aggregate(link: LinkView, responses: dict[int, dict[str, Any]]) -> LinkStatu
         moved_groups=link["moved_groups"],
         source_groups=sorted(sync.active_groups),
         retired_topics=link["retired"],
-        failover=[loss for topic in promoted for loss in losses.of_topic(topic)],
+        failover=[
+            loss for topic in promoted for loss in losses.of_topic(topic, None, sync.source_ends)
+        ],
     )
 
 

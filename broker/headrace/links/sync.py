@@ -47,6 +47,8 @@ class SyncReport(BaseModel):
     # None until this node has reached the source.
     synced_ms_ago: int | None = None
     source_partitions: dict[str, int] = {}
+    # By `TOPIC-PARTITION`, where the source has records beyond a switch or failover.
+    source_ends: dict[str, int] = {}
     # The linked topics of each group that has members at the source.
     active_groups: dict[str, list[str]] = {}
     # The principals that have ACLs only in this cluster.
@@ -124,7 +126,7 @@ class LinkSync:
                 if offsets_only or not link["paused"]:
                     await self._sync(link, report, problems, offsets_only=offsets_only)
                 elif any(topic["state"] in losses.FAILED_OVER for topic in link["topics"]):
-                    await self._inspect_old_primary(link, problems)
+                    await self._inspect_old_primary(link, report, problems)
             report.problems = problems.to_list()
             if not offsets_only:
                 self._log_changes(report.problems)
@@ -150,15 +152,23 @@ class LinkSync:
         if not offsets_only and follows_source(link):
             await self._copy_access(link, report, problems)
         with self._step(problems, "source_unavailable", "cannot read the source's end offsets"):
-            await losses.find_stranded(link, self._remote, source, intact, problems)
+            report.source_ends = await losses.find_stranded(
+                link, self._remote, source, intact, problems
+            )
         if not offsets_only and follows_source(link):
             await self._store_omissions(link, problems)
         self._synced_at = time.monotonic()
 
-    async def _inspect_old_primary(self, link: LinkView, problems: Problems) -> None:
+    async def _inspect_old_primary(
+        self, link: LinkView, report: SyncReport, problems: Problems
+    ) -> None:
         with contextlib.suppress(EngineError):
             source = await self._remote.metadata()
             await losses.find_unmirrored(link, self._remote, source, problems)
+            intact = self._topics.intact(link, source)
+            report.source_ends = await losses.find_stranded(
+                link, self._remote, source, intact, problems
+            )
 
     async def _copy_access(self, link: LinkView, report: SyncReport, problems: Problems) -> None:
         ledger = Ledger(self._links, self._name)

@@ -2,6 +2,7 @@
 
 import json
 import os
+import signal
 from base64 import b64decode
 from collections.abc import Iterator
 from functools import partial
@@ -18,6 +19,7 @@ from headrace.words import counted
 
 # Its records assign schema IDs, which the other cluster may have used since.
 SCHEMAS = "_schemas"
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # A line number, a topic and the other arguments of `produce`.
 Entry = tuple[int, str, dict[str, Any]]
 
@@ -75,7 +77,10 @@ class RecordFile:
         previous, offset = -1, 0
         while previous < offset:
             page = self._api.post(self._url, {**partition, "offset": offset, "deletions": True})
-            yield page["records"]
+            if count := len(page["records"]):
+                name = f"{partition['topic']}-{partition['partition']}"
+                note(f"{name}: inferred {counted(count, 'tombstone')} for keys deleted only here")
+            yield [record | {"inferred": True} for record in page["records"]]
             previous, offset = offset, page["next_offset"]
 
 
@@ -95,20 +100,24 @@ def replay(file: Path, session: Session, topics: list[str]) -> int:
             "others; select the topics whose records do not use them with --topic",
             USAGE,
         )
-    for topic in sorted(names):
-        existing = session.topic_partitions(session.admin(), topic)
-        if missing := {index for name, index in partitions if name == topic} - existing.keys():
-            raise CliError(f"topic {topic} has no partition {min(missing)}; add it first", USAGE)
+    _check_partitions(session, partitions)
     # A record may have fit its topic only because it was compressed.
     conf = producer_conf("all", "gzip", session.timeout_s)
     conf["batch.size"] = min((max_batch_bytes(session, name) for name in names), default=1)
     producer, delivery = session.call(lambda: session.producer(**conf)), _Delivery()
+    handlers = {
+        number: signal.signal(number, delivery.interrupt)
+        for number in STOP_SIGNALS
+        if signal.getsignal(number) != signal.SIG_IGN
+    }
     try:
         delivery.run(producer, selected())
     finally:
         producer.flush(2 * session.timeout_s)
         if delivery.count and (delivery.pending or not delivery.is_complete):
             _save_remaining(file, (n for n, _, _ in selected() if delivery.lacks(n)))
+        for number, handler in handlers.items():
+            signal.signal(number, handler)
     if delivery.error:
         line, error = delivery.error
         is_mirror = error.name() == "POLICY_VIOLATION"
@@ -116,7 +125,16 @@ def replay(file: Path, session: Session, topics: list[str]) -> int:
         session.fail(error, f"line {line} failed after {counted(delivery.count, 'record')}{hint}")
     if delivery.pending:
         raise CliError(f"{counted(len(delivery.pending), 'record')} not confirmed in time", FAILED)
+    if not delivery.is_complete:
+        raise KeyboardInterrupt
     return delivery.count
+
+
+def _check_partitions(session: Session, partitions: set[tuple[str, int]]) -> None:
+    for topic in sorted({topic for topic, _ in partitions}):
+        existing = session.topic_partitions(session.admin(), topic)
+        if missing := {index for name, index in partitions if name == topic} - existing.keys():
+            raise CliError(f"topic {topic} has no partition {min(missing)}; add it first", USAGE)
 
 
 class _Delivery:
@@ -125,16 +143,21 @@ class _Delivery:
     def __init__(self) -> None:
         self.count, self.is_complete, self._last_line = 0, False, 0
         self.pending: set[int] = set()
+        self._is_interrupted = False
         self.error: tuple[int, Any] | None = None
 
     def run(self, producer: Any, entries: Iterator[Entry]) -> None:
         for line, topic, record in entries:
-            if self.error:
+            if self.error or self._is_interrupted:
                 return
             self.pending.add(line)
             self._last_line = line
             enqueue(producer, topic, record | {"on_delivery": partial(self._report, line)})
         self.is_complete = True
+
+    def interrupt(self, *_: object) -> None:
+        """Stop between two records. An exception could lose a delivery report."""
+        self._is_interrupted = True
 
     def lacks(self, line: int) -> bool:
         return line > self._last_line or line in self.pending

@@ -49,7 +49,11 @@ impl State {
                 if action == Transition::Failover && records_owners {
                     let has_forked = matches!(mirror.state, S::Rejoining | S::Diverged);
                     let abandoned = has_forked.then(|| "its failback was abandoned".to_owned());
-                    (mirror.doubt, mirror.forks) = (mirror.error.take().or(abandoned), [].into());
+                    mirror.doubt = mirror.error.take().or(abandoned);
+                    // The logs still part where they did before the failback.
+                    let forked = (0..).take(if has_forked { topic.partitions.len() } else { 0 });
+                    mirror.forks =
+                        forked.map(|i| (i, mirror.forks.remove(&i).unwrap_or_default())).collect();
                 }
                 (mirror.state, mirror.reverse) = (state, action == Transition::Switch);
                 (mirror.error, mirror.notice) = (None, None);

@@ -218,9 +218,6 @@ pub struct Fork {
     pub end: i64,
     /// The producer ID and first offset of each transaction that the failover aborted.
     pub aborted: Vec<(i64, i64)>,
-    /// Where the copy ended, if `end` is 0 because the copy is in doubt.
-    #[serde(default)]
-    pub doubted_end: i64,
 }
 
 /// What a topic's final owner tells the previous one, so that it can rejoin as a mirror.
@@ -234,8 +231,29 @@ pub struct Takeover {
     /// [`Mirror::generation`].
     pub generation: u32,
     pub forks: BTreeMap<i32, Fork>,
-    /// Why records beyond the forks may exist in both clusters.
+    /// Why the logs may differ before the forks, or be equal beyond them.
     pub doubt: Option<String>,
+}
+
+impl LinkSettings {
+    /// Returns the settings of a link that selects all topics and no access.
+    pub fn new(
+        mode: LinkMode,
+        servers: Vec<(String, u16)>,
+        security: LinkSecurity,
+    ) -> LinkSettings {
+        let (include, exclude, source_cluster_id) = Default::default();
+        LinkSettings {
+            mode,
+            servers,
+            security,
+            source_cluster_id,
+            include,
+            exclude,
+            sync_acls: false,
+            sync_quotas: false,
+        }
+    }
 }
 
 impl Fork {

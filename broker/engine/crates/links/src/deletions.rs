@@ -3,18 +3,19 @@
 //! Compaction removes a tombstone after `delete.retention.ms`. If the promoted cluster never got
 //! it, the only trace of the deletion is a value that exists there and is missing here.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headrace_cluster::controller::links::{Fork, MirrorState};
+use headrace_cluster::controller::links::MirrorState;
 use headrace_wire::records::Record;
 
-use crate::error::{incomplete, LinkError, Result};
-use crate::failback::{self, Page};
-use crate::fetcher::{fetch_once, Isolation};
+use crate::error::{LinkError, Result};
+use crate::failback::Page;
+use crate::fetcher::Isolation;
+use crate::reader::{Log, Reader};
 use crate::registry::Registry;
-use crate::source::{Bound, Remote};
+use crate::source::Remote;
 
 /// Limits the memory for keys, and with it the size of a page.
 const MAX_KEY_BYTES: usize = 16 << 20;
@@ -33,61 +34,31 @@ pub(crate) async fn read(
     });
     let (topic, mirror, link) =
         diverged.ok_or_else(|| LinkError::NotSent("it does not await a failback".to_owned()))?;
-    let end = mirror.forks.get(&index).map_or(0, |fork| fork.end.max(fork.doubted_end));
+    let end = mirror.forks.get(&index).map_or(0, |fork| fork.end);
     if !topic.config.cleanup_policy.compact || from >= end {
         return Ok(Page { next: from, ..Page::default() });
     }
-    let (client, whole) = (registry.client(&mirror.link, link), Fork::default());
+    let client = registry.client(&mirror.link, link);
     let remote = Remote { topic: Arc::clone(&topic.name), index, topic_id: mirror.source_id };
-    let leader = client.source.leader(&remote).await?;
-    let from = from.max(client.source.offset(&remote, leader, Bound::LogStart).await?);
-    let (mut theirs, mut ours) = (Reader::new(from), Reader::new(from));
-    let (mut missing, mut log_start) = (Missing { end, ..Missing::default() }, 0);
+    let open = |log| Reader::open(log, from, Isolation::Committed);
+    let mut theirs = open(Log::Other(&client.source, &remote)).await?;
+    let mut ours = open(Log::Local(&registry.deps, name, index)).await?;
+    let mut missing = Missing { end, ..Missing::default() };
     loop {
-        while theirs.needs_page() {
-            let data = fetch_once(&client.source, &remote, theirs.next, Isolation::Committed);
-            theirs.push(Page::of(data.await?, theirs.next, &whole)?)?;
+        let other = theirs.next_below(missing.limit()).await?;
+        if let Some(record) = &other {
+            missing.add(record);
         }
-        while ours.needs_page() {
-            let page = failback::read(&registry.deps, (name, index), &whole, ours.next).await?;
-            (log_start, missing.end) = (page.log_start, missing.end.min(page.high_watermark));
-            ours.push(page)?;
-        }
-        let is_theirs = theirs.offset() <= ours.offset();
-        let reader = if is_theirs { &mut theirs } else { &mut ours };
-        match reader.records.pop_front() {
-            Some(record) if record.offset < missing.end || !missing.keys.is_empty() => {
-                missing.visit(&record, is_theirs && record.offset >= log_start);
+        let upto = other.as_ref().map_or(i64::MAX, |record| record.offset + 1);
+        while let Some(own) = ours.next_below(upto.min(missing.limit())).await? {
+            // Unless it is saved, a tombstone here does not account for a value there.
+            if own.value.is_some() || own.offset >= end {
+                missing.remove(&own);
             }
-            _ => return Ok(missing.into_page(log_start)),
         }
-    }
-}
-
-/// The committed records of one log.
-struct Reader {
-    records: VecDeque<Record>,
-    next: i64,
-    end: i64,
-}
-
-impl Reader {
-    fn new(next: i64) -> Reader {
-        Reader { records: VecDeque::new(), next, end: i64::MAX }
-    }
-
-    fn needs_page(&self) -> bool {
-        self.records.is_empty() && self.next < self.end
-    }
-
-    fn push(&mut self, page: Page) -> Result<()> {
-        let is_stuck = page.next <= self.next && page.next < page.last_stable;
-        *self = Reader { records: page.records.into(), next: page.next, end: page.last_stable };
-        (!is_stuck).then_some(()).ok_or_else(incomplete)
-    }
-
-    fn offset(&self) -> i64 {
-        self.records.front().map_or(i64::MAX, |record| record.offset)
+        if other.is_none() {
+            return Ok(missing.into_page(ours.log_start));
+        }
     }
 }
 
@@ -100,15 +71,30 @@ struct Missing {
 }
 
 impl Missing {
-    /// Takes the records of both logs in offset order, the promoted cluster's first.
-    fn visit(&mut self, record: &Record, is_candidate: bool) {
+    /// Returns the offset from which no record matters.
+    fn limit(&self) -> i64 {
+        if self.keys.is_empty() {
+            self.end
+        } else {
+            i64::MAX
+        }
+    }
+
+    fn remove(&mut self, record: &Record) {
         let Some(key) = &record.key else { return };
-        let size = key.len() + KEY_OVERHEAD_BYTES;
-        self.bytes -= self.keys.remove(key).map_or(0, |_| size);
-        if is_candidate && record.value.is_some() && record.offset < self.end {
+        if self.keys.get(key).is_some_and(|offset| *offset <= record.offset) {
+            self.keys.remove(key);
+            self.bytes -= key.len() + KEY_OVERHEAD_BYTES;
+        }
+    }
+
+    fn add(&mut self, record: &Record) {
+        self.remove(record);
+        let Some(key) = &record.key else { return };
+        if record.value.is_some() && record.offset < self.end {
             // A copy, so that the key does not keep its batch in memory.
             self.keys.insert(Bytes::copy_from_slice(key), record.offset);
-            self.bytes += size;
+            self.bytes += key.len() + KEY_OVERHEAD_BYTES;
             if self.bytes >= MAX_KEY_BYTES {
                 self.end = record.offset + 1;
             }

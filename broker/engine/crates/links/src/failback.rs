@@ -1,5 +1,7 @@
 //! Reads the records that a cluster lacks which has taken a topic over from this one.
 
+use std::collections::BTreeMap;
+
 use headrace_cluster::controller::links::Fork;
 use headrace_coordinators::ServiceDeps;
 use headrace_wire::aborted::AbortedFilter;
@@ -12,7 +14,9 @@ use headrace_wire::Str;
 
 use crate::cursor::next_batch;
 use crate::error::{single, LinkError, Result};
+use crate::fetcher::Isolation;
 use crate::local;
+use crate::reader::{Log, Reader};
 
 const PAGE_BYTES: i32 = 256 << 10;
 const EARLIEST: i64 = -2;
@@ -36,6 +40,32 @@ pub(crate) async fn read(
     fork: &Fork,
     from: i64,
 ) -> Result<Page> {
+    let (data, from) =
+        fetch_local(deps, (name, index), from.max(fork.start()), Isolation::Committed).await?;
+    let mut page = Page::of(data, from, fork)?;
+    let is_compacted =
+        deps.node.image().topic(name).is_some_and(|t| t.config.cleanup_policy.compact);
+    if is_compacted && page.records.first().is_some_and(|record| record.offset < fork.end) {
+        // A replay must not undo a mirrored record that followed a transaction's.
+        let mut last =
+            BTreeMap::from_iter(page.records.iter().map(|record| (record.key.clone(), 0)));
+        let mut log =
+            Reader::open(Log::Local(deps, name, index), from, Isolation::Committed).await?;
+        while let Some(record) = log.next_below(fork.end).await? {
+            last.entry(record.key).and_modify(|offset| *offset = record.offset);
+        }
+        page.records.retain(|record| last[&record.key] <= record.offset);
+    }
+    Ok(page)
+}
+
+/// Fetches from the offset in the log that is closest to `from`, and also returns that offset.
+pub(crate) async fn fetch_local(
+    deps: &ServiceDeps,
+    (name, index): (&str, i32),
+    from: i64,
+    isolation: Isolation,
+) -> Result<(PartitionData, i64)> {
     let image = deps.node.image();
     let topic = image.topic(name);
     let topic = topic.ok_or_else(|| LinkError::NotSent(format!("topic {name:?} not found")))?;
@@ -52,7 +82,7 @@ pub(crate) async fn read(
         let listed = single(single(local::send(deps, leader, &request).await?.topics)?.partitions)?;
         *bound = local::check(listed.error_code).map(|()| listed.offset)?;
     }
-    let fetch_offset = from.max(fork.start()).max(bounds[0]).min(bounds[1]);
+    let fetch_offset = from.max(bounds[0]).min(bounds[1]);
     let partition = FetchPartition {
         partition: index,
         fetch_offset,
@@ -61,15 +91,19 @@ pub(crate) async fn read(
     };
     let topics =
         vec![FetchTopic { topic_id: topic.id, partitions: vec![partition], ..Default::default() }];
-    let request =
-        FetchRequest { max_bytes: PAGE_BYTES, isolation_level: 1, topics, ..Default::default() };
+    let request = FetchRequest {
+        max_bytes: PAGE_BYTES,
+        isolation_level: isolation as i8,
+        topics,
+        ..Default::default()
+    };
     let data = single(single(local::send(deps, leader, &request).await?.responses)?.partitions)?;
     local::check(data.error_code)?;
-    Page::of(data, fetch_offset, fork)
+    Ok((data, fetch_offset))
 }
 
 impl Page {
-    /// Decodes a `read_committed` response, and keeps the records beyond the fork.
+    /// Decodes a response, and keeps the records beyond the fork.
     pub(crate) fn of(data: PartitionData, fetch_offset: i64, fork: &Fork) -> Result<Page> {
         let aborted = data.aborted_transactions.iter().flatten();
         let mut committed =

@@ -113,6 +113,7 @@ pub(crate) async fn fetch_once(
     data.inspect_err(|_| source.forget_leader(remote))
 }
 
+#[derive(Clone, Copy)]
 pub(crate) enum Isolation {
     Uncommitted = 0,
     Committed = 1,

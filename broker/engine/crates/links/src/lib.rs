@@ -11,11 +11,13 @@ mod error;
 mod exports;
 mod failback;
 mod fetcher;
+mod forks;
 mod gaps;
 mod groups;
 mod local;
 mod mirror;
 mod partition;
+mod reader;
 mod registry;
 mod reporter;
 mod reverse;
@@ -27,7 +29,7 @@ mod writer;
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use headrace_cluster::controller::links::{Fork, LinkSettings};
+use headrace_cluster::controller::links::{Fork, LinkSettings, Takeover};
 use headrace_cluster::controller::ownership::groups::Translation;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionError, PartitionHandle};
@@ -128,18 +130,29 @@ impl Links {
         deletions::read(&self.registry, partition, from).await
     }
 
+    /// Lowers the forks of another cluster's takeovers to where the records really differ.
+    ///
+    /// # Errors
+    /// A partition is unavailable in either cluster.
+    pub async fn verify_forks(
+        &self,
+        settings: LinkSettings,
+        takeovers: &mut [Takeover],
+    ) -> Result<(), LinkError> {
+        forks::verify(&self.registry, Arc::new(self.connect(settings)), takeovers).await
+    }
+
+    fn connect(&self, settings: LinkSettings) -> Source {
+        let Registry { deps, tokens, .. } = &*self.registry;
+        Source::new(settings.into(), deps.env.clone(), tokens.clone(), REQUEST_TIMEOUT)
+    }
+
     /// Connects with new settings and returns the source's cluster ID.
     ///
     /// # Errors
     /// Fails if no server responds or the login is refused.
     pub async fn probe(&self, settings: LinkSettings) -> Result<Option<String>, LinkError> {
-        let source = Source::new(
-            settings.into(),
-            self.registry.deps.env.clone(),
-            self.registry.tokens.clone(),
-            REQUEST_TIMEOUT,
-        );
-        let metadata = source.metadata(&Default::default()).await?;
+        let metadata = self.connect(settings).metadata(&Default::default()).await?;
         Ok(metadata.cluster_id.map(|id| id.to_string()))
     }
 

@@ -132,6 +132,9 @@ async fn verify(
         return Ok(());
     }
     let local = single(read(partition, disk, end - 1, 1).await?)?;
+    if local.0.base_offset >= end {
+        return Err(stopped(partition, &format!("compaction has left a gap before offset {end}")));
+    }
     let leader = client.source.leader(remote).await?;
     let (data, _) =
         client.fetchers.fetch(remote, leader, end - 1, true).await.map_err(|_| incomplete())??;
@@ -178,25 +181,34 @@ fn has_equal_records(a: &Batch, b: &Batch) -> bool {
 }
 
 /// Returns how far the source has this partition's batches, given that it has those below `end`.
+/// A batch that compaction has removed from either log counts only if an equal one follows it.
 pub(crate) async fn common_end(
     partition: &LinkedPartition,
     disk: &DiskReads,
     mut end: i64,
 ) -> Result<i64> {
     sleep(ARRIVAL_WAIT).await;
+    let mut next = end;
     loop {
-        let copies = match gaps::read_source(partition, end).await {
+        let copies = match gaps::read_source(partition, next).await {
             Err(LinkError::Rejected(headrace_wire::ErrorCode::OffsetOutOfRange)) => return Ok(end),
             copies => copies?,
         };
-        let originals = match local::read(&partition.handle, disk, end, READ_BYTES).await {
+        let originals = match local::read(&partition.handle, disk, next, READ_BYTES).await {
             Err(PartitionError::OutOfRange { .. }) => return Ok(end),
             originals => originals?,
         };
-        let pairs = originals.iter().zip(&copies);
-        let equal = pairs.take_while(|(local, copy)| is_copy(partition, local, copy));
-        let Some(((last, _), _)) = equal.last() else { return Ok(end) };
-        end = last.next_offset();
+        let Some((local, copy)) = originals.last().zip(copies.last()) else { return Ok(end) };
+        next = local.0.next_offset().min(copy.0.next_offset());
+        let mut copies = copies.iter().filter(|(header, _)| !header.is_emptied()).peekable();
+        for local in originals.iter().filter(|(header, _)| !header.is_emptied()) {
+            while copies.next_if(|copy| copy.0.last_offset() < local.0.base_offset).is_some() {}
+            match copies.next_if(|copy| copy.0.base_offset <= local.0.last_offset()) {
+                Some(copy) if is_copy(partition, local, copy) => end = local.0.next_offset(),
+                Some(_) => return Ok(end),
+                None => {}
+            }
+        }
     }
 }
 

@@ -421,10 +421,7 @@ impl Session {
             let checkpoint = Checkpoint { common_end: end, ..known };
             tokio::join!(
                 self.send(plan, Event::Checkpoints(vec![(partition, checkpoint)])),
-                self.send(
-                    plan,
-                    Event::Forked { partition, fork: Fork { end, aborted, doubted_end: 0 } }
-                ),
+                self.send(plan, Event::Forked { partition, fork: Fork { end, aborted } }),
             );
         }
         // The list of producers reflects uncommitted markers, so only the last stable offset is

@@ -143,8 +143,8 @@ impl Recorder {
         self.state().faults_ended
     }
 
-    pub fn edit(&self, change: impl FnOnce(&mut Vec<Operation>)) {
-        change(&mut self.state().operations);
+    pub fn edit<T>(&self, change: impl FnOnce(&mut Vec<Operation>) -> T) -> T {
+        change(&mut self.state().operations)
     }
 
     pub fn take(&self) -> Vec<Operation> {

@@ -78,11 +78,8 @@ impl Takeover {
         let unverified =
             || is_unverified.then(|| "its compaction gaps were not verified".to_owned());
         let doubt = mirror.doubt.clone().or_else(unverified);
-        let fork = |index| match (&doubt, mirror.forks.get(&index)) {
-            (Some(_), _) => Fork { doubted_end: common_end(mirror, index), ..Fork::default() },
-            (None, Some(fork)) => fork.clone(),
-            (None, None) => Fork { end: common_end(mirror, index), ..Fork::default() },
-        };
+        let copied = |index| Fork { end: common_end(mirror, index), aborted: Vec::new() };
+        let fork = |index| mirror.forks.get(&index).cloned().unwrap_or_else(|| copied(index));
         let unknown = || is_unknown.then(|| "the end of the reverse copy is unknown".to_owned());
         Some(Takeover {
             topic: topic.name.to_string(),

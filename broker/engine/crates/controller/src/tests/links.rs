@@ -229,7 +229,7 @@ fn a_new_leader_neither_moves_a_fork_nor_clears_a_later_gap() {
     assert_eq!([0, 1].map(|index| cluster.drain(version, index))[1], S::FailedOver);
     assert_eq!(cluster.mirror().ends[&0], 9);
     let takeover = Takeover::of(cluster.state.image().topic("orders").unwrap()).unwrap();
-    assert_eq!((takeover.forks[&0].end, takeover.doubt.is_some()), (0, true));
+    assert_eq!((takeover.forks[&0].end, takeover.doubt.is_some()), (9, true));
 }
 
 #[test]

@@ -2,7 +2,9 @@
 
 use base64::prelude::{Engine as _, BASE64_STANDARD as BASE64};
 use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
-use headrace_cluster::controller::links::{Fork, Takeover, OWNERS_SINCE_LEVEL};
+use headrace_cluster::controller::links::{
+    Fork, LinkMode, LinkSecurity, LinkSettings, Takeover, OWNERS_SINCE_LEVEL,
+};
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::ControllerCommand;
 use serde::Deserialize;
@@ -73,19 +75,25 @@ pub async fn set_omissions(context: &Context, Omissions { name, omissions }: Omi
 #[serde(deny_unknown_fields)]
 pub struct PlanRejoin {
     topics: Vec<Takeover>,
+    servers: Vec<(String, u16)>,
+    security: LinkSecurity,
 }
 
 /// Returns the takeovers as they apply to this cluster's topics, without those that have rejoined.
-pub async fn plan_rejoin(context: &Context, PlanRejoin { topics }: PlanRejoin) -> Outcome {
+pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome {
     let (image, mut planned) = (context.node.image(), Vec::new());
-    for takeover in topics {
+    for takeover in args.topics {
         let Some(topic) = image.topic(&takeover.topic) else { continue };
         let refused = |reason| format!("topic {:?} cannot fail back: {reason}", topic.name);
         let applied =
             takeover.applied_to(topic).map_err(|r| Failure::new(Code::Refused, refused(r)))?;
         planned.extend(applied.map(|takeover| (takeover, topic.partitions.len())));
     }
-    to_json(&planned)
+    let (mut takeovers, counts): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
+    let settings = LinkSettings::new(LinkMode::Standby, args.servers, args.security);
+    let verified = context.links.verify_forks(settings, &mut takeovers).await;
+    verified.map_err(|error| Failure::new(Code::NoLeader, error.to_string()))?;
+    to_json(&Vec::from_iter(takeovers.into_iter().zip(counts)))
 }
 
 #[derive(Deserialize)]

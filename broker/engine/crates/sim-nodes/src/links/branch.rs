@@ -15,8 +15,8 @@ use crate::world::World;
 pub struct Branch {
     partition: String,
     fork: Fork,
-    /// The standby's copy is in doubt, so the records before the fork are saved too.
-    is_whole: bool,
+    /// The standby has reported that its copy has gaps, or misses a tombstone.
+    has_gaps: bool,
     /// Offsets and record IDs.
     pub saved: Vec<(i64, u64)>,
     /// The keys for which the failback has made tombstones.
@@ -28,21 +28,15 @@ fn is_primary(op: &Operation) -> bool {
 }
 
 impl Branch {
-    /// `failover` is where the standby's copy ended, unless the topic was switched.
-    pub fn save(
-        world: &mut World,
-        takeover: &Takeover,
-        index: i32,
-        failover: Option<&Fork>,
-    ) -> Result<Branch, String> {
+    pub fn save(world: &mut World, takeover: &Takeover, index: i32) -> Result<Branch, String> {
         let (topic, fork) = (takeover.topic.clone(), takeover.forks[&index].clone());
-        if takeover.doubt.is_some() && (topic != TABLE || failover.is_none()) {
+        if takeover.doubt.is_some() && topic != TABLE {
             return Err(format!("the takeover is in doubt: {takeover:?}"));
         }
         let mut branch = Branch {
             partition: format!("{topic}-{index}"),
-            fork: failover.unwrap_or(&fork).clone(),
-            is_whole: takeover.doubt.is_some(),
+            fork: fork.clone(),
+            has_gaps: takeover.doubt.is_some(),
             saved: Vec::new(),
             deleted: BTreeSet::new(),
         };
@@ -103,8 +97,9 @@ impl Branch {
         saved.chain(self.deleted.iter().map(|key| (key.clone(), i64::MAX))).collect()
     }
 
-    /// Checks that a replay deletes exactly the mirrored values that the primary has deleted.
-    pub fn check_deletions(&self, history: &[Operation]) -> Result<(), String> {
+    /// Checks that a replay deletes exactly the mirrored values that the primary has deleted, and
+    /// undoes no mirrored record.
+    pub fn check_replay(&self, history: &[Operation]) -> Result<(), String> {
         let (produced, replaced) = (self.produced(history), self.replaced(history));
         let is_committed = |id| {
             history.iter().filter(|op| op.outcome == Outcome::Ok).any(|op| {
@@ -115,6 +110,14 @@ impl Branch {
             let (_, record) = produced.get(&id)?;
             Some((record.key.as_ref()?, (offset, record.tombstone)))
         };
+        for (op, record) in
+            produced.values().filter(|(op, r)| is_primary(op) && r.transaction.is_none())
+        {
+            let replayed = record.key.as_ref().and_then(|key| replaced.get(key));
+            if op.outcome == Outcome::Ok && replayed.is_some_and(|at| record.offset > Some(*at)) {
+                return Err(format!("a replay of offset {replayed:?} undoes {record:?}"));
+            }
+        }
         let last: BTreeMap<_, _> = self.audited(history).into_iter().filter_map(keyed).collect();
         for (key, (offset, is_tombstone)) in last {
             let is_mirrored_value = offset < self.fork.end && !is_tombstone;
@@ -160,7 +163,7 @@ impl Branch {
                 !audited.contains(&(offset, *id)) && replaced > Some(&offset)
             };
             let is_missing =
-                if self.is_whole { offset.is_some_and(is_skipped) } else { saved.contains_key(id) };
+                saved.contains_key(id) || (self.has_gaps && offset.is_some_and(is_skipped));
             is_primary(op) && (is_missing || self.is_beyond_fork(record, offset))
         });
         produced.into_keys().collect()
@@ -177,10 +180,6 @@ impl Branch {
                 Action::Produce(record) if record.partition == self.partition => {
                     if unmirrored.contains(&record.id) {
                         record.partition.clone_from(&name);
-                    } else if self.is_whole {
-                        let action =
-                            Action::Produce(Record { partition: name.clone(), ..record.clone() });
-                        added.extend(is_primary.then_some(Operation { action, ..template }));
                     } else if record.offset.is_none_or(|offset| offset >= self.fork.start()) {
                         // The primary may have had it, if only from the reverse copy. A mirrored
                         // value removes an earlier one of its key from the branch.

@@ -11,8 +11,9 @@ use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
 use headrace_cluster::controller::links::{LinkMode, MirrorState, Takeover, Transition};
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::controller::ownership::topics::is_unsettled;
+use headrace_history::{Action, Operation};
 use headrace_sim_runtime::network::Host;
-use headrace_sim_runtime::system::{between, now_ms, one_in, pick};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sleep_between};
 
 use super::branch::Branch;
 use super::operator::{self, Operator, LINK, SOURCE, TARGET};
@@ -32,7 +33,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let faults = fork(world, &standby, action)?;
     let takeovers = finish_takeover(world, &standby)?;
     let promoted = check_offsets(world, &standby, action)?;
-    let forks = TOPICS.map(|(topic, _)| standby.mirror(world, topic).unwrap_or_default().forks);
+    check_forks(world, &primary, &takeovers)?;
 
     rejoin(world, &primary, &takeovers, MirrorState::Diverged)?;
     if one_in(2) {
@@ -40,9 +41,9 @@ pub fn run(world: &mut World) -> Result<String, String> {
         world.wait("the clusters did not restart", World::unhealthy_node)?;
     }
     let mut branches = Vec::new();
-    for (takeover, forks) in takeovers.iter().zip(forks) {
+    for takeover in &takeovers {
         for &index in takeover.forks.keys() {
-            branches.push(Branch::save(world, takeover, index, forks.get(&index))?);
+            branches.push(Branch::save(world, takeover, index)?);
         }
     }
     catch_up(world, &primary)?;
@@ -62,12 +63,12 @@ pub fn run(world: &mut World) -> Result<String, String> {
 
     let saved: usize = branches.iter().map(|branch| branch.saved.len()).sum();
     let deleted: usize = branches.iter().map(|branch| branch.deleted.len()).sum();
-    let (now, mut outcome) = (world.recorder.now(), Ok(()));
-    world.recorder.edit(|history| {
-        outcome = branches.iter().try_for_each(|branch| branch.check_deletions(history));
-        branches.iter().for_each(|branch| branch.split_off(history, now));
-    });
-    outcome?;
+    let now = world.recorder.now();
+    for branch in &branches {
+        world.recorder.edit(|history| {
+            branch.check_replay(history).map(|()| branch.split_off(history, now))
+        })?;
+    }
     let Faults { injected, enabled, .. } = faults;
     let saved = format!("saved {saved} records and {deleted} deletions");
     Ok(format!("{action:?} and failback, {injected} faults of {enabled:?}, {saved}"))
@@ -131,6 +132,28 @@ fn finish_takeover(world: &mut World, owner: &Operator) -> Result<Vec<Takeover>,
     Ok(TOPICS.into_iter().filter_map(of).collect())
 }
 
+/// The primary has lost no committed record, so comparing the logs must confirm each fork.
+fn check_forks(
+    world: &mut World,
+    primary: &Operator,
+    takeovers: &[Takeover],
+) -> Result<(), String> {
+    let (machine, (sender, done)) = (&world.machines[usize::from(SOURCE.start)], mpsc::channel());
+    let (links, mut claimed) = (machine.links().ok_or("node 0 has stopped")?, takeovers.to_vec());
+    let settings = primary.settings(LinkMode::Standby);
+    let compare = machine.spawn(|_| async move {
+        while links.verify_forks(settings.clone(), &mut claimed).await.is_err() {
+            sleep_between(100, 100).await;
+        }
+        let _ = sender.send(claimed);
+    });
+    world.wait_for_clients(&[("compare", compare.ok_or("node 0 has stopped")?)])?;
+    let verified = done.try_recv().map_err(|error| error.to_string())?;
+    (verified == takeovers)
+        .then_some(())
+        .ok_or_else(|| format!("{takeovers:?} became {verified:?}"))
+}
+
 fn check_access(world: &World, cluster: &Operator, is_owner: bool) -> Result<(), String> {
     let image = operator::image(world, &cluster.local).ok_or("no node is running")?;
     let subjects = access::local_subjects(&image, LINK, &image.links()[LINK]);
@@ -157,11 +180,27 @@ fn check_offsets(
     let topic = operator::topic(world, &standby.local, EVENTS);
     for (index, fork) in topic.and_then(|topic| Takeover::of(&topic)).ok_or("no takeover")?.forks {
         let is_exact = copy[&index] == original[&index].min(fork.end);
-        if copy[&index] > fork.end || (action == Transition::Switch && !is_exact) {
+        if copy[&index] > fork.end.min(furthest_commit(world, index))
+            || (action == Transition::Switch && !is_exact)
+        {
             return Err(format!("offsets {original:?} became {copy:?}, with {index} at {fork:?}"));
         }
     }
     Ok(copy)
+}
+
+/// Returns the highest offset that the group on the primary has tried to commit.
+fn furthest_commit(world: &World, index: i32) -> i64 {
+    let partition = format!("{EVENTS}-{index}");
+    let offset = |op: &Operation| match &op.action {
+        Action::CommitOffset(commit)
+            if op.client == "source-group" && commit.partition == partition =>
+        {
+            commit.value.split('/').next()?.parse().ok()
+        }
+        _ => None,
+    };
+    world.recorder.edit(|history| history.iter().filter_map(offset).max().unwrap_or(-1))
 }
 
 fn rejoin(

@@ -104,19 +104,34 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
     world.wait_for_clients(&audits)?;
     for topic in &stopped {
         let mirror = operator.mirror(world, topic).ok_or("no node is running")?;
+        let mut has_stray_record = false;
         for &index in mirror.ends.keys() {
             let (partition, end) = (format!("{topic}-{index}"), common_end(&mirror, index));
-            let mut outcome = Ok(());
-            world.recorder.edit(|history| outcome = check_beyond(history, &partition, end));
-            outcome?;
+            has_stray_record |=
+                world.recorder.edit(|history| check_beyond(history, &partition, end))?;
+        }
+        // In the other topics, compaction and retention can remove the evidence.
+        if *topic == EVENTS && !has_stray_record {
+            return Err(format!("{topic} stopped without a cause: {mirror:?}"));
         }
     }
     Ok(stopped)
 }
 
 /// Checks the source's records from `end` on: each was sent, and is in that log only once. What
-/// remains of its reads must then fit the target's log.
-fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<(), String> {
+/// remains of its reads must then fit the target's log. Returns whether the source has a record at `end`.
+fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<bool, String> {
+    let at_end = Vec::from_iter(history.iter().filter_map(|op| match &op.action {
+        Action::Read(read) if read.is_final && read.partition == partition => {
+            let record = read.records.iter().find(|(offset, _)| *offset == end);
+            Some((op.client.starts_with(SOURCE_AUDIT), record.copied()))
+        }
+        _ => None,
+    }));
+    let stray = at_end.iter().find_map(|(is_source, record)| record.filter(|_| *is_source));
+    if stray.is_some() && at_end.iter().all(|(_, record)| *record == stray) {
+        return Err(format!("all replicas of both clusters have the record at {partition}@{end}"));
+    }
     let sent = history.iter().filter(|op| op.outcome != Outcome::Rejected);
     let sent = BTreeSet::from_iter(sent.filter_map(|op| match &op.action {
         Action::Produce(record) if record.partition == partition => Some(record.id),
@@ -133,5 +148,5 @@ fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<
             (read.to, read.is_final) = (end, false);
         }
     }
-    Ok(())
+    Ok(stray.is_some())
 }

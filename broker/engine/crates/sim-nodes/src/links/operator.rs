@@ -74,18 +74,14 @@ impl Operator {
         topic(world, &self.local, name)?.mirror.clone()
     }
 
+    pub fn settings(&self, mode: LinkMode) -> LinkSettings {
+        let servers = self.remote.clone().map(|host| (ip(host).to_string(), KAFKA_PORT));
+        LinkSettings::new(mode, servers.collect(), LinkSecurity::default())
+    }
+
     /// Creates the link, and mirrors of the topics that the cluster lacks.
     pub fn create_link(&self, world: &mut World, mode: LinkMode) -> Result<(), String> {
-        let settings = LinkSettings {
-            mode,
-            servers: self.remote.clone().map(|host| (ip(host).to_string(), KAFKA_PORT)).collect(),
-            security: LinkSecurity::default(),
-            source_cluster_id: None,
-            include: Vec::new(),
-            exclude: Vec::new(),
-            sync_acls: false,
-            sync_quotas: false,
-        };
+        let settings = self.settings(mode);
         world.wait("the link was not created", |world| {
             let (image, name) = (image(world, &self.local).unwrap_or_default(), LINK.to_owned());
             if image.feature_level() < OWNERS_SINCE_LEVEL {
