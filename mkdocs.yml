@@ -19,6 +19,7 @@ validation:
   anchors: warn
 nav:
   - Home: README.md
+  - Concepts: concepts.md
   - Plan:
       - Limits: operate/limits.md
       - Sizing: operate/sizing.md
