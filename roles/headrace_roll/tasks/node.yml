@@ -93,6 +93,12 @@
           timeout {{ headrace_roll_ready_timeout_seconds | int }} systemctl start headrace.service
       changed_when: true
 
+    - name: Remove the canary mark of the replaced package
+      ansible.builtin.file:
+        path: "{{ __headrace_roll_canary_file }}"
+        state: absent
+      when: __headrace_roll_package_differs | bool and not __headrace_roll_is_canary
+
     - name: Return the node to service
       ansible.builtin.include_tasks: undrain.yml
   rescue:
