@@ -11,8 +11,8 @@ use headrace_cluster::controller::links::MirrorState;
 use headrace_wire::records::Record;
 
 use crate::error::{LinkError, Result};
-use crate::failback::Page;
 use crate::fetcher::Isolation;
+use crate::page::Page;
 use crate::reader::{Log, Reader};
 use crate::registry::Registry;
 use crate::source::Remote;

@@ -4,34 +4,11 @@ use std::collections::BTreeMap;
 
 use headrace_cluster::controller::links::Fork;
 use headrace_coordinators::ServiceDeps;
-use headrace_wire::aborted::AbortedFilter;
-use headrace_wire::batch::BatchHeader;
-use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
-use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use headrace_wire::messages::{FetchRequest, ListOffsetsRequest};
-use headrace_wire::records::{Record, RecordIter};
-use headrace_wire::Str;
 
-use crate::cursor::next_batch;
-use crate::error::{single, LinkError, Result};
+use crate::error::Result;
 use crate::fetcher::Isolation;
-use crate::local;
+use crate::page::{fetch_local, Page};
 use crate::reader::{Log, Reader};
-
-const PAGE_BYTES: i32 = 256 << 10;
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
-
-#[derive(Default)]
-pub struct Page {
-    /// Only those that were committed.
-    pub records: Vec<Record>,
-    pub next: i64,
-    pub log_start: i64,
-    /// Reading ends here.
-    pub last_stable: i64,
-    pub high_watermark: i64,
-}
 
 /// Returns the next records from offset `from` on.
 pub(crate) async fn read(
@@ -57,83 +34,4 @@ pub(crate) async fn read(
         page.records.retain(|record| last[&record.key] <= record.offset);
     }
     Ok(page)
-}
-
-/// Fetches from the offset in the log that is closest to `from`, and also returns that offset.
-pub(crate) async fn fetch_local(
-    deps: &ServiceDeps,
-    (name, index): (&str, i32),
-    from: i64,
-    isolation: Isolation,
-) -> Result<(PartitionData, i64)> {
-    let image = deps.node.image();
-    let topic = image.topic(name);
-    let topic = topic.ok_or_else(|| LinkError::NotSent(format!("topic {name:?} not found")))?;
-    let leader = local::leader(deps, topic, index);
-    let mut bounds = [0; 2];
-    for (bound, timestamp) in bounds.iter_mut().zip([EARLIEST, LATEST]) {
-        let partitions = vec![ListOffsetsPartition {
-            partition_index: index,
-            current_leader_epoch: -1,
-            timestamp,
-        }];
-        let topics = vec![ListOffsetsTopic { name: Str::from(name), partitions }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        let listed = single(single(local::send(deps, leader, &request).await?.topics)?.partitions)?;
-        *bound = local::check(listed.error_code).map(|()| listed.offset)?;
-    }
-    let fetch_offset = from.max(bounds[0]).min(bounds[1]);
-    let partition = FetchPartition {
-        partition: index,
-        fetch_offset,
-        partition_max_bytes: PAGE_BYTES,
-        ..Default::default()
-    };
-    let topics =
-        vec![FetchTopic { topic_id: topic.id, partitions: vec![partition], ..Default::default() }];
-    let request = FetchRequest {
-        max_bytes: PAGE_BYTES,
-        isolation_level: isolation as i8,
-        topics,
-        ..Default::default()
-    };
-    let data = single(single(local::send(deps, leader, &request).await?.responses)?.partitions)?;
-    local::check(data.error_code)?;
-    Ok((data, fetch_offset))
-}
-
-impl Page {
-    /// Decodes a response, and keeps the records beyond the fork.
-    pub(crate) fn of(data: PartitionData, fetch_offset: i64, fork: &Fork) -> Result<Page> {
-        let aborted = data.aborted_transactions.iter().flatten();
-        let mut committed =
-            AbortedFilter::new(aborted.map(|txn| (txn.first_offset, txn.producer_id)));
-        let (last_stable, high_watermark) = (data.last_stable_offset, data.high_watermark);
-        let mut page = Page {
-            records: Vec::new(),
-            next: fetch_offset,
-            log_start: data.log_start_offset,
-            last_stable,
-            high_watermark,
-        };
-        let mut batches = data.records.unwrap_or_default().into_bytes();
-        let unreadable = |error| LinkError::Fatal(format!("a batch is invalid: {error}"));
-        while let Some((header, batch)) = next_batch(&mut batches)? {
-            page.next = header.next_offset();
-            if committed.accepts(&header) && is_unmirrored(fork, &header) {
-                for record in RecordIter::new(header, &batch).map_err(unreadable)? {
-                    let record = record.map_err(unreadable)?;
-                    page.records.extend((record.offset >= fetch_offset).then_some(record));
-                }
-            }
-        }
-        Ok(page)
-    }
-}
-
-/// A transaction that the failover aborted may have committed here.
-fn is_unmirrored(fork: &Fork, header: &BatchHeader) -> bool {
-    let contains =
-        |&(id, first): &(i64, i64)| id == header.producer_id && first <= header.base_offset;
-    header.last_offset() >= fork.end || fork.aborted.iter().any(contains)
 }

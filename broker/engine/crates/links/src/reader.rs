@@ -8,8 +8,8 @@ use headrace_coordinators::ServiceDeps;
 use headrace_wire::records::Record;
 
 use crate::error::{LinkError, Result};
-use crate::failback::{fetch_local, Page};
 use crate::fetcher::{fetch_once, Isolation};
+use crate::page::{fetch_local, Page};
 use crate::source::{Bound, Remote, Source};
 
 const STALL_INTERVAL: Duration = Duration::from_millis(200);

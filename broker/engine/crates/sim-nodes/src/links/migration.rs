@@ -119,7 +119,8 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
 }
 
 /// Checks the source's records from `end` on: each was sent, and is in that log only once. What
-/// remains of its reads must then fit the target's log. Returns whether the source has a record at `end`.
+/// remains of its reads must then fit the target's log. Returns whether the source has a
+/// record at `end`.
 fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<bool, String> {
     let at_end = Vec::from_iter(history.iter().filter_map(|op| match &op.action {
         Action::Read(read) if read.is_final && read.partition == partition => {
