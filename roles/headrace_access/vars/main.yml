@@ -27,10 +27,9 @@ __headrace_access_brokers: >-
   {%- set own = hostvars[host].headrace_listeners | default(headrace_listeners) | default([], true)
   | selectattr('name', 'eq', __headrace_access_listener.name | default('')) | first | default({}) -%}
   {{- own.advertised_address | default(own.address) | default(hostvars[host].headrace_advertised_address)
-  | regex_replace('^(.*:.*)$', '[\1]') }}:
-  {{- own.advertised_port | default(own.port) | default(headrace_access_secure_port) }}
-  {{- '' if loop.last else ',' }}
-  {%- endfor -%}
+  | regex_replace('^(.*:.*)$', '[\1]')
+  ~ ':' ~ own.advertised_port | default(own.port) | default(headrace_access_secure_port)
+  ~ ('' if loop.last else ',') }}{%- endfor -%}
 __headrace_access_protocol: "{{ __headrace_access_listener.security_protocol | default('SASL_SSL') | upper }}"
 # The mechanism for the superuser's password, if the listener has one.
 __headrace_access_mechanism: >-

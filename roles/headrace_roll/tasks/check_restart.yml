@@ -12,7 +12,7 @@
       echo "$state"
       packages={{ headrace_roll_package_directory | quote }}
       canary={{ __headrace_roll_canary_file | quote }}
-      if head -1 "$canary" 2>/dev/null | cmp -s - "$packages/installed"; then
+      if test -e "$canary" && grep -qxFf "$packages/installed" "$canary"; then
         echo bake "$(tail -1 "$canary")"
       fi
       test "$state" = active || exit 0
