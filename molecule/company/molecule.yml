@@ -9,7 +9,7 @@ ansible:
     args:
       ansible_playbook:
         - --inventory=${MOLECULE_PROJECT_DIRECTORY}/inventories/molecule/hosts.yml
-        - --inventory=${MOLECULE_PROJECT_DIRECTORY}/molecule/company/inventory.yml
+        - --inventory=${MOLECULE_PROJECT_DIRECTORY}/molecule/company/inventory
   cfg:
     defaults:
       roles_path: ${MOLECULE_PROJECT_DIRECTORY}/roles

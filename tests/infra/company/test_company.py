@@ -21,7 +21,7 @@ from headrace_infra.local import podman
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 INVENTORY = ROOT / "inventories/molecule/hosts.yml"
-SETTINGS = f"--inventory={ROOT}/molecule/company/inventory.yml"
+SETTINGS = f"--inventory={ROOT}/molecule/company/inventory"
 HOSTS = yaml.safe_load(INVENTORY.read_text())["all"]["children"]["headrace"]["hosts"]
 FIRST, SECOND, LAST = HOSTS
 PRIVATE = INVENTORY.with_name("private")
