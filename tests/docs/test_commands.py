@@ -70,6 +70,10 @@ TESTED_ELSEWHERE = {
         HOSTS,
         "e2e/test_operations.py::test_package_that_fails_to_start_is_rolled_back",
     ),
+    "rolling.md: ansible-playbook ansible/roll-patch.yml": (
+        HOSTS,
+        "infra/company/test_company.py::test_patching_reboots_every_host_without_a_failed_produce",
+    ),
     "install.md: make up": (
         HOSTS,
         "e2e/test_cluster.py::test_three_hosts_form_one_healthy_cluster",
