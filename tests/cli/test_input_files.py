@@ -27,7 +27,7 @@ from headrace.cli.cluster.backup import ACLS_PER_REQUEST
 from headrace.cli.generate_reference import commands
 from headrace.cli.kube import superuser
 from headrace.cli.security.acl import build_acl
-from headrace.client_properties import read_properties
+from headrace.readers.client_properties import read_properties
 from headrace.settings.addresses import TlsFiles
 from headrace.web.certificate import Certificate
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import importlib
 import json
 import re
 from contextlib import suppress
@@ -14,7 +15,6 @@ from hypothesis import given
 from hypothesis import strategies as st
 from savedas import VARIANTS
 
-from headrace import textfile
 from headrace.cli.cluster import apply as cluster
 from headrace.cli.cluster import backup
 from headrace.cli.output import escape_lines, table
@@ -22,12 +22,13 @@ from headrace.cli.registry.commands import registry_addresses
 from headrace.cli.security import apply as security
 from headrace.cli.transform.commands import _parse_from_offset
 from headrace.cli.transform.samples import read_samples
-from headrace.client_properties import read_properties
-from headrace.dates import parse_time_ms
+from headrace.readers import textfile
+from headrace.readers.client_properties import read_properties
+from headrace.readers.dates import parse_time_ms
+from headrace.readers.textfile import InputError, read_lines, read_text
+from headrace.readers.units import InvalidValueError, config_value, parse_count, parse_size
+from headrace.readers.yamlfile import Document, read_yaml
 from headrace.settings import ConfigError, load
-from headrace.textfile import InputError, read_lines, read_text
-from headrace.units import InvalidValueError, config_value, parse_count, parse_size
-from headrace.yamlfile import Document, read_yaml
 
 MS, BYTES, RATE = "retention.ms", "retention.bytes", "leader.replication.throttled.rate"
 
@@ -412,3 +413,7 @@ def test_local_registry_address_brackets_ipv6(saved, monkeypatch):
     monkeypatch.setenv("HEADRACE_CONFIG", str(file))
     monkeypatch.chdir(file.parent)
     assert registry_addresses(None).addresses == ["http://[::1]:8081"]
+
+
+def test_readers_keep_their_released_import_path():
+    assert importlib.import_module("headrace.textfile") is textfile

@@ -6,7 +6,7 @@ import pytest
 
 from headrace.cli.topic.produce import _LineSplitter, _unescape
 from headrace.cli.transform.samples import read_samples
-from headrace.units import InvalidValueError, config_value, format_duration, format_size
+from headrace.readers.units import InvalidValueError, config_value, format_duration, format_size
 
 
 @pytest.mark.parametrize(

@@ -9,8 +9,8 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from headrace.readers.yamlfile import load_plain
 from headrace.settings.yamltext import EditError, remove, scalar, set_value
-from headrace.yamlfile import load_plain
 
 pytestmark = pytest.mark.random
 

@@ -20,7 +20,7 @@ from headrace.cli.options import (
     seconds_option,
 )
 from headrace.cli.output import dict_table, emit, escape, note, pairs, table
-from headrace.units import format_duration
+from headrace.readers.units import format_duration
 from headrace.words import plural
 
 if TYPE_CHECKING:

@@ -16,8 +16,8 @@ from headrace.cli.options import (
     TimeoutOption,
 )
 from headrace.cli.output import dict_table, emit, escape
-from headrace.dates import parse_time_ms
-from headrace.units import InvalidValueError, parse_count
+from headrace.readers.dates import parse_time_ms
+from headrace.readers.units import InvalidValueError, parse_count
 from headrace.words import counted
 
 

@@ -6,8 +6,8 @@ from pydantic import BaseModel, BeforeValidator, ValidationError, model_validato
 from pydantic_core import PydanticKnownError
 
 from headrace.cli.output import note
-from headrace.textfile import InputError
-from headrace.yamlfile import Document
+from headrace.readers.textfile import InputError
+from headrace.readers.yamlfile import Document
 
 M = TypeVar("M", bound=BaseModel)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from headrace.cli.errors import USAGE, CliError
-from headrace.units import InvalidValueError, parse_duration_ms
+from headrace.readers.units import InvalidValueError, parse_duration_ms
 
 if TYPE_CHECKING:
     from headrace.cli.dev.cluster import DevCluster

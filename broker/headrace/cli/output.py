@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from typing import Any, Self
 
 from headrace.cli.options import Format
-from headrace.units import format_size
+from headrace.readers.units import format_size
 from headrace.words import plural
 
 PROGRESS_INTERVAL_S = 0.5

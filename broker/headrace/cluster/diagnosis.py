@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Literal
 from headrace.cluster.evidence import collect
 from headrace.cluster.lag import total
 from headrace.cluster.lag_monitor import Progress
-from headrace.units import format_duration, format_size
+from headrace.readers.units import format_duration, format_size
 from headrace.words import plural
 
 if TYPE_CHECKING:

@@ -17,8 +17,8 @@ from oauthlib.common import add_params_to_uri
 from oauthlib.oauth2 import OAuth2Error, WebApplicationClient, is_secure_transport
 
 from headrace.console.sessions import SignInError
+from headrace.readers.textfile import read_secret
 from headrace.settings.addresses import is_loopback
-from headrace.textfile import read_secret
 from headrace.web.origin import host_name
 from headrace.web.trust import trust
 

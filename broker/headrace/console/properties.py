@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 from headrace.console.templating import config_hint
-from headrace.units import InvalidValueError, config_value
+from headrace.readers.units import InvalidValueError, config_value
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping

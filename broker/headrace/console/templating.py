@@ -14,7 +14,7 @@ from zoneinfo import ZoneInfo, available_timezones
 
 from jinja2 import Environment, PackageLoader, StrictUndefined, select_autoescape
 
-from headrace.units import format_duration, format_size
+from headrace.readers.units import format_duration, format_size
 from headrace.words import plural
 
 STATIC = Path(__file__).with_name("static")

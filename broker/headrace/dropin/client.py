@@ -9,8 +9,8 @@ from confluent_kafka import KafkaError, KafkaException, admin
 
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import split_assignment
-from headrace.client_properties import read_entries, read_properties
 from headrace.dropin.properties import jaas_options
+from headrace.readers.client_properties import read_entries, read_properties
 
 # Init containers rely on the tools waiting for the broker as long as Kafka's do.
 TIMEOUT_S = 60

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from pathlib import Path
 
 from headrace.cli.errors import USAGE, CliError
-from headrace.client_properties import read_java_properties
+from headrace.readers.client_properties import read_java_properties
 
 MOUNTED_FILES = (
     Path("/mnt/shared/config/server.properties"),

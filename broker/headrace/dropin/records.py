@@ -20,7 +20,7 @@ from headrace.cli.clients.consumer import GroupConsumer
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.output import note
 from headrace.dropin.client import TIMEOUT_S, Parser, assignments, client_config, connect
-from headrace.textfile import STDIN, read_lines
+from headrace.readers.textfile import STDIN, read_lines
 
 PRINTED_FIELDS = ("timestamp", "partition", "offset", "headers", "key", "value")
 POLL_INTERVAL_S = 0.1

@@ -7,9 +7,9 @@ from pathlib import Path
 from typing import Any
 
 from headrace.dropin.properties import Properties, jaas_options
+from headrace.readers.textfile import read_text
 from headrace.settings.addresses import DEFAULT_RPC_PORT, is_wildcard
 from headrace.settings.table import GIB, MIB, REPLICATED_BATCH_MAX_BYTES, NodeSettings
-from headrace.textfile import read_text
 from headrace.words import split_list
 
 ENDPOINT = r"(?:\[([^\]]+)\]|([^:/\s]*)):([0-9]{1,5})"

@@ -10,8 +10,8 @@ from headrace.cluster.configs import ResourceType
 from headrace.cluster.errors import KafkaError
 from headrace.cluster.kafka import LATEST, TopicPartition
 from headrace.errors import InvalidArgumentError
+from headrace.readers.units import InvalidValueError
 from headrace.source.client_config import Address, parse_addresses
-from headrace.units import InvalidValueError
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence

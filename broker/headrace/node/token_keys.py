@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Any
 import httpx
 
 from headrace.errors import EngineError
+from headrace.readers.textfile import read_json
 from headrace.retry import LogOnce
-from headrace.textfile import read_json
 from headrace.web.trust import trust
 
 if TYPE_CHECKING:

@@ -11,13 +11,13 @@ from pydantic import ValidationError
 from pydantic_core import ErrorDetails
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
+from headrace.readers.units import InvalidValueError, setting_value
+from headrace.readers.yamlfile import entries, is_template
 from headrace.settings.describe import dotted, properties, template_key
 from headrace.settings.environment import substitute
 from headrace.settings.errors import ConfigError, Problem
 from headrace.settings.source import KeyPath, Source, read
 from headrace.settings.table import Settings
-from headrace.units import InvalidValueError, setting_value
-from headrace.yamlfile import entries, is_template
 
 DEFAULT_FILE = Path("/etc/headrace/headrace.yaml")
 ENVIRONMENT = "HEADRACE_CONFIG"

@@ -7,9 +7,9 @@ from typing import Any
 from ruamel.yaml.error import YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, SequenceNode
 
+from headrace.readers.textfile import InputError, read_text
+from headrace.readers.yamlfile import COMMENT, compose, explain, load_plain
 from headrace.settings.errors import ConfigError
-from headrace.textfile import InputError, read_text
-from headrace.yamlfile import COMMENT, compose, explain, load_plain
 
 KeyPath = tuple[str | int, ...]
 # Far above the size of any real configuration.

@@ -19,8 +19,8 @@ from ruamel.yaml.error import YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 
 from headrace.errors import HeadraceError
+from headrace.readers.yamlfile import compose, load_plain
 from headrace.settings.source import KeyPath, child
-from headrace.yamlfile import compose, load_plain
 
 INDENT = 2
 NOT_EDITABLE = "cannot be changed automatically; edit the file"

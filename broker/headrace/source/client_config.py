@@ -10,16 +10,16 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from headrace.acl_syntax import PLACEHOLDER
-from headrace.client_properties import (
+from headrace.readers.acl_syntax import PLACEHOLDER
+from headrace.readers.client_properties import (
     HOSTNAME_CHECK,
     parse_jaas,
     read_entries,
     restore_line_breaks,
 )
+from headrace.readers.textfile import InputError, read_pem
+from headrace.readers.units import InvalidValueError
 from headrace.source.keystores import decrypt_key, read_key_store, read_trust_store
-from headrace.textfile import InputError, read_pem
-from headrace.units import InvalidValueError
 from headrace.web.trust import trust
 
 DEFAULT_PORT = 9092

@@ -10,7 +10,7 @@ import struct
 import subprocess
 from pathlib import Path
 
-from headrace.textfile import PEM_MAX_BYTES, InputError, read_bytes, read_pem
+from headrace.readers.textfile import PEM_MAX_BYTES, InputError, read_bytes, read_pem
 
 JKS_MAGIC = b"\xfe\xed\xfe\xed"
 JKS_TRUSTED_CERTIFICATE = 2

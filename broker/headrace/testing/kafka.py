@@ -29,8 +29,8 @@ from headrace.cli.clients.kafka_admin import (
     set_partition_count,
 )
 from headrace.cli.dev.child import client_environment
-from headrace.client_properties import read_properties
 from headrace.cluster.topic_spec import TopicSpec
+from headrace.readers.client_properties import read_properties
 
 log = logging.getLogger(__name__)
 

@@ -9,8 +9,8 @@ from typing import TYPE_CHECKING
 
 from headrace.bridge.client import load_engine
 from headrace.errors import ConfigurationError
+from headrace.readers.textfile import InputError, pem_path, read_pem
 from headrace.retry import LogOnce
-from headrace.textfile import InputError, pem_path, read_pem
 
 if TYPE_CHECKING:
     from headrace.settings.addresses import TlsFiles

@@ -7,7 +7,7 @@ import ssl
 from contextlib import nullcontext
 from pathlib import Path
 
-from headrace.textfile import InputError, pem_path
+from headrace.readers.textfile import InputError, pem_path
 
 # The Debian path, then the Red Hat paths. The bundled Python only knows the first.
 BUNDLES = (

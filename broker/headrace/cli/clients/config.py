@@ -6,8 +6,8 @@ from pathlib import Path
 from typing import Any
 from urllib.parse import urlsplit
 
-from headrace.client_properties import read_properties
 from headrace.files import write_atomically
+from headrace.readers.client_properties import read_properties
 
 CLIENT_CONFIG_VARIABLE = "HEADRACE_CLIENT_CONFIG"
 # Used automatically if it is next to the node's configuration file and readable.

@@ -19,7 +19,7 @@ from headrace.cli.clients.config import (
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cli.options import dev_cluster, local_node_settings
 from headrace.cluster.topic_spec import TopicSpec
-from headrace.textfile import read_pem
+from headrace.readers.textfile import read_pem
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer

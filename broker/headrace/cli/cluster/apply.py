@@ -9,14 +9,14 @@ from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field
 
-from headrace.acl_syntax import PLACEHOLDER
 from headrace.cli.clients.admin import CLUSTER_CONFIG, AdminApi
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.manifest import Integer, Section, validate
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
-from headrace.units import config_value
-from headrace.yamlfile import Document
+from headrace.readers.acl_syntax import PLACEHOLDER
+from headrace.readers.units import config_value
+from headrace.readers.yamlfile import Document
 
 TOPICS = "/v1/topics"
 BOOLEANS = {"true", "false"}

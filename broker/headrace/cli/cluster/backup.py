@@ -28,10 +28,10 @@ from headrace.cli.registry import commands as registry
 from headrace.cli.registry import importer
 from headrace.cli.security.role import ROLES, role_path
 from headrace.files import write_atomically
-from headrace.quota_syntax import BYTE_RATES, parse_limits
-from headrace.textfile import MIB, InputError
+from headrace.readers.quota_syntax import BYTE_RATES, parse_limits
+from headrace.readers.textfile import MIB, InputError
+from headrace.readers.yamlfile import Document, read_yaml
 from headrace.words import counted
-from headrace.yamlfile import Document, read_yaml
 
 Json = dict[str, JsonValue]
 FILE_MAX_BYTES = 128 * MIB

@@ -119,7 +119,7 @@ def apply(
     Anything that the manifest omits is left unchanged. `null` removes a topic's override.
     """
     from headrace.cli.cluster.apply import Reconciler, read
-    from headrace.yamlfile import read_yaml
+    from headrace.readers.yamlfile import read_yaml
 
     manifest = read(read_yaml(file), str(file))
     api = admin_client(admin, timeout)

@@ -18,7 +18,7 @@ from headrace.cli.options import (
     seconds_option,
 )
 from headrace.cli.output import emit, escape, note, table
-from headrace.units import format_duration, format_size
+from headrace.readers.units import format_duration, format_size
 from headrace.words import counted, split_list
 
 MAX_LISTED = 10

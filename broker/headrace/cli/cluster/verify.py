@@ -11,7 +11,7 @@ from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import INCOMPLETE, REJECTED, SUCCESS, USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, seconds_option
 from headrace.cli.output import emit, note
-from headrace.units import parse_byte_rate
+from headrace.readers.units import parse_byte_rate
 from headrace.words import counted, plural
 
 MIN_BYTES_PER_S = 2**20

@@ -74,7 +74,7 @@ class Node:
 
     def _settings(self) -> Any:
         """Return the `headrace` section of the node's file, or nothing if there is no file."""
-        from headrace.yamlfile import load_plain, read_yaml
+        from headrace.readers.yamlfile import load_plain, read_yaml
 
         try:
             return load_plain(read_yaml(self.dir / "headrace.yaml"))["headrace"]

@@ -106,7 +106,7 @@ def apply(
     from headrace.cli.cluster import apply as cluster
     from headrace.cli.link import apply as links
     from headrace.cli.security import apply as security
-    from headrace.yamlfile import read_yaml
+    from headrace.readers.yamlfile import read_yaml
 
     if password_file:
         # Fail now, instead of waiting for a login that can never succeed.

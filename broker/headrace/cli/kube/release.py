@@ -10,7 +10,7 @@ from headrace.cli.clients.kubernetes import Kubernetes
 from headrace.cli.cluster.reassignments import wait_for_decommission
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.output import note
-from headrace.yamlfile import load_plain
+from headrace.readers.yamlfile import load_plain
 
 CONFIG_ANNOTATION = "headrace/node-config"
 # Set on a volume claim before its node is decommissioned, so that a later run can undo that.

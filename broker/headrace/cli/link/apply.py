@@ -10,8 +10,8 @@ from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.link.spec import LINKS, SPEC_KEYS, current_specs, link_path, read_source, to_spec
 from headrace.cli.manifest import Section, TextList, validate
 from headrace.cli.output import note
+from headrace.readers.yamlfile import Document, read_yaml
 from headrace.words import abridged
-from headrace.yamlfile import Document, read_yaml
 
 
 class Link(Section):

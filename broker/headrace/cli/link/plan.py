@@ -17,10 +17,10 @@ from headrace.links import configs
 from headrace.links.acls import AclScope, check_enforcement
 from headrace.links.problems import Problems
 from headrace.links.selection import SKIPPED_MESSAGE, Selection, conflict_message
+from headrace.readers.units import format_size
 from headrace.source.cluster import SourceCluster
 from headrace.source.inventory import Inventory, Section, Topic
 from headrace.source.reader import read_inventory, read_transactional_topics
-from headrace.units import format_size
 from headrace.words import abridged
 
 UNSELECTED_SHOWN = 50

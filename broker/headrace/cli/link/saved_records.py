@@ -14,7 +14,7 @@ from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import FAILED, USAGE, CliError
 from headrace.cli.output import Progress, note
 from headrace.cli.topic.produce import enqueue, max_batch_bytes, producer_conf
-from headrace.textfile import InputError, read_lines
+from headrace.readers.textfile import InputError, read_lines
 from headrace.words import counted
 
 # Its records assign schema IDs, which the other cluster may have used since.

@@ -4,7 +4,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from headrace.cli.output import escape, pairs, table
-from headrace.units import format_duration
+from headrace.readers.units import format_duration
 from headrace.words import abridged, counted
 
 Json = dict[str, Any]

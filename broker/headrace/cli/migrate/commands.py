@@ -9,7 +9,7 @@ import typer
 from headrace.cli.errors import INCOMPLETE, REJECTED, SUCCESS, USAGE, CliError
 from headrace.cli.options import Format, FormatOption, TimeoutOption, command_group, seconds_option
 from headrace.cli.output import emit, note
-from headrace.units import parse_byte_rate
+from headrace.readers.units import parse_byte_rate
 
 if TYPE_CHECKING:
     from headrace.cli.migrate.report import Report

@@ -6,8 +6,8 @@ from collections.abc import Sequence
 from headrace.cli.migrate.findings import Default, Finding, count
 from headrace.cli.migrate.report import Clients, Compatible, Data, Gap, Report
 from headrace.cli.output import escape, table
+from headrace.readers.units import format_duration, format_size
 from headrace.source.configs import NO_LIMIT
-from headrace.units import format_duration, format_size
 
 PAGE_LINES, COLUMNS = 60, 100
 NAME_CHARS, VALUE_CHARS, MESSAGE_CHARS = 40, 18, 280

@@ -20,12 +20,12 @@ from headrace.cluster.topic_spec import TopicSpec
 from headrace.cluster.topics import Topics
 from headrace.errors import InvalidArgumentError, RefusedError
 from headrace.node.engine_config import engine_config
+from headrace.readers.textfile import MIB
 from headrace.settings import Settings
 from headrace.settings.addresses import Mechanism
 from headrace.source.client_config import Address
 from headrace.source.cluster import SourceCluster
 from headrace.source.inventory import Acl, Quota
-from headrace.textfile import MIB
 
 READY_TIMEOUT_S = 60
 # Each validation waits for a commit, which concurrent requests share.

@@ -23,7 +23,7 @@ from headrace.cli.options import (
     local_node_settings,
 )
 from headrace.cli.output import emit, escape, table
-from headrace.textfile import MIB, read_text
+from headrace.readers.textfile import MIB, read_text
 from headrace.words import split_list
 
 app = command_group("Manage the schema registry.")

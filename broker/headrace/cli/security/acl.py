@@ -6,7 +6,11 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.acl_syntax import (
+from headrace.cli.clients.admin import admin_client
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
+from headrace.cli.output import emit, note, table
+from headrace.readers.acl_syntax import (
     PRINCIPAL_TYPES,
     SECOND_RESOURCE,
     SINGLETON_RESOURCES,
@@ -16,10 +20,6 @@ from headrace.acl_syntax import (
     check_resource_name,
     split_principal,
 )
-from headrace.cli.clients.admin import admin_client
-from headrace.cli.errors import REJECTED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, note, table
 
 app = command_group("Manage and test ACLs.")
 ACLS = "/v1/security/acls"

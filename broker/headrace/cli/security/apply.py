@@ -7,7 +7,6 @@ from typing import Annotated, Any, Literal, get_args
 
 from pydantic import BeforeValidator, Field
 
-from headrace.acl_syntax import PLACEHOLDER, PRINCIPAL_TYPES, AmbiguousNameError, split_principal
 from headrace.cli.clients.admin import CLUSTER_CONFIG, AdminApi
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.manifest import Section, TextList, validate
@@ -25,8 +24,14 @@ from headrace.cli.security.role import ROLES, format_member, parse_member, role_
 from headrace.cli.security.user import USERS, user_path
 from headrace.cluster.acls import AclOperation
 from headrace.errors import HeadraceError
-from headrace.quota_syntax import check_entity, format_entity, parse_entity, parse_limits
-from headrace.yamlfile import Document
+from headrace.readers.acl_syntax import (
+    PLACEHOLDER,
+    PRINCIPAL_TYPES,
+    AmbiguousNameError,
+    split_principal,
+)
+from headrace.readers.quota_syntax import check_entity, format_entity, parse_entity, parse_limits
+from headrace.readers.yamlfile import Document
 
 ACL_SYNTAX = re.compile(
     r"(?:(allow|deny)\s++)?(\S+)\s++(.*?\S)(?:\s++from\s++(\S+))?", re.IGNORECASE

@@ -18,7 +18,7 @@ from headrace.cli.options import (
 from headrace.cli.output import emit, emit_changes, escape, note
 from headrace.cli.security.user import USERS, PasswordOption, read_or_generate_password
 from headrace.files import write_atomically
-from headrace.textfile import read_pem
+from headrace.readers.textfile import read_pem
 
 app = command_group("Set up and check cluster security.")
 
@@ -86,7 +86,7 @@ def apply(
     Anything that the manifest omits is left unchanged.
     """
     from headrace.cli.security.apply import Reconciler, read
-    from headrace.yamlfile import read_yaml
+    from headrace.readers.yamlfile import read_yaml
 
     manifest = read(read_yaml(file), str(file))
     reconciler = Reconciler(admin_client(admin, timeout), dry_run=dry_run)

@@ -8,7 +8,7 @@ from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, escape, table
-from headrace.quota_syntax import check_entity, format_entity, parse_entity, parse_limits
+from headrace.readers.quota_syntax import check_entity, format_entity, parse_entity, parse_limits
 
 app = command_group("Manage client quotas.")
 QUOTAS = "/v1/security/quotas"

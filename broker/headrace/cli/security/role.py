@@ -6,12 +6,12 @@ from urllib.parse import quote
 
 import typer
 
-from headrace.acl_syntax import PRINCIPAL_TYPES, split_principal
 from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, escape, table
 from headrace.cli.security.acl import check_member
+from headrace.readers.acl_syntax import PRINCIPAL_TYPES, split_principal
 
 app = command_group("Manage roles and their members.")
 ROLES = "/v1/security/roles"

@@ -10,7 +10,7 @@ import typer
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
 from headrace.cli.output import emit, escape, table
-from headrace.textfile import read_secret
+from headrace.readers.textfile import read_secret
 
 app = command_group("Manage SASL users.")
 USERS = "/v1/security/users"

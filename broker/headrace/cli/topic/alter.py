@@ -16,7 +16,7 @@ from headrace.cli.options import (
     split_assignment,
 )
 from headrace.cli.output import emit, table
-from headrace.units import config_value
+from headrace.readers.units import config_value
 
 
 def alter(

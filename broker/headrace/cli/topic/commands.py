@@ -22,7 +22,7 @@ from headrace.cli.topic.consume import consume
 from headrace.cli.topic.produce import produce
 from headrace.cli.topic.trim import trim
 from headrace.cluster.topic_spec import TopicSpec
-from headrace.units import config_value
+from headrace.readers.units import config_value
 
 app = command_group("Manage topics; produce and consume records.")
 app.command("produce")(produce)

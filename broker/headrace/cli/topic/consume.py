@@ -20,7 +20,7 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import Progress, escape, escape_lines, note
 from headrace.codec import exactjson, wire
-from headrace.units import InvalidValueError, parse_count
+from headrace.readers.units import InvalidValueError, parse_count
 
 if TYPE_CHECKING:
     from headrace.cli.topic.schema_codec import Codec

@@ -25,7 +25,7 @@ from headrace.cli.options import (
     split_assignment,
 )
 from headrace.cli.output import Progress, note
-from headrace.textfile import AUTO, BINARY, LINE_MAX_BYTES, STDIN, InputError, read_lines
+from headrace.readers.textfile import AUTO, BINARY, LINE_MAX_BYTES, STDIN, InputError, read_lines
 from headrace.words import counted
 
 # librdkafka's default batch.size.

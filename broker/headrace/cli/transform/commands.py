@@ -32,10 +32,10 @@ from headrace.cli.transform.project import (
     read_settings,
     settings_text,
 )
-from headrace.dates import parse_time_ms
+from headrace.readers.dates import parse_time_ms
+from headrace.readers.units import parse_count
 from headrace.transforms.logs import WARNING
 from headrace.transforms.status import STATES
-from headrace.units import parse_count
 from headrace.words import counted
 
 app = command_group("Develop, deploy and manage data transforms.")

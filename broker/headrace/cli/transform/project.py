@@ -11,9 +11,9 @@ from pathlib import Path
 from typing import Any
 
 from headrace.cli.errors import USAGE, CliError
-from headrace.textfile import MIB, InputError, read_bytes, read_text
+from headrace.readers.textfile import MIB, InputError, read_bytes, read_text
+from headrace.readers.units import InvalidValueError, parse_count, parse_size
 from headrace.transforms.code import CODE_BYTES_MAX, UNPACKED_BYTES_MAX
-from headrace.units import InvalidValueError, parse_count, parse_size
 
 SETTINGS_FILE = "transform.yaml"
 SOURCE_FILE = "transform.py"
@@ -84,7 +84,7 @@ env: {{}}
 
 def read_settings(file: Path) -> dict[str, Any]:
     """Read transform.yaml and convert it to admin API fields."""
-    from headrace.yamlfile import Document, read_yaml
+    from headrace.readers.yamlfile import Document, read_yaml
 
     document = Document(read_yaml(file), str(file))
     settings: dict[str, Any] = {}

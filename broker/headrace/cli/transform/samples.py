@@ -8,8 +8,8 @@ from typing import Any, NamedTuple
 
 from headrace.cli.output import note
 from headrace.codec import exactjson
-from headrace.dates import parse_time_ms
-from headrace.textfile import MIB, InputError, read_text
+from headrace.readers.dates import parse_time_ms
+from headrace.readers.textfile import MIB, InputError, read_text
 
 # Samples are held in memory and printed in full.
 FILE_MAX_BYTES = 64 * MIB

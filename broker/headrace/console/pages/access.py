@@ -7,20 +7,20 @@ from typing import TYPE_CHECKING
 
 from starlette.exceptions import HTTPException
 
-from headrace.acl_syntax import (
+from headrace.cluster.configs import SECURITY_PROPERTIES
+from headrace.cluster.kafka import User
+from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
+from headrace.console.properties import PER_NODE, Property, form_value, sections
+from headrace.errors import InvalidArgumentError
+from headrace.readers.acl_syntax import (
     SINGLETON_RESOURCES,
     check_host,
     check_principal_name,
     check_resource_name,
     split_principal,
 )
-from headrace.cluster.configs import SECURITY_PROPERTIES
-from headrace.cluster.kafka import User
-from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
-from headrace.console.properties import PER_NODE, Property, form_value, sections
-from headrace.errors import InvalidArgumentError
-from headrace.quota_syntax import check_entity, parse_entity, parse_limits
-from headrace.units import InvalidValueError
+from headrace.readers.quota_syntax import check_entity, parse_entity, parse_limits
+from headrace.readers.units import InvalidValueError
 
 if TYPE_CHECKING:
     from starlette.responses import Response

@@ -17,8 +17,8 @@ from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, pa
 from headrace.console.group_lists import lagging, measured
 from headrace.console.plots import LAG, LAG_TIME, chart_panel
 from headrace.console.templating import zone
-from headrace.dates import parse_time_ms
-from headrace.units import parse_count
+from headrace.readers.dates import parse_time_ms
+from headrace.readers.units import parse_count
 from headrace.words import counted, plural
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from starlette.exceptions import HTTPException
 
 from headrace.console.context import Form, RequestContext, Routes, parse_int
 from headrace.errors import HeadraceError
-from headrace.units import format_size
+from headrace.readers.units import format_size
 from headrace.words import counted
 
 if TYPE_CHECKING:

@@ -17,8 +17,8 @@ from headrace.console.record_decoder import RecordDecoder
 from headrace.console.scan import ROWS, Scan, Search, syntax_error
 from headrace.console.tail import tail
 from headrace.console.templating import zone
-from headrace.dates import parse_time_ms
-from headrace.units import InvalidValueError, parse_count
+from headrace.readers.dates import parse_time_ms
+from headrace.readers.units import InvalidValueError, parse_count
 
 SEEK_MODES = {
     "newest": "Newest first",

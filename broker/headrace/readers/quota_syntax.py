@@ -3,8 +3,8 @@
 import re
 from typing import Any
 
-from headrace.acl_syntax import WILDCARD_CERTIFICATE, check_address
-from headrace.units import InvalidValueError, parse_byte_rate, parse_number
+from headrace.readers.acl_syntax import WILDCARD_CERTIFICATE, check_address
+from headrace.readers.units import InvalidValueError, parse_byte_rate, parse_number
 
 ENTITY_TYPES = {"user": "user", "client_id": "client_id", "client": "client_id", "ip": "ip"}
 NO_LIMIT = {"", "-1", "unlimited", "infinite", "forever"}

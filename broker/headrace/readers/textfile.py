@@ -17,7 +17,7 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, cast
 
-from headrace.units import InvalidValueError
+from headrace.readers.units import InvalidValueError
 
 STDIN = Path("-")
 MIB = 1024 * 1024

@@ -6,7 +6,7 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import NamedTuple
 
-from headrace.textfile import InputError, read_text
+from headrace.readers.textfile import InputError, read_text
 
 # Only Java clients have these properties and continued lines, so they identify a file's form.
 JAVA_ONLY = re.compile(

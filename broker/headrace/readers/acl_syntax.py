@@ -3,7 +3,7 @@
 import ipaddress
 import re
 
-from headrace.units import InvalidValueError
+from headrace.readers.units import InvalidValueError
 
 # Resource types with a single instance, and the resource name that ACLs use for it.
 SINGLETON_RESOURCES = {"cluster": "kafka-cluster", "registry": "registry"}

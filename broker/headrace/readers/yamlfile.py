@@ -18,7 +18,7 @@ from ruamel.yaml.reader import ReaderError
 from ruamel.yaml.scanner import Scanner
 
 from headrace.errors import HeadraceError
-from headrace.textfile import MIB, InputError, read_text
+from headrace.readers.textfile import MIB, InputError, read_text
 
 FILE_MAX_BYTES = 4 * MIB
 DEPTH_MAX = 64

@@ -5,7 +5,7 @@ import time
 from contextlib import suppress
 from datetime import UTC, date, datetime, timedelta, tzinfo
 
-from headrace.units import TEXT_MAX_CHARS, InvalidValueError, parse_duration_ms
+from headrace.readers.units import TEXT_MAX_CHARS, InvalidValueError, parse_duration_ms
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 # Unix times since 2001 have 10 digits in seconds, 13 in milliseconds, and so on.
