@@ -17,6 +17,7 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::recorder::Recorder;
 use crate::second_node::SecondNode;
+use crate::witness::Witness;
 use crate::{operator, placement, replicas};
 
 pub const FAULT_PHASE_MS: u64 = 45_000;
@@ -32,6 +33,7 @@ pub struct World {
     pub machines: Vec<Machine>,
     pub client_hosts: Vec<Host>,
     pub recorder: Recorder,
+    pub witnesses: Vec<Witness>,
     clients: Process,
     step_ms: u32,
     /// Whether a node that was down has lost all of its replicas to others.
@@ -49,6 +51,7 @@ impl World {
             clients: Process::start(),
             client_hosts: Vec::new(),
             recorder,
+            witnesses: Vec::new(),
             step_ms: pick(&[2, 3, 5]),
             has_healed: false,
         }
@@ -236,6 +239,7 @@ impl World {
             let new_id = machine.node().and_then(Node::node_id).filter(|id| *id != i32::from(host));
             new_id.inspect(|&id| self.recorder.set_node_id(host, id));
         }
+        self.witnesses.iter_mut().for_each(|witness| witness.step(&self.machines));
         self.clients.step();
     }
 

@@ -32,6 +32,7 @@ pub const TABLE: &str = "table";
 /// Validates schema IDs, so that some appends wait for the registry. Retention may limit its size.
 const VALIDATED: &str = "validated";
 const RETENTION_BYTES: usize = 8 << 10;
+pub const MAX_BATCH_RECORDS: usize = 3;
 pub const TOPICS: [(&str, i32); 3] = [(EVENTS, 3), (TABLE, 1), (VALIDATED, 1)];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -68,7 +68,7 @@ impl Batch {
         transaction: Option<u64>,
     ) -> Batch {
         let mut records = Vec::new();
-        for _ in 0..between(1, 3) {
+        for _ in 0..between(1, super::MAX_BATCH_RECORDS as u64) {
             let id = client.recorder.next_id();
             let key = (partition.topic == TABLE).then(random_key);
             let tombstone = key.is_some() && one_in(3);

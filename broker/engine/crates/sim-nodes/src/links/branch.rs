@@ -9,14 +9,15 @@ use headrace_sim_runtime::system::sleep_between;
 
 use super::operator::SOURCE;
 use crate::clients::{self, TABLE};
+use crate::witness::Witness;
 use crate::world::World;
 
 /// What the failback has saved of one partition.
 pub struct Branch {
     partition: String,
     fork: Fork,
-    /// The standby has reported that its copy has gaps, or misses a tombstone.
-    has_gaps: bool,
+    /// The offsets that the primary had compacted before the standby fetched them.
+    gaps: BTreeSet<i64>,
     /// Offsets and record IDs.
     pub saved: Vec<(i64, u64)>,
     /// The keys for which the failback has made tombstones.
@@ -33,10 +34,13 @@ impl Branch {
         if takeover.doubt.is_some() && topic != TABLE {
             return Err(format!("the takeover is in doubt: {takeover:?}"));
         }
+        // A standby that reports no doubt must be able to do without those records.
+        let witness = world.witnesses.iter().find(|w| w.partition == (topic.as_str(), index));
+        let gaps = witness.filter(|_| takeover.doubt.is_some()).map(Witness::compaction_gaps);
         let mut branch = Branch {
             partition: format!("{topic}-{index}"),
             fork: fork.clone(),
-            has_gaps: takeover.doubt.is_some(),
+            gaps: gaps.unwrap_or_default(),
             saved: Vec::new(),
             deleted: BTreeSet::new(),
         };
@@ -153,17 +157,16 @@ impl Branch {
     /// Returns the primary's records that the standby never got.
     fn unmirrored(&self, history: &[Operation]) -> BTreeSet<u64> {
         let saved: BTreeMap<u64, i64> = self.saved.iter().map(|(at, id)| (*id, *at)).collect();
-        let (audited, replaced) = (self.audited(history), self.replaced(history));
+        let replaced = self.replaced(history);
         let mut produced = self.produced(history);
         produced.retain(|id, (op, record)| {
             let offset = record.offset.or(saved.get(id).copied());
             // It fell into a compaction gap, and the failback has saved what replaces it.
             let is_skipped = |offset| {
                 let replaced = record.key.as_ref().and_then(|key| replaced.get(key));
-                !audited.contains(&(offset, *id)) && replaced > Some(&offset)
+                self.gaps.contains(&offset) && replaced > Some(&offset)
             };
-            let is_missing =
-                saved.contains_key(id) || (self.has_gaps && offset.is_some_and(is_skipped));
+            let is_missing = saved.contains_key(id) || offset.is_some_and(is_skipped);
             is_primary(op) && (is_missing || self.is_beyond_fork(record, offset))
         });
         produced.into_keys().collect()

@@ -7,15 +7,16 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use headrace_cluster::controller::links::{LinkMode, MirrorState, Transition};
+use headrace_cluster::controller::links::{LinkMode, Mirror, MirrorState, Transition};
 use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
 use headrace_history::{Action, Operation, Outcome};
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick};
 
 use super::operator::{high_watermarks, Operator, SOURCE, TARGET};
 use crate::clients::moving_group::{self, LinkView};
-use crate::clients::{self, EVENTS, TABLE, TOPICS};
+use crate::clients::{self, EVENTS, MAX_BATCH_RECORDS, TOPICS};
 use crate::faults::Faults;
+use crate::witness::Witness;
 use crate::world::{World, FAULT_PHASE_MS};
 
 const SOURCE_AUDIT: &str = "source audit";
@@ -85,12 +86,15 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
     })?;
     let mut stopped = Vec::new();
     for (topic, _) in TOPICS {
-        match operator.mirror(world, topic).and_then(|mirror| mirror.error) {
-            // A write with an unknown outcome can reach the source after the switch.
-            Some(error) if error.contains("another client wrote") => stopped.push(topic),
-            Some(error) if error.contains("compaction") && topic == TABLE => stopped.push(topic),
-            Some(error) => return Err(format!("{topic} stopped: {error}")),
-            None => {}
+        if let Some(mirror) = operator.mirror(world, topic).filter(|m| m.error.is_some()) {
+            if !world
+                .witnesses
+                .iter()
+                .any(|w| w.partition.0 == topic && confirms(world, w, &mirror))
+            {
+                return Err(format!("{topic} stopped without a cause: {mirror:?}"));
+            }
+            stopped.push(topic);
         }
     }
     world.wait("the logs were not compared", |world| {
@@ -104,24 +108,38 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
     world.wait_for_clients(&audits)?;
     for topic in &stopped {
         let mirror = operator.mirror(world, topic).ok_or("no node is running")?;
-        let mut has_stray_record = false;
-        for &index in mirror.ends.keys() {
+        for witness in world.witnesses.iter().filter(|witness| witness.partition.0 == *topic) {
+            let index = witness.partition.1;
             let (partition, end) = (format!("{topic}-{index}"), common_end(&mirror, index));
-            has_stray_record |=
-                world.recorder.edit(|history| check_beyond(history, &partition, end))?;
-        }
-        // In the other topics, compaction and retention can remove the evidence.
-        if *topic == EVENTS && !has_stray_record {
-            return Err(format!("{topic} stopped without a cause: {mirror:?}"));
+            if let Some(offset) = witness.stray_record(mirror.ends[&index]).filter(|at| *at < end) {
+                return Err(format!("{partition} differs at offset {offset}, before {end}"));
+            }
+            world.recorder.edit(|history| check_beyond(history, &partition, end))?;
         }
     }
     Ok(stopped)
 }
 
+/// Returns whether the cause that a stopped reverse copy names did occur in a partition.
+fn confirms(world: &World, witness: &Witness, mirror: &Mirror) -> bool {
+    let ((topic, index), error) = (witness.partition, mirror.error.as_deref().unwrap_or_default());
+    let Some((_, cause)) = error.split_once(&format!("follow {topic}-{index}: ")) else {
+        return false;
+    };
+    if let Some(gap) = cause.strip_prefix("compaction has left a gap ") {
+        let named = gap.split([' ', ';']).find_map(|word| word.parse::<i64>().ok());
+        let from = named.map_or(i64::MAX, |offset| offset - i64::from(gap.starts_with("before")));
+        let mut batch = witness.target.records.range(from..).take(MAX_BATCH_RECORDS);
+        return batch
+            .any(|(at, _)| witness.target.has_compacted(&world.machines, *at) == Some(true));
+    }
+    // A write with an unknown outcome can reach the source after the switch.
+    cause.contains("another client wrote") && witness.stray_record(mirror.ends[&index]).is_some()
+}
+
 /// Checks the source's records from `end` on: each was sent, and is in that log only once. What
-/// remains of its reads must then fit the target's log. Returns whether the source has a
-/// record at `end`.
-fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<bool, String> {
+/// remains of its reads must then fit the target's log.
+fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<(), String> {
     let at_end = Vec::from_iter(history.iter().filter_map(|op| match &op.action {
         Action::Read(read) if read.is_final && read.partition == partition => {
             let record = read.records.iter().find(|(offset, _)| *offset == end);
@@ -149,5 +167,5 @@ fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<
             (read.to, read.is_final) = (end, false);
         }
     }
-    Ok(stray.is_some())
+    Ok(())
 }

@@ -8,6 +8,7 @@ mod operator;
 use headrace_sim_runtime::system::one_in;
 
 use crate::clients;
+use crate::witness::Witness;
 use crate::world::World;
 pub use operator::{SOURCE, TARGET};
 
@@ -16,6 +17,11 @@ pub fn run(world: &mut World) -> Result<String, String> {
     world.wait("the clusters did not start", World::unhealthy_node)?;
     let setup = world.spawn("setup", SOURCE, clients::admin::create_topics);
     world.wait_for_clients(&[setup])?;
+    for (topic, count) in clients::TOPICS {
+        world
+            .witnesses
+            .extend((0..count).map(|index| Witness::new((topic, index), [SOURCE, TARGET])));
+    }
     match one_in(3) {
         true => failback::run(world),
         false => migration::run(world),
