@@ -60,6 +60,7 @@ nav:
       - Recover from quorum loss: operate/recovery.md
   - Reference:
       - CLI: operate/cli.md
+      - Kafka tools and rpk: tools.md
       - Files and values: operate/input.md
       - Node configuration: operate/configuration.md
       - Topic and cluster configuration: protocol/configuration-keys.md

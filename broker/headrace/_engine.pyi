@@ -43,7 +43,7 @@ def request_certificate(
     name: str, hosts: list[str], cluster: str | None = None, known: str | None = None
 ) -> tuple[str, str]: ...
 
-# Return the JSON Schema from which headrace.bridge.models is generated.
+# Return the JSON Schema from which headrace.bridge.generated is derived.
 def result_schema() -> str: ...
 
 # Compile a .proto file and its imports, given as (name, source), to a FileDescriptorSet. Raises
@@ -71,10 +71,17 @@ class EngineBusy(EngineError): ...  # noqa: N818 - named like queue.Full
 # The Kafka client of links. `security_json` has the fields of `headrace.links.models.LinkSecurity`.
 @final
 class SourceClient:
-    def __init__(self, security_json: str, timeout_s: float) -> None: ...
+    # The client is read-only, unless it gets `admin_id` as its client ID.
+    def __init__(
+        self,
+        security_json: str,
+        timeout_s: float,
+        admin_id: str | None = None,
+        verifies_certificates: bool = True,
+    ) -> None: ...
     # Set the OAuth token for new connections.
     def set_token(self, token: str) -> None: ...
-    # Send a read-only request. Blocks with the GIL released. Raises ConnectionError.
+    # Send a request. Blocks with the GIL released. Raises ConnectionError.
     def call(self, address: tuple[str, int], api: str, request_json: str) -> str: ...
     # End all current and later calls.
     def close(self) -> None: ...

@@ -7,6 +7,7 @@ from types import ModuleType
 
 _READERS = "acl_syntax client_properties dates quota_syntax textfile units yamlfile"
 MOVED = {f"headrace.{name}": f"headrace.readers.{name}" for name in _READERS.split()}
+MOVED["headrace.bridge.models"] = "headrace.bridge.generated.models"
 
 
 class MovedModules:

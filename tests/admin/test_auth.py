@@ -49,21 +49,26 @@ def test_route_requires_credentials_and_permission(method, path, secured, send):
     response = send(method, path_of(path))
     assert response.status_code == 401
     assert response.headers["www-authenticate"].startswith("Basic ")
-    secured.engine.results["log_in"] = {"right": False}
+    secured.engine.results["verify_password"] = False
     assert status(auth=ANN) == 401
-    secured.engine.results["log_in"] = {"right": True}
+    secured.engine.results["verify_password"] = True
     denied = {"allowed": False, "authorization": "on", "because": "no_rule", "rule": None}
-    secured.engine.results["may"] = denied
+    secured.engine.results["authorize"] = denied
     response = send(method, path_of(path), auth=ANN)
     assert response.status_code == 403
     assert f"needs {operation_of(method, path).upper()} on" in response.json()["message"]
     assert ("log_in", {"user": ANN[0], "password": ANN[1], "host": "127.0.0.1"}) in (
         secured.engine.calls
     )
-    secured.engine.results["may"] = {**denied, "authorization": "report"}
-    secured.engine.results["kafka"] = NotFoundError("not_found", "group not found")
+    secured.engine.results["authorize"] = {**denied, "authorization": "report"}
+    secured.engine.results["kafka_request"] = NotFoundError("not_found", "group not found")
     assert status(auth=ANN) not in {401, 403}, "report mode denies nothing"
-    secured.engine.results["may"] = {**denied, "allowed": True, "because": "rule", "rule": ACL}
+    secured.engine.results["authorize"] = {
+        **denied,
+        "allowed": True,
+        "because": "rule",
+        "rule": ACL,
+    }
     assert status(auth=ANN) not in {401, 403}
 
 
@@ -94,7 +99,7 @@ def test_security_report_lists_issues_with_remedies(state, send):
         "admin": {"address": "10.0.0.1", "port": 9644},
     }
     state.settings = Settings.model_validate({"headrace": exposed}).headrace
-    state.engine.results["access"] = {
+    state.engine.results["access_status"] = {
         "authorization": "off",
         "rules": 3,
         "certificate_expires": 1_000,

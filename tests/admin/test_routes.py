@@ -159,8 +159,8 @@ def test_maintenance_routes_call_the_engine(state, send):
     assert send("PUT", "/v1/brokers/0/maintenance").status_code == 204
     assert send("DELETE", "/v1/brokers/0/maintenance").status_code == 204
     assert state.engine.calls == [
-        ("maintenance", {"node_id": 0, "on": True}),
-        ("maintenance", {"node_id": 0, "on": False}),
+        ("set_maintenance", {"node_id": 0, "enabled": True}),
+        ("set_maintenance", {"node_id": 0, "enabled": False}),
     ]
 
 

@@ -2,6 +2,7 @@
 
 import json
 import os
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -10,44 +11,26 @@ import jsonschema
 import pytest
 from fakeengine import FakeEngine
 
-from headrace.bridge import models
 from headrace.bridge.client import load_engine
 
 ROOT = Path(__file__).parents[2]
 GENERATOR = "tools/generate_bridge_models.py"
-RESULT_TYPES = {
-    "access": "AccessStatus",
-    "acls": "Acl",
-    "brokers": "Broker",
-    "cluster_info": "ClusterInfo",
-    "health_overview": "HealthOverview",
-    "may": "AccessDecision",
-    "moves": "ReassignmentStatus",
-    "partitions": "PartitionState",
-    "quotas": "Quota",
-    "replicas": "Replica",
-    "restart_probe": "RestartProbe",
-    "topic": "TopicDetail",
-    "users": "UserSummary",
-}
+CANNED = {op: r for op, r in FakeEngine().results.items() if not isinstance(r, Exception)}
 
 
 def test_generated_models_are_current():
     env = os.environ | {"PYTHONPATH": str(ROOT / "broker")}
-    generated = subprocess.check_output([sys.executable, GENERATOR], cwd=ROOT, env=env, text=True)
-    assert Path(models.__file__).read_text() == generated, f"regenerate it with {GENERATOR}"
+    subprocess.run([sys.executable, GENERATOR, "--check"], cwd=ROOT, env=env, check=True)
 
 
-@pytest.mark.parametrize(("operation", "model"), RESULT_TYPES.items())
-def test_fake_result_matches_the_schema(operation, model):
-    schema = json.loads(load_engine().result_schema()) | {"$ref": f"#/$defs/{model}"}
-    canned = FakeEngine().results[operation]
-    for instance in canned if isinstance(canned, list) else [canned]:
-        jsonschema.validate(instance, schema)
+@pytest.mark.parametrize("operation", CANNED)
+def test_fake_result_matches_the_schema(operation):
+    schema = json.loads(load_engine().result_schema())
+    jsonschema.validate(CANNED[operation], schema | schema["operations"][operation]["result"])
 
 
-def test_every_operation_has_a_caller():
+def test_every_operation_is_called_through_its_method():
     source = "".join(path.read_text() for path in (ROOT / "broker/headrace").rglob("*.py"))
-    unused = {name for name in load_engine().OPERATIONS if f'"{name}"' not in source}
-    # SharedLog builds these names at run time.
-    assert unused <= {"schema_log", "schema_append", "transform_log", "transform_append"}
+    used = set(re.findall(r"engine\.(\w+)", source))
+    assert "call" not in used
+    assert set(load_engine().OPERATIONS) <= used

@@ -8,11 +8,12 @@ import logging
 
 import pytest
 
+from headrace.bridge.generated.operations import Operations
 from headrace.bridge.peers import Peers
 from headrace.errors import NotFoundError, UnavailableError
 
 
-class Engine:
+class Engine(Operations):
     """Delivers one peer request and records the response."""
 
     def __init__(self, is_stopping):
@@ -22,13 +23,13 @@ class Engine:
         self.response = None
 
     async def call(self, operation, arguments, _wait_s=None):
-        if operation == "answer_question":
-            self.response = (arguments["number"], json.loads(arguments["answer"]))
+        if operation == "respond_to_peer":
+            self.response = (arguments["request_id"], json.loads(arguments["response"]))
             self.responded.set()
             if self.is_stopping:
                 raise UnavailableError("unavailable", "the engine is stopping")
             return {}
-        assert operation == "next_question"
+        assert operation == "next_peer_request"
         if self.requests:
             return self.requests.pop()
         return await asyncio.Event().wait()

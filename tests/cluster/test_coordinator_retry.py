@@ -6,14 +6,15 @@ import asyncio
 
 import pytest
 
-from headrace.cluster import kafka
+from headrace.bridge.generated.operations import Operations
 from headrace.cluster.errors import KafkaError
-from headrace.cluster.kafka import Kafka, TopicPartition, User
+from headrace.cluster.kafka import Kafka, User
+from headrace.cluster.transport import TopicPartition
 
 NOT_COORDINATOR = 16
 
 
-class Engine:
+class Engine(Operations):
     """Returns NOT_COORDINATOR a given number of times, then one committed offset."""
 
     def __init__(self, failures):
@@ -27,7 +28,7 @@ class Engine:
             return {"topics": [{"name": "orders", "partitions": partitions}]}
         partitions = [{"partition_index": 0, "committed_offset": 7}]
         topics = [{"name": "orders", "partitions": partitions}]
-        return {"groups": [{"error_code": error, "topics": topics}]}
+        return {"error_code": error, "topics": topics}
 
 
 @pytest.fixture
@@ -53,7 +54,7 @@ def test_request_is_retried_during_failover(commit_and_fetch):
 
 
 def test_error_is_raised_after_the_timeout(commit_and_fetch, monkeypatch):
-    monkeypatch.setattr(kafka, "COORDINATOR_TIMEOUT_S", 0.3)
+    monkeypatch.setattr(Kafka, "retry_timeout_s", 0.3)
 
     async def both():
         return await asyncio.gather(*commit_and_fetch(10**6), return_exceptions=True)

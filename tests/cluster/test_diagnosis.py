@@ -8,9 +8,9 @@ import pytest
 from headrace.cluster.diagnosis import explain
 from headrace.cluster.evidence import Evidence, Throttle
 from headrace.cluster.groups import GroupMember
-from headrace.cluster.kafka import TopicPartition
 from headrace.cluster.lag import PartitionLag
 from headrace.cluster.lag_monitor import GroupHistory
+from headrace.cluster.transport import TopicPartition
 
 FIRST, SECOND = TopicPartition("t", 0), TopicPartition("t", 1)
 # Records produced and consumed per second.

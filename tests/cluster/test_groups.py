@@ -3,8 +3,8 @@
 import pytest
 
 from headrace.cluster.errors import NO_GROUP, RequestError
-from headrace.cluster.kafka import TopicPartition
 from headrace.cluster.topic_spec import TopicSpec
+from headrace.cluster.transport import TopicPartition
 
 
 def test_group_is_listed_with_its_offsets(run, kafka, admin):

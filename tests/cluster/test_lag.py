@@ -14,10 +14,11 @@ from headrace.bridge.peers import Peers
 from headrace.cluster.api import KafkaAdmin
 from headrace.cluster.diagnosis import diagnose
 from headrace.cluster.errors import UNAUTHORIZED, RequestError
-from headrace.cluster.kafka import Kafka, TopicPartition, User
+from headrace.cluster.kafka import Kafka, User
 from headrace.cluster.lag import LAG_FROM, partition_lags
 from headrace.cluster.lag_monitor import GroupLags
 from headrace.cluster.topic_spec import TopicSpec
+from headrace.cluster.transport import TopicPartition
 from headrace.errors import InvalidArgumentError
 
 DAY_S = 86_400
@@ -132,7 +133,7 @@ def test_lag_respects_acls_but_the_monitor_sees_all_groups(run, engine, kafka, a
             run(denied)
         assert caught.value.code == UNAUTHORIZED
     with pytest.raises(InvalidArgumentError, match="user"):
-        run(engine.call("kafka", {"api": "ListGroups", "request": {}}))
+        run(engine.call("kafka_request", {"api": "ListGroups", "request": {}}))
     monitor = GroupLags(engine, Peers(engine))
     run(monitor.sample())
     assert monitor.by_group_and_topic["private", "private"].records == 1

@@ -61,5 +61,5 @@ def page(browser: Browser, dev_cluster) -> Iterator[Page]:
         page.on("pageerror", lambda error: messages.append(str(error)))
         yield page
         # Tests submit invalid and stale forms on purpose.
-        expected = ("400 (Bad Request)", "409 (Conflict)")
+        expected = ("400 (Bad Request)", "409 (Conflict)", "422 (Unprocessable")
         assert not [text for text in messages if not any(status in text for status in expected)]

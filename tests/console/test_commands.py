@@ -1,4 +1,4 @@
-"""The CLI's parser accepts every `headrace` command that the console displays."""
+"""The CLI's parser accepts every `headrace` command that the console and tools.md show."""
 
 from __future__ import annotations
 
@@ -42,6 +42,15 @@ def parse(command_line: str) -> None:
 @pytest.mark.parametrize("command_line", displayed_commands())
 def test_displayed_command_is_valid(command_line):
     parse(command_line)
+
+
+def test_commands_in_the_table_of_tools_are_valid():
+    commands = re.findall(
+        r"`(headrace \w[^`]+)`", (PACKAGE.parents[2] / "docs/tools.md").read_text()
+    )
+    assert len(commands) > 80
+    for command_line in commands:
+        parse(command_line)
 
 
 def test_both_branches_of_a_conditional_command_are_checked():

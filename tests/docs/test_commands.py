@@ -50,14 +50,6 @@ TESTED_ELSEWHERE = {
         HOSTS,
         "e2e/test_own_project.py::test_artifacts_alone_give_a_cluster_that_serves_a_record",
     ),
-    "durability.md: kafka-configs.sh": (
-        "needs Apache Kafka",
-        "clients/test_java_tools.py::test_config_command",
-    ),
-    "topics-and-groups.md: kafka-configs.sh": (
-        "needs Apache Kafka",
-        "clients/test_java_tools.py::test_config_command_sets_a_dead_letter_topic",
-    ),
     "scaling.md: headrace cluster decommission": (
         "needs a cluster of four nodes",
         "faults/test_scaling.py::test_decommission_add_and_replace_nodes_under_load",
@@ -163,7 +155,8 @@ TESTED_ELSEWHERE = {
 # Commands that affect only the test's directory and cluster.
 HARMLESS = re.compile(
     r"headrace (acl|config|group|mode|partition|quota|registry|role|security|topic|user)\b"
-    r"|headrace transform\b|headrace cluster (apply|backup|health|restore)\b"
+    r"|headrace (transaction|transform)\b"
+    r"|headrace cluster (apply|backup|config|health|replicate|restore)\b"
     r"|curl -s .*\$PROXY/|headrace tune (all --(check|dry-run)|help|list)\b|printf "
 )
 # The result depends on how this host is tuned.

@@ -77,3 +77,21 @@ def test_java_client_files_apply(tool, tmp_path):
     consume = "console-consumer --topic java --max-messages 1 --timeout-ms 60000"
     assert tool(f"{consume} --consumer.config {file}") == "one\n"
     tool("consumer-groups --delete --group java")
+
+
+def test_offsets_are_reset_only_with_execute(tool):
+    tool("console-producer --topic reset", b"1\n2\n3\n")
+    groups = "consumer-groups --group reset"
+    tool(f"{groups} --reset-offsets --topic reset:0 --to-offset 9 --execute")
+    assert tool(f"{groups} --reset-offsets --all-topics --to-earliest").split()[-1] == "0"
+    tool(f"{groups} --reset-offsets --all-topics --shift-by -1 --execute")
+    assert tool(f"{groups} --describe").split()[-3:] == ["2", "3", "1"]
+    tool(f"{groups} --delete-offsets --topic reset")
+
+
+def test_acls(tool):
+    grant = "--allow-principal User:app --consumer --topic a --group g"
+    assert tool(f"acls --add {grant}").count("principal=User:app") == 3
+    assert tool("acls --list --group g").count("operation=READ") == 1
+    tool(f"acls --remove --force {grant}")
+    assert tool("acls --list") == ""

@@ -26,8 +26,7 @@ import asyncio, sys
 from headrace.admin import AdminState
 
 class Engine:
-    async def call(self, op):
-        assert op == "links"
+    async def links(self):
         return []
 
 async def main():

@@ -10,7 +10,7 @@ import pytest
 from seed import SEED
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.transport import TopicPartition
 from headrace.proxy.event_ids import from_id, ids_for, to_id
 
 

@@ -7,14 +7,22 @@ from unittest.mock import AsyncMock
 
 import pytest
 
-from headrace.cluster.kafka import Kafka, TopicPartition
+from headrace.cluster.kafka import Kafka
+from headrace.cluster.transport import TopicPartition
 from headrace.proxy.consumer import Consumer, ConsumerConfig
 from headrace.proxy.formats import Decoder
 from headrace.proxy.positions import recover
 
 OFFSET_OUT_OF_RANGE, KAFKA_STORAGE_ERROR = 1, 56
 RESPONSES = [
-    {"topic": "t", "partition": index, "error": error, "records": [], "damage": None, "next": 0}
+    {
+        "topic": "t",
+        "partition": index,
+        "error": error,
+        "records": [],
+        "decode_error": None,
+        "next_offset": 0,
+    }
     for index, error in enumerate([OFFSET_OUT_OF_RANGE, KAFKA_STORAGE_ERROR] * 50)
 ]
 

@@ -7,28 +7,29 @@ import asyncio
 import pytest
 
 from headrace import workers
+from headrace.bridge.generated.operations import Operations
 from headrace.errors import DeadlineError
 from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
 from headrace.registry.service import Registry
 
 
-class InMemoryEngine:
+class InMemoryEngine(Operations):
     """A test double, because a cluster of this release cannot start at an older feature level."""
 
     def __init__(self, feature_level):
         self.feature_level = feature_level
         self.records = []
 
-    async def call(self, operation, arguments=None):
+    async def call(self, operation, arguments=None, _timeout_s=None):
         end = len(self.records)
         if operation == "cluster_info":
             return {"feature_level": self.feature_level}
-        if operation == "schema_id":
-            return {"id": arguments["known"] + 1}
-        if operation == "schema_append":
+        if operation == "advance_schema_id":
+            return arguments["highest_used"] + 1
+        if operation == "append_schema_log":
             self.records += [(end + i, *change) for i, change in enumerate(arguments["changes"])]
-            return {"appended": True}
+            return True
         records = self.records[arguments["offset"] :]
         return {"topic": "id", "records": records, "next": end, "end": end}
 
@@ -56,8 +57,8 @@ def test_registration_survives_a_controller_that_fails_during_the_request():
     failures = [DeadlineError("timed_out", "the controller request timed out")]
 
     class FailingOnce(InMemoryEngine):
-        async def call(self, operation, arguments=None):
-            if operation == "schema_id" and failures:
+        async def call(self, operation, arguments=None, _timeout_s=None):
+            if operation == "advance_schema_id" and failures:
                 raise failures.pop()
             return await super().call(operation, arguments)
 
@@ -89,11 +90,11 @@ def test_writer_waits_for_the_uncommitted_record_of_another_node():
     class SlowCommit(InMemoryEngine):
         commit = None
 
-        async def call(self, operation, arguments=None):
-            if operation == "schema_append":
+        async def call(self, operation, arguments=None, _timeout_s=None):
+            if operation == "append_schema_log":
                 self.commit = self.commit or asyncio.create_task(asyncio.sleep(0.5))
                 if not self.commit.done():
-                    return {"appended": False}
+                    return False
             return await super().call(operation, arguments)
 
     assert asyncio.run(register(Registry(SlowCommit(feature_level=3)), "a", '"int"')).id == 1

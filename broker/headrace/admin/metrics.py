@@ -13,6 +13,7 @@ from prometheus_client.core import GaugeMetricFamily as Gauge
 from prometheus_client.openmetrics import exposition as openmetrics
 
 from headrace import __version__
+from headrace.supervisor import FAILURES
 from headrace.web.accept import accepted_types
 
 if TYPE_CHECKING:
@@ -56,6 +57,11 @@ class _NodeCollector:
             yield build
         is_ready = state.phase == "ready" and state.out_of_service_reason() is None
         yield Gauge("headrace_ready", "1 if the node is ready to serve clients.", is_ready)
+        description = "Background tasks that failed and were restarted."
+        failures = Counter("headrace_task_failures", description, labels=["task"])
+        for task, count in FAILURES.items():
+            failures.add_metric([task], count)
+        yield failures
         if state.registry is not None:
             subjects = len(state.registry.log.state.subjects)
             yield Gauge("headrace_schema_registry_subjects", "Registered subjects.", subjects)

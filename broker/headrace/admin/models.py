@@ -1,6 +1,6 @@
 """Request and response bodies of the admin API.
 
-These models are the released contract, and validate the engine's results (`bridge.models`) against
+These models are the released contract, and validate the engine's results against
 it. Class names appear in the OpenAPI schema and must not change.
 """
 
@@ -14,7 +14,7 @@ from pydantic import BaseModel, ConfigDict, Field
 from headrace.web.numbers import NUMBER
 
 if TYPE_CHECKING:
-    from headrace.bridge import models as engine
+    from headrace.bridge.generated import models as engine
 
 HEALTH_REASONS = Literal[
     "nodes_down",
@@ -284,6 +284,23 @@ class LeaveWish(RequestModel):
         le=86400,
         description="How long other nodes wait for this node to return.",
     )
+
+
+class ReplicationFactor(RequestModel):
+    """A topic's new replication factor."""
+
+    replication_factor: Annotated[int, NUMBER] = Field(
+        ge=1, le=32767, description="Replicas per partition."
+    )
+    dry_run: bool = Field(default=False, strict=True, description="Only return the plan.")
+
+
+class PlannedReassignment(ResponseModel):
+    """The new replicas of a partition."""
+
+    partition: int = Field(description="Partition number.")
+    before: list[int] = Field(description="The current replicas.")
+    replicas: list[int] = Field(description="The new replicas.")
 
 
 class PermitWish(RequestModel):

@@ -18,7 +18,7 @@ from headrace.errors import EngineError, RefusedError, UnavailableError
 if TYPE_CHECKING:
     from headrace.admin.models import Leave
     from headrace.admin.state import AdminState
-    from headrace.bridge.models import RestartProbe
+    from headrace.bridge.generated.models import RestartProbe
 
 log = logging.getLogger(__name__)
 

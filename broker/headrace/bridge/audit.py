@@ -8,13 +8,16 @@ from __future__ import annotations
 
 from contextvars import ContextVar
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TYPE_CHECKING, Any
+
+if TYPE_CHECKING:
+    from headrace.bridge.generated.models import AuditResource
 
 
 @dataclass
 class PendingEvent:
     event: dict[str, str] | None = None
-    resources: list[dict[str, Any]] = field(default_factory=list)
+    resources: list[AuditResource] = field(default_factory=list)
 
 
 PENDING: ContextVar[PendingEvent] = ContextVar("audit")
@@ -44,7 +47,7 @@ def add_operation(op: str, arguments: dict[str, Any]) -> None:
             add_resource("user", user)
         case "create_role" | "alter_role" | "delete_role", {"role": role, **members}:
             add_resource("role", role, members or None)
-        case "create_acls", {"rules": acls}:
+        case "create_acls", {"acls": acls}:
             for acl in acls:
                 add_resource("acl", acl["principal"], acl)
         case "delete_acls", _:

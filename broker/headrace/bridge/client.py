@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import asyncio
 import json
-from typing import TYPE_CHECKING, Any, Protocol
+from abc import abstractmethod
+from typing import TYPE_CHECKING, Any
 
 from headrace import __version__
 from headrace.bridge import audit
+from headrace.bridge.generated.operations import TIMEOUT_S, Operations
 from headrace.errors import (
     DeadlineError,
     EngineError,
@@ -24,7 +26,6 @@ from headrace.errors import (
 if TYPE_CHECKING:
     from types import ModuleType
 
-DEFAULT_TIMEOUT_S = 30.0
 # Timers wake even an idle shard, so a shard that has not run for this long is stalled.
 STALL_MS = 30_000
 
@@ -36,17 +37,14 @@ def stall_reason(status: dict[str, Any]) -> str | None:
     return f"a shard has been stalled for {stalled_ms // 1000} s"
 
 
-class EngineApi(Protocol):
+class EngineApi(Operations):
     """The control plane's interface to the engine. Tests provide a fake."""
 
-    async def call(
-        self, op: str, arguments: dict[str, Any] | None = None, timeout_s: float = DEFAULT_TIMEOUT_S
-    ) -> Any:
-        """Run an operation and return its result. Raises EngineError."""
-
+    @abstractmethod
     def status(self) -> dict[str, Any]:
         """Return the node's local status without blocking."""
 
+    @abstractmethod
     def metrics(self) -> str:
         """Return OpenMetrics text without the EOF marker."""
 
@@ -63,7 +61,7 @@ def load_engine() -> ModuleType:
     return _engine
 
 
-class Engine:
+class Engine(EngineApi):
     """The in-process engine. Create it in a running event loop, and `close` it after `stop`."""
 
     def __init__(self, config_json: str) -> None:
@@ -85,7 +83,7 @@ class Engine:
             raise engine_error(Failure(*error.args)) from None
 
     async def call(
-        self, op: str, arguments: dict[str, Any] | None = None, timeout_s: float = DEFAULT_TIMEOUT_S
+        self, op: str, arguments: dict[str, Any] | None = None, timeout_s: float = TIMEOUT_S
     ) -> Any:
         try:
             request_id: int = self._native.submit(op, json.dumps(arguments or {}))

@@ -33,15 +33,18 @@ class Peers:
     async def request(self, node: int, service: str, request: dict[str, Any], wait_s: float) -> Any:
         """Send a request to a peer and return the response. Raises EngineError on timeout."""
         envelope = json.dumps({"port": service, "question": request})
-        arguments = {"node": node, "question": envelope, "wait_ms": int(wait_s * 1000)}
-        return json.loads(await self._engine.call("ask_node", arguments, wait_s + 1))
+        return json.loads(
+            await self._engine.request_peer(
+                node=node, request=envelope, wait_ms=int(wait_s * 1000), timeout_s=wait_s + 1
+            )
+        )
 
     async def broadcast(
         self, service: str, request: dict[str, Any], wait_s: float, *, include_self: bool = False
     ) -> dict[int, Any]:
         """Return the responses of all live peers, omitting those that fail or time out."""
         excluded = None if include_self else self._engine.status()["node_id"]
-        brokers = await self._engine.call("brokers")
+        brokers = await self._engine.brokers()
         peers = [
             broker["id"] for broker in brokers if broker["is_alive"] and broker["id"] != excluded
         ]
@@ -58,8 +61,8 @@ class Peers:
         in_flight: set[asyncio.Task[None]] = set()
         while True:
             try:
-                envelope = await self._engine.call(
-                    "next_question", {"wait_ms": POLL_TIMEOUT_MS}, 60
+                envelope = await self._engine.next_peer_request(
+                    wait_ms=POLL_TIMEOUT_MS, timeout_s=60
                 )
             except EngineError as error:
                 log.debug("cannot receive peer requests: %s", error)
@@ -82,9 +85,8 @@ class Peers:
                 )
             except Exception:
                 log.exception("peer request failed: service=%s", envelope["port"])
-        arguments = {"number": request_id, "answer": json.dumps(response)}
         try:
-            await self._engine.call("answer_question", arguments)
+            await self._engine.respond_to_peer(request_id=request_id, response=json.dumps(response))
         except EngineError as error:
             # The node is stopping.
             log.debug("cannot answer a peer request: %s", error)

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import asyncio
 import logging
-from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
+from typing import TYPE_CHECKING, Generic, Literal, Protocol, TypeVar
 
 from headrace.errors import (
     DeadlineError,
@@ -57,9 +57,15 @@ class SharedLog(Generic[S]):
     """A local replica of the state. Subclasses can override the exceptions that it raises."""
 
     def __init__(
-        self, engine: EngineApi, name: str, topic_name: str, new_state: Callable[[], S]
+        self,
+        engine: EngineApi,
+        name: Literal["schema", "transform"],
+        topic_name: str,
+        new_state: Callable[[], S],
     ) -> None:
-        """Use the engine operations `{name}_log` and `{name}_append`."""
+        is_schemas = name == "schema"
+        self._read = engine.read_schema_log if is_schemas else engine.read_transform_log
+        self._append = engine.append_schema_log if is_schemas else engine.append_transform_log
         self.state = new_state()
         self.next = 0
         self._engine = engine
@@ -98,7 +104,7 @@ class SharedLog(Generic[S]):
         """
         if self._topic is None:
             try:
-                await self._engine.call("partitions", {"topic": self._topic_name})
+                await self._engine.partitions(topic=self._topic_name)
             except NotFoundError:
                 return
         await self.read()
@@ -136,7 +142,7 @@ class SharedLog(Generic[S]):
     async def _read_page(self) -> bool:
         """Read one page and return whether the end was reached."""
         try:
-            page = await self._engine.call(f"{self._name}_log", {"offset": self.next})
+            page = await self._read(offset=self.next)
         except NotFoundError:
             if self.next == 0:
                 raise
@@ -149,7 +155,7 @@ class SharedLog(Generic[S]):
         for offset, key, value in page["records"]:
             self.state.apply(offset, key, value)
         self.next = page["next"]
-        return bool(self.next >= page["end"])
+        return self.next >= page["end"]
 
     def _reset(self, topic: str | None) -> None:
         self.state, self._topic, self.next = self._new_state(), topic, 0
@@ -179,8 +185,7 @@ class SharedLog(Generic[S]):
         if size > RECORD_BYTES_MAX:
             raise self.too_large(f"the record is {size} bytes, but the limit is {RECORD_BYTES_MAX}")
         try:
-            arguments = {"end": end, "changes": changes}
-            written = await self._engine.call(f"{self._name}_append", arguments)
+            return await self._append(end=end, changes=changes)
         except (UnavailableError, DeadlineError):
             # The append may have succeeded, which the next read reveals. It cannot be duplicated,
             # because the end offset has then changed.
@@ -191,4 +196,3 @@ class SharedLog(Generic[S]):
         except InvalidArgumentError as error:
             # The topic's size limit may be lower than ours.
             raise self.too_large(str(error)) from None
-        return bool(written["appended"])

@@ -1,7 +1,7 @@
 """Assemble the command tree."""
 
 from headrace import __version__
-from headrace.cli import group
+from headrace.cli import group, transaction
 from headrace.cli.cluster import commands as cluster
 from headrace.cli.cluster import partition
 from headrace.cli.dev import commands as dev
@@ -29,6 +29,7 @@ app.add_typer(registry.app, name="registry")
 app.add_typer(transform.app, name="transform")
 app.add_typer(partition.app, name="partition")
 app.add_typer(group.app, name="group")
+app.add_typer(transaction.app, name="transaction")
 app.add_typer(user.app, name="user")
 app.add_typer(acl.app, name="acl")
 app.add_typer(role.app, name="role")

@@ -5,48 +5,70 @@ import time
 from typing import TYPE_CHECKING, Annotated, Any
 from urllib.parse import quote
 
+import typer
+
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.clients.kafka import Session
-from headrace.cli.errors import REJECTED, CliError
-from headrace.cli.group_changes import delete, seek
+from headrace.cli.group_changes import config, delete, delete_offsets, existing_group, seek
+from headrace.cli.names import GroupArgument
 from headrace.cli.options import (
     AdminOption,
     BrokersOption,
     Format,
     FormatOption,
-    GroupArgument,
     TimeoutOption,
     command_group,
     seconds_option,
 )
 from headrace.cli.output import dict_table, emit, escape, note, pairs, table
 from headrace.readers.units import format_duration
-from headrace.words import plural
+from headrace.words import counted, plural
 
 if TYPE_CHECKING:
-    from headrace.cluster.kafka import TopicPartition
+    from headrace.cli.clients.remote import RemoteAdmin
+    from headrace.cluster.groups import GroupDescription
 
 POLL_INTERVAL_S = 2
 LINE_WIDTH = 100
+STATES = {
+    "PreparingRebalance": "preparing_rebalancing",
+    "CompletingRebalance": "completing_rebalancing",
+    "NotReady": "not_ready",
+    "": "unknown",
+}
 
-app = command_group("Inspect, reset and delete consumer groups.")
+app = command_group("Inspect, reset and delete consumer, streams and share groups.")
 
 
 @app.command("list")
 def list_(
-    brokers: BrokersOption = None, timeout: TimeoutOption = 10, fmt: FormatOption = Format.TEXT
+    every_type: Annotated[
+        bool,
+        typer.Option("--all", help="Include share, streams and Connect groups, and show types."),
+    ] = False,
+    brokers: BrokersOption = None,
+    timeout: TimeoutOption = 10,
+    fmt: FormatOption = Format.TEXT,
 ) -> None:
     """List consumer groups and their states."""
-    session = Session(brokers, timeout)
-    future = session.call(lambda: session.admin().list_consumer_groups(request_timeout=timeout))
-    listing = session.call(future.result)
-    if listing.errors:
-        session.fail(listing.errors[0])
-    groups = [
-        {"group": entry.group_id, "state": entry.state.name.lower()}
-        for entry in sorted(listing.valid, key=lambda entry: entry.group_id)
-    ]
-    emit(fmt, {"groups": groups}, dict_table(("GROUP", "STATE"), groups))
+    listings = Session(brokers, timeout).admin().list_groups()
+    groups = []
+    for listing in listings:
+        entry = {"group": listing["group_id"], "state": _state(listing["group_state"])}
+        is_consumer = listing["protocol_type"] in {"", "consumer"}
+        if every_type:
+            entry["type"] = (
+                listing["group_type" if is_consumer else "protocol_type"].lower() or "classic"
+            )
+        if every_type or is_consumer:
+            groups.append(entry)
+    emit(fmt, {"groups": groups}, dict_table(("GROUP", "STATE", "TYPE")[: 2 + every_type], groups))
+    if (hidden := len(listings) - len(groups)) and fmt is Format.TEXT:
+        note(f"--all also lists {counted(hidden, 'group')} of other types")
+
+
+def _state(state: str) -> str:
+    return STATES.get(state, state.lower())
 
 
 @app.command("describe")
@@ -57,28 +79,19 @@ def describe(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Show a group's state, members, committed offsets and lag."""
-    session = Session(brokers, timeout)
-    admin = session.admin()
-    futures = session.call(lambda: admin.describe_consumer_groups([group], request_timeout=timeout))
-    description = session.call(futures[group].result, group)
+    admin = Session(brokers, timeout).admin()
+    description = existing_group(admin, group)
     members = [
         {
             "member_id": member.member_id,
             "client_id": member.client_id,
-            "host": member.host,
-            "partitions": [
-                {"topic": partition.topic, "partition": partition.partition}
-                for partition in (member.assignment.topic_partitions if member.assignment else [])
-            ],
+            "host": member.client_host,
+            "partitions": [tp._asdict() for tp in member.assignment],
         }
         for member in description.members
     ]
-    partitions = _partition_lag(session, admin, group, members)
-    state = description.state.name.lower()
-    if state == "dead" and not partitions:
-        raise CliError(
-            f"consumer group '{group}' not found; list groups with: headrace group list", REJECTED
-        )
+    partitions = admin.run(_partition_lag(admin, description))
+    state = _state(description.state)
     total_lag = sum(entry["lag"] or 0 for entry in partitions)
     unknown = sum(entry["end_offset"] is None for entry in partitions)
     caveat = (
@@ -87,8 +100,9 @@ def describe(
     data: dict[str, Any] = {
         "group": group,
         "state": state,
-        "coordinator": description.coordinator.id if description.coordinator else None,
-        "assignor": description.partition_assignor or None,
+        "type": description.type,
+        "coordinator": admin.kafka.coordinators[group],
+        "assignor": description.assignor or None,
         "members": members,
         "partitions": partitions,
         "total_lag": total_lag,
@@ -98,6 +112,7 @@ def describe(
         [
             ("group", group),
             ("state", state),
+            ("type", description.type),
             ("coordinator", data["coordinator"]),
             ("members", len(members)),
             ("total lag", f"{total_lag}{caveat}"),
@@ -145,7 +160,9 @@ def diagnose(
 
 
 app.command("seek")(seek)
+app.command("config")(config)
 app.command("delete")(delete)
+app.command("delete-offsets")(delete_offsets)
 
 
 def _wrap(text: str, prefix: str) -> str:
@@ -172,40 +189,20 @@ def _lag_table(partitions: list[dict[str, Any]]) -> str:
     return table(("TOPIC", "PARTITION", "COMMITTED", "END", "LAG", "MEMBER", "AGE"), rows)
 
 
-def _partition_lag(
-    session: Session, admin: Any, group: str, members: list[dict[str, Any]]
-) -> list[dict[str, Any]]:
+async def _partition_lag(admin: "RemoteAdmin", group: "GroupDescription") -> list[dict[str, Any]]:
     """Return offsets and lag for every partition that is assigned or has a committed offset."""
-    from headrace.cli.clients.kafka_admin import committed_offsets
-    from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
-    from headrace.cluster.lag import lag_queries, partition_lags
-
-    offsets = session.call(
-        lambda: committed_offsets(admin, group, request_timeout=session.timeout_s), group
-    )
-    committed = {TopicPartition(*tp): offset for tp, offset in offsets.items()}
-    owners = {
-        TopicPartition(**partition): member["member_id"]
-        for member in members
-        for partition in member["partitions"]
-    }
-    partitions = sorted({*committed, *owners})
-    leaders = _leaders(session, partitions)
-    earliest = _list_offsets(session, leaders, [(tp, EARLIEST) for tp in leaders])
-    starts = {tp: offset for (tp, _), (offset, _) in earliest.items()}
-    latest = _list_offsets(session, leaders, [(tp, LATEST) for tp in starts])
-    ends = {tp: offset for (tp, _), (offset, _) in latest.items()}
-    responses = _list_offsets(session, leaders, lag_queries(committed, ends))
-    lags = {lag.tp: lag for lag in partition_lags(committed, starts, ends, responses)}
+    lags = {lag.tp: lag for lag in await admin.offsets.lag(group)}
+    owners = {tp: member.member_id for member in group.members for tp in member.assignment}
+    _, ends = await admin.kafka.available_bounds(owners.keys() - lags.keys())
     rows = []
-    for tp in partitions:
+    for tp in sorted({*lags, *owners}):
         lag = lags.get(tp)
         seconds = lag.seconds if lag else None
         rows.append(
             {
                 "topic": tp.topic,
                 "partition": tp.partition,
-                "committed_offset": committed.get(tp),
+                "committed_offset": lag.committed if lag else None,
                 "end_offset": lag.end if lag else ends.get(tp),
                 "lag": lag.lag if lag else None,
                 "member_id": owners.get(tp),
@@ -213,45 +210,3 @@ def _partition_lag(
             }
         )
     return rows
-
-
-def _leaders(session: Session, partitions: "list[TopicPartition]") -> "dict[TopicPartition, int]":
-    """Return the leaders of those partitions that have one."""
-    admin = session.admin()
-    topics = session.call(
-        lambda: {
-            name: admin.list_topics(name, timeout=session.timeout_s).topics[name].partitions
-            for name in {tp.topic for tp in partitions}
-        }
-    )
-    return {
-        tp: metadata.leader
-        for tp in partitions
-        if (metadata := topics[tp.topic].get(tp.partition)) and metadata.leader >= 0
-    }
-
-
-def _list_offsets(
-    session: Session,
-    leaders: "dict[TopicPartition, int]",
-    queries: "list[tuple[TopicPartition, int]]",
-) -> "dict[tuple[TopicPartition, int], tuple[int, int]]":
-    """Return the offset and timestamp for each (partition, timestamp), omitting failures."""
-    from confluent_kafka import TopicPartition as Partition
-    from confluent_kafka.admin import OffsetSpec  # type: ignore[attr-defined]
-
-    futures: dict[tuple[str, int], Any] = {}
-    # librdkafka fails a whole call if one of its leaders is unreachable.
-    for leader in {leaders[tp] for tp, _ in queries}:
-        request = {
-            Partition(*tp): OffsetSpec.for_timestamp(timestamp)
-            for tp, timestamp in queries
-            if leaders[tp] == leader
-        }
-        sent = session.admin().list_offsets(request, request_timeout=session.timeout_s)
-        futures |= {(key.topic, key.partition): future for key, future in sent.items()}
-    return {
-        (tp, timestamp): (futures[tp].result().offset, futures[tp].result().timestamp)
-        for tp, timestamp in queries
-        if futures[tp].exception() is None
-    }

@@ -1,30 +1,36 @@
-"""`headrace group seek` and `headrace group delete`."""
+"""The `headrace group` commands that change a group."""
 
-import re
-from typing import Annotated, Any, NamedTuple
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from headrace.cli.clients.kafka import Session, list_offsets
-from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
+from headrace.cli import overrides
+from headrace.cli.clients.kafka import Session
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.names import GroupArgument, topic_names
 from headrace.cli.options import (
     BrokersOption,
     DryRunOption,
     Format,
     FormatOption,
-    GroupArgument,
+    PartitionsOption,
     TimeoutOption,
 )
 from headrace.cli.output import dict_table, emit, escape
-from headrace.readers.dates import parse_time_ms
-from headrace.readers.units import InvalidValueError, parse_count
+from headrace.readers.units import InvalidValueError
 from headrace.words import counted
 
+if TYPE_CHECKING:
+    from headrace.cli.clients.remote import RemoteAdmin
+    from headrace.cluster.groups import GroupDescription
 
-class _Target(NamedTuple):
-    # "start", "end", "time", "offset" or "shift".
-    kind: str
-    value: int = 0
+
+def existing_group(admin: "RemoteAdmin", group: str) -> "GroupDescription":
+    if (description := admin.run(admin.groups.find(group))) is None:
+        raise CliError(
+            f"consumer group '{group}' not found; list groups with: headrace group list", REJECTED
+        )
+    return description
 
 
 def seek(
@@ -43,89 +49,52 @@ def seek(
             "--topic",
             "-t",
             help="Seek in this topic. Can be repeated. Default: those with committed offsets.",
+            autocompletion=topic_names,
         ),
     ] = None,
-    partitions: Annotated[
-        list[int] | None,
-        typer.Option("--partition", "-p", min=0, help="Seek only this partition. Can be repeated."),
-    ] = None,
+    partitions: PartitionsOption = None,
+    share: Annotated[
+        bool, typer.Option("--share", help="If the group does not exist, create a share group.")
+    ] = False,
     dry_run: DryRunOption = False,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Reset the committed offsets of a group that has no members."""
-    from headrace.cli.clients.kafka_admin import commit_offsets, committed_offsets
+    """Reset the offsets of a consumer, streams or share group that has no members."""
+    from headrace.cli.positions import parse_target
+    from headrace.cluster.groups import GroupDescription
 
-    target, session = _parse_target(to), Session(brokers, timeout)
-    admin = session.admin()
-    is_new = not _exists_without_members(session, group)
-    current = session.call(lambda: committed_offsets(admin, group, request_timeout=timeout), group)
-    if not topics and not current:
+    target, admin = parse_target("--to", to), Session(brokers, timeout).admin()
+    existing = admin.run(admin.groups.find(group))
+    description = existing or GroupDescription(
+        group, "Dead", "share" if share else "classic", "", []
+    )
+    if share and description.type != "share":
+        raise CliError(f"'{group}' is a {description.type} group, not a share group", REJECTED)
+    current = admin.run(admin.offsets.current(existing)) if existing else {}
+    if not topics and not current and not description.members:
         raise CliError(f"group '{group}' has no committed offsets; set some with --topic", REJECTED)
-    offsets = {}
-    for topic in sorted(set(topics or (name for name, _ in current))):
-        existing = session.topic_partitions(admin, topic)
-        if missing := set(partitions or ()) - set(existing):
-            raise CliError(f"{topic} has no partition {min(missing)}", REJECTED)
-        selected = {n: current.get((topic, n)) for n in sorted(partitions or existing)}
-        for number, offset in _resolve(session, topic, selected, target).items():
-            offsets[topic, number] = offset
+    selected = [
+        tp
+        for topic in sorted(set(topics or (tp.topic for tp in current)))
+        for tp in admin.run(admin.topics.partitions(topic, partitions or ()))
+    ]
+    try:
+        offsets = admin.run(admin.offsets.resolve(target, selected, current))
+    except InvalidValueError as error:
+        raise CliError(f"{error}; for a Unix time, write @MILLISECONDS", USAGE) from None
+    admin.run(admin.offsets.reset(description, offsets, validate_only=dry_run or not offsets))
     if not offsets:
         raise CliError("the selected partitions have no committed offset to shift", REJECTED)
-    if not dry_run:
-        session.call(lambda: commit_offsets(admin, group, offsets, request_timeout=timeout), group)
     rows = [
         {"topic": key[0], "partition": key[1], "old_offset": current.get(key), "new_offset": offset}
         for key, offset in offsets.items()
     ]
-    name = f"{'the new group ' if is_new else ''}{escape(group)}"
+    name = f"{'' if existing else 'the new group '}{escape(group)}"
     heading = f"{'would set' if dry_run else 'set'} {counted(len(rows), 'offset')} of {name}"
     text = f"{heading}\n{dict_table(('TOPIC', 'PARTITION', 'OLD', 'NEW'), rows)}"
     emit(fmt, {"group": group, "partitions": rows, "dry_run": dry_run}, text)
-
-
-def _parse_target(text: str) -> _Target:
-    text = text.strip().replace("\N{MINUS SIGN}", "-")
-    word = {"earliest": "start", "latest": "end"}.get(text.lower(), text.lower())
-    if word in {"start", "end"}:
-        return _Target(word)
-    if match := re.fullmatch(r"([+-]?)([\d,_ ]+)", text):
-        number = parse_count("--to", match[2])
-        return _Target("shift" if match[1] else "offset", -number if match[1] == "-" else number)
-    try:
-        return _Target("time", max(0, parse_time_ms(text.removeprefix("@"))))
-    except InvalidValueError as error:
-        raise CliError(f"--to: expected start, end, an offset or a time: {error}", USAGE) from error
-
-
-def _resolve(
-    session: Session, topic: str, committed: dict[int, int | None], target: _Target
-) -> dict[int, int]:
-    """Return the target's offset in each partition of `committed`."""
-
-    def look_up(position: Any) -> dict[int, int]:
-        offsets = {}
-        for number, offset in sorted(list_offsets(session, topic, [*committed], position).items()):
-            if offset is None:
-                raise CliError(f"{topic}/{number} is unavailable; nothing was changed", FAILED)
-            offsets[number] = offset
-        return offsets
-
-    starts, ends = look_up("earliest"), look_up("latest")
-    match target:
-        case "time", time_ms:
-            return {n: ends[n] if offset < 0 else offset for n, offset in look_up(time_ms).items()}
-        case "shift", shift:
-            shifted = {n: offset + shift for n, offset in committed.items() if offset is not None}
-            return {n: min(max(offset, starts[n]), ends[n]) for n, offset in shifted.items()}
-        case "offset", offset:
-            # Clamping would turn a mistyped offset or a timestamp into skipping every record.
-            if offset > (end := max(ends.values())):
-                hint = "for a Unix time, write @MILLISECONDS"
-                raise CliError(f"offset {offset} is past the end of {topic} ({end}); {hint}", USAGE)
-            return {n: min(max(offset, starts[n]), ends[n]) for n in ends}
-    return starts if target.kind == "start" else ends
 
 
 def delete(
@@ -135,30 +104,58 @@ def delete(
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Delete a consumer group that has no members, and its committed offsets."""
-    from headrace.cli.clients.kafka_admin import result
-
-    session = Session(brokers, timeout)
-    admin = session.admin()
-    if not _exists_without_members(session, group):
-        raise CliError(
-            f"consumer group '{group}' not found; list groups with: headrace group list", REJECTED
-        )
-    if not dry_run:
-        session.call(
-            lambda: result(admin.delete_consumer_groups([group], request_timeout=timeout)), group
-        )
+    """Delete a group that has no members, and its offsets."""
+    admin = Session(brokers, timeout).admin()
+    admin.run(admin.groups.delete(existing_group(admin, group), validate_only=dry_run))
     text = f"{'would delete' if dry_run else 'deleted'} {escape(group)}"
     emit(fmt, {"deleted": [group], "dry_run": dry_run}, text)
 
 
-def _exists_without_members(session: Session, group: str) -> bool:
-    """Return whether a group exists. Raise CliError if it has members."""
-    futures = session.call(
-        lambda: session.admin().describe_consumer_groups([group], request_timeout=session.timeout_s)
+def delete_offsets(
+    group: GroupArgument,
+    topics: Annotated[
+        list[str],
+        typer.Option(
+            "--topic", "-t", help="Topic name. Can be repeated.", autocompletion=topic_names
+        ),
+    ],
+    partitions: PartitionsOption = None,
+    dry_run: DryRunOption = False,
+    brokers: BrokersOption = None,
+    timeout: TimeoutOption = 30,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Delete a group's offsets in topics that it no longer reads."""
+    admin = Session(brokers, timeout).admin()
+    description = existing_group(admin, group)
+    offsets = admin.run(
+        admin.offsets.delete(description, topics, partitions or (), validate_only=dry_run)
     )
-    description = session.call(futures[group].result, group)
-    if description.members:
-        members = counted(len(description.members), "member")
-        raise CliError(f"group '{group}' has {members}; stop its consumers first", REJECTED)
-    return bool(description.state.name != "DEAD")
+    rows = [{**tp._asdict(), "offset": offset} for tp, offset in offsets.items()]
+    heading = f"{'would delete' if dry_run else 'deleted'} {counted(len(rows), 'offset')}"
+    text = f"{heading} of {escape(group)}\n{dict_table(('TOPIC', 'PARTITION', 'OFFSET'), rows)}"
+    emit(fmt, {"group": group, "partitions": rows, "dry_run": dry_run}, text)
+
+
+def config(
+    group: GroupArgument,
+    assignments: overrides.SetOption = None,
+    unset: overrides.UnsetOption = None,
+    dry_run: DryRunOption = False,
+    brokers: BrokersOption = None,
+    timeout: TimeoutOption = 30,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Show or change a group's configuration. The group need not exist yet."""
+    from headrace.cluster.configs import ResourceType, set_or_delete
+
+    values, admin = overrides.parse(assignments, unset), Session(brokers, timeout).admin()
+    current = overrides.with_sources(admin.run(admin.configs.describe(ResourceType.GROUP, group)))
+    if not values:
+        overrides.show(fmt, group, current)
+        return
+    changes = overrides.changes("group", current, values)
+    admin.run(
+        admin.configs.alter(ResourceType.GROUP, group, set_or_delete(values), validate_only=dry_run)
+    )
+    overrides.report(fmt, group, changes, dry_run=dry_run)

@@ -91,9 +91,10 @@ RegistryOption = Annotated[
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the changes without applying them.")
 ]
-GroupArgument = Annotated[str, typer.Argument(metavar="GROUP", help="Consumer group ID.")]
-TopicArgument = Annotated[str, typer.Argument(metavar="TOPIC", help="Topic name.")]
-TopicsArgument = Annotated[list[str], typer.Argument(metavar="TOPIC...", help="Topic names.")]
+PartitionsOption = Annotated[
+    list[int] | None,
+    typer.Option("--partition", "-p", help="Only this partition. Can be repeated."),
+]
 
 
 def file_argument(description: str, *, dir_okay: bool = False) -> Any:

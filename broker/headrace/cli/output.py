@@ -35,6 +35,17 @@ def emit(fmt: Format, data: Any, text: str) -> None:
     print(escape_lines(json.dumps(data, ensure_ascii=False) if fmt is Format.JSON else text))
 
 
+def dry_run_field(dry_run: bool) -> dict[str, Any]:
+    return {"dry_run": True} if dry_run else {}
+
+
+def emit_deletion(fmt: Format, data: dict[str, Any], subject: str, *, dry_run: bool) -> None:
+    """Report that `subject`, which is already escaped, was or would be deleted."""
+    emit(
+        fmt, data | dry_run_field(dry_run), f"{'would delete' if dry_run else 'deleted'} {subject}"
+    )
+
+
 def emit_changes(fmt: Format, changes: list[str], *, dry_run: bool = False) -> None:
     emit(fmt, {"changes": changes}, "\n".join(map(escape, changes)) or "nothing to change")
     if dry_run and changes and fmt is Format.TEXT:

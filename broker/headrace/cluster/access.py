@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING, Any, cast
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from headrace.bridge import models
     from headrace.bridge.client import EngineApi
+    from headrace.bridge.generated import models
     from headrace.cluster.kafka import User
 
 
@@ -19,25 +19,24 @@ class Access:
 
     async def verify_password(self, name: str, password: str, host: str) -> tuple[str, ...] | None:
         """Return the user's principals, or None if authentication fails."""
-        credentials = {"user": name, "password": password, "host": host}
-        is_valid = (await self._engine.call("log_in", credentials))["right"]
+        is_valid = await self._engine.verify_password(user=name, password=password, host=host)
         return (f"User:{name}",) if is_valid else None
 
     async def verify_token(self, token: str, host: str) -> tuple[str, ...] | None:
         """Return the token's user and group principals, or None if authentication fails."""
-        claims = await self._engine.call("log_in_by_token", {"token": token, "host": host})
-        return (f"User:{claims['user']}", *claims["groups"]) if claims["user"] else None
+        claims = await self._engine.verify_token(token=token, host=host)
+        return (f"User:{claims[0]}", *claims[1]) if claims and claims[0] else None
 
     async def credential_fingerprint(self, name: str) -> str | None:
         """Return a value that changes with the user's password; None for an unknown user."""
-        return await self._engine.call("user_mark", {"user": name})
+        return await self._engine.credential_fingerprint(user=name)
 
     async def session_keys(self) -> list[str]:
         """Return the keys that sign console sessions, newest first."""
-        return await self._engine.call("session_keys")
+        return await self._engine.session_keys()
 
     async def status(self) -> models.AccessStatus:
-        return await self._engine.call("access")
+        return await self._engine.access_status()
 
     async def explain(
         self,
@@ -52,8 +51,13 @@ class Access:
 
         If `request` (method and path) is given, a denial is logged and audited.
         """
-        check = {"operation": operation, "resource_type": resource_type, "resource": name}
-        return await self._engine.call("may", user.identity() | check | {"request": request})
+        return await self._engine.authorize(
+            **user.identity(),
+            operation=operation,
+            resource_type=resource_type,
+            resource=name,
+            request=request,
+        )
 
     async def is_allowed(
         self,
@@ -79,59 +83,66 @@ class Access:
         any_suffices: bool = False,
     ) -> list[bool]:
         """Return `is_allowed` per name. `any_suffices` reports denials only if all are denied."""
-        check = {"operation": operation, "resource_type": resource_type, "resources": names}
-        reporting = {"request": request, "any_suffices": any_suffices}
-        return await self._engine.call("may_each", user.identity() | check | reporting)
+        return await self._engine.authorize_each(
+            **user.identity(),
+            operation=operation,
+            resource_type=resource_type,
+            resources=names,
+            request=request,
+            any_suffices=any_suffices,
+        )
 
     async def audit(
         self, user: User, request: str, *, changed: dict[str, Any] | None = None
     ) -> None:
         """Write an audit event. `changed` holds the old and new values."""
-        event = {"principal": user.principal, "host": user.host, "request": request}
-        await self._engine.call("audit", {**event, "refusal": None, "changed": changed})
+        await self._engine.audit(
+            principal=user.principal, host=user.host, request=request, refusal=None, changed=changed
+        )
 
     async def users(self) -> list[models.UserSummary]:
-        return await self._engine.call("users")
+        return await self._engine.users()
 
     async def set_password(
         self, name: str, password: str, *, create: bool, mechanism: str | None = None
     ) -> bool:
         """Create a user or change its password; return whether anything changed."""
-        arguments = {"user": name, "password": password, "mechanism": mechanism, "new": create}
-        return (await self._engine.call("set_password", arguments))["changed"]
+        return await self._engine.set_password(
+            user=name, password=password, mechanism=mechanism, create=create
+        )
 
     async def delete_user(self, name: str) -> None:
-        await self._engine.call("delete_user", {"user": name})
+        await self._engine.delete_user(user=name)
 
     async def roles(self) -> dict[str, list[str]]:
         """Return the members of each role."""
-        return await self._engine.call("roles")
+        return await self._engine.roles()
 
     async def create_role(self, role: str) -> None:
-        await self._engine.call("create_role", {"role": role})
+        await self._engine.create_role(role=role)
 
     async def alter_role(self, role: str, add: list[str], remove: list[str]) -> None:
-        await self._engine.call("alter_role", {"role": role, "add": add, "remove": remove})
+        await self._engine.alter_role(role=role, add=add, remove=remove)
 
     async def delete_role(self, role: str) -> None:
         """Delete a role and its ACLs."""
-        await self._engine.call("delete_role", {"role": role})
+        await self._engine.delete_role(role=role)
 
-    async def acls(self, acl_filter: Mapping[str, str | None] | None = None) -> list[models.Acl]:
-        return await self._engine.call("acls", dict(acl_filter or {}))
+    async def acls(self, acl_filter: Mapping[str, Any] | None = None) -> list[models.Acl]:
+        return await self._engine.acls(**(acl_filter or {}))
 
     async def create_acls(self, acls: Iterable[Mapping[str, object]]) -> None:
-        await self._engine.call("create_acls", {"rules": list(acls)})
+        await self._engine.create_acls(acls=cast("list[models.Acl]", list(acls)))
 
-    async def delete_acls(self, acl_filter: Mapping[str, str | None]) -> list[models.Acl]:
+    async def delete_acls(self, acl_filter: Mapping[str, Any]) -> list[models.Acl]:
         """Delete the matching ACLs and return them."""
-        return await self._engine.call("delete_acls", dict(acl_filter))
+        return await self._engine.delete_acls(**acl_filter)
 
     async def quotas(self) -> list[models.Quota]:
-        return await self._engine.call("quotas")
+        return await self._engine.quotas()
 
     async def set_quotas(
         self, entity: Mapping[str, str | None], values: Mapping[str, float | None]
     ) -> None:
         """Change quotas. A name of None is the default entity; a value of None removes a quota."""
-        await self._engine.call("set_quotas", {"entity": entity, "values": values})
+        await self._engine.set_quotas(entity=dict(entity), values=dict(values))

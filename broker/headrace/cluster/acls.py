@@ -10,7 +10,7 @@ from headrace.cluster.errors import raise_for_error
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from headrace.cluster.kafka import Kafka
+    from headrace.cluster.transport import Transport
 
 CLUSTER_NAME = "kafka-cluster"
 # In the order of Kafka's codes, starting at 1.
@@ -42,7 +42,7 @@ class AclBinding(NamedTuple):
 
 @dataclass(frozen=True)
 class Acls:
-    _kafka: Kafka
+    _kafka: Transport
 
     async def create(self, acls: Iterable[AclBinding]) -> None:
         creations = [_encode(acl, "resource_pattern_type") for acl in acls]

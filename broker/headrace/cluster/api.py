@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from headrace.cluster.access import Access
 from headrace.cluster.acls import Acls
 from headrace.cluster.configs import ClusterConfig, Configs
+from headrace.cluster.group_offsets import GroupOffsets
 from headrace.cluster.groups import Groups
 from headrace.cluster.lag import ConsumerLag
 from headrace.cluster.nodes import Nodes
@@ -17,16 +18,18 @@ from headrace.cluster.transactions import Transactions
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
-    from headrace.cluster.kafka import Kafka
+    from headrace.cluster.transport import Transport
 
 
 class KafkaAdmin:
-    """Admin operations that run as a user; the engine enforces ACLs as for any Kafka client.
+    """Admin operations that run as a user; the cluster enforces ACLs as for any Kafka client.
 
     Kafka requests raise RequestError.
     """
 
-    def __init__(self, kafka: Kafka) -> None:
+    def __init__(self, kafka: Transport) -> None:
+        self.kafka = kafka
+        self.offsets = GroupOffsets(kafka)
         self.topics = Topics(kafka)
         self.configs = Configs(kafka)
         self.groups = Groups(kafka)

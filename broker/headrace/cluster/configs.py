@@ -11,9 +11,10 @@ from headrace.cluster.errors import raise_for_error
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from headrace.bridge import models
     from headrace.bridge.client import EngineApi
-    from headrace.cluster.kafka import Kafka, User
+    from headrace.bridge.generated import models
+    from headrace.cluster.kafka import User
+    from headrace.cluster.transport import Transport
 
 # Changing these requires ALTER on the cluster in addition to ALTER_CONFIGS. The engine applies the
 # same rule to Kafka requests (`properties::PROTECTED`).
@@ -64,11 +65,16 @@ class ConfigChange(NamedTuple):
     delete: bool = False
 
 
+def set_or_delete(values: Mapping[str, str | None]) -> list[ConfigChange]:
+    """Return changes that set the values, and remove the overrides whose value is None."""
+    return [ConfigChange(name, value, delete=value is None) for name, value in values.items()]
+
+
 @dataclass(frozen=True)
 class Configs:
     """Kafka's config APIs. `node` is the broker that handles the request; default: this one."""
 
-    _kafka: Kafka
+    _kafka: Transport
 
     async def describe(
         self,
@@ -87,7 +93,8 @@ class Configs:
         }
         described = (await self._kafka.call("DescribeConfigs", request, node=node))["results"][0]
         raise_for_error(described, name)
-        return described["configs"]
+        entries: list[ConfigEntry] = described["configs"]
+        return entries
 
     async def topic_values(self, names: list[str], keys: list[str]) -> dict[str, dict[str, str]]:
         """Return some properties of several topics, omitting missing and unauthorized topics."""
@@ -128,7 +135,7 @@ class ClusterConfig:
     _engine: EngineApi
 
     async def describe(self) -> list[models.ConfigProperty]:
-        return await self._engine.call("cluster_config")
+        return await self._engine.cluster_config()
 
     async def alter(
         self,
@@ -139,10 +146,9 @@ class ClusterConfig:
         validate_only: bool = False,
     ) -> None:
         """Apply all of the changes, or none. The audit log attributes them to `user`."""
-        arguments = {
-            "set": dict(upsert),
-            "remove": list(remove),
-            "validate_only": validate_only,
-            "by": {"principal": user.principal, "host": user.host},
-        }
-        await self._engine.call("set_cluster_config", arguments)
+        await self._engine.set_cluster_config(
+            set=dict(upsert),
+            remove=list(remove),
+            validate_only=validate_only,
+            actor={"principal": user.principal, "host": user.host},
+        )

@@ -22,8 +22,9 @@ if TYPE_CHECKING:
 
     from headrace.bridge.peers import Peers
     from headrace.cluster.evidence import Evidence, Membership
-    from headrace.cluster.kafka import Kafka, TopicPartition
+    from headrace.cluster.kafka import Kafka
     from headrace.cluster.lag import PartitionLag
+    from headrace.cluster.transport import TopicPartition
 
 # Smaller delays are normal, because clients commit every five seconds by default. For clients that
 # commit less often, up to twice their interval is normal.

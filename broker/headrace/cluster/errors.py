@@ -13,6 +13,8 @@ INVALID = 40002
 UNAUTHORIZED = 40301
 NO_TOPIC = 40401
 NO_GROUP = 40405
+NOT_FOUND = 404
+CONFLICT = 409
 TOO_MANY = 429
 FAILED = 50002
 FAILED_RETRIABLE = 50003
@@ -24,6 +26,10 @@ CODE_BY_KAFKA_ERROR = {
     "TOPIC_AUTHORIZATION_FAILED": UNAUTHORIZED,
     "GROUP_AUTHORIZATION_FAILED": UNAUTHORIZED,
     "CLUSTER_AUTHORIZATION_FAILED": UNAUTHORIZED,
+    "TRANSACTIONAL_ID_AUTHORIZATION_FAILED": UNAUTHORIZED,
+    "TRANSACTIONAL_ID_NOT_FOUND": NOT_FOUND,
+    "NON_EMPTY_GROUP": CONFLICT,
+    "GROUP_SUBSCRIBED_TO_TOPIC": CONFLICT,
     "SECURITY_DISABLED": INVALID,
     "GROUP_ID_NOT_FOUND": NO_GROUP,
     "OFFSET_OUT_OF_RANGE": OUT_OF_BOUNDS,
@@ -55,6 +61,7 @@ class KafkaError(RequestError):
     def __init__(self, number: int, message: str | None = None, about: str = "") -> None:
         unknown = ("UNKNOWN_SERVER_ERROR", False, "unknown error")
         self.name, self.is_retriable, default_message = _kafka_errors().get(number, unknown)
+        self.number = number
         message = message or default_message
         code = CODE_BY_KAFKA_ERROR.get(self.name, FAILED_RETRIABLE if self.is_retriable else FAILED)
         super().__init__(code, f"{about}: {message}" if about else message)

@@ -8,10 +8,10 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from headrace.cluster.errors import NO_GROUP, RequestError
 from headrace.cluster.groups import Groups
-from headrace.cluster.kafka import TopicPartition
 from headrace.cluster.lag import ConsumerLag
 from headrace.cluster.lag_monitor import PEER_SERVICE, Progress
 from headrace.cluster.transactions import Transactions
+from headrace.cluster.transport import TopicPartition
 
 if TYPE_CHECKING:
     from headrace.bridge.peers import Peers
@@ -82,17 +82,8 @@ async def collect(
 
 
 async def _membership(groups: Groups, group: str) -> Membership:
-    try:
-        description = await groups.describe(group)
-    except RequestError as error:
-        if error.code != NO_GROUP:
-            raise
-    else:
+    if description := await groups.find(group):
         return description.state, description.members
-    # Streams and share groups are listed, but have their own describe APIs.
-    for listing in (await groups.list_all())[0]:
-        if listing["group_id"] == group:
-            return listing["group_state"], []
     raise RequestError(
         NO_GROUP, f"consumer group '{group}' not found; list groups with: headrace group list"
     )

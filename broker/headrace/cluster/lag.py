@@ -14,7 +14,7 @@ from headrace.cluster.groups import Groups
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from headrace.cluster.kafka import Kafka, Positions, TopicPartition
+    from headrace.cluster.transport import Positions, TopicPartition, Transport
 
 # Given this timestamp plus a committed offset, ListOffsets returns the lag in place of an offset,
 # and the timestamp of the first unread record.
@@ -102,7 +102,7 @@ def partition_lags(
 
 @dataclass(frozen=True)
 class ConsumerLag:
-    _kafka: Kafka
+    _kafka: Transport
 
     async def of_group(self, group: str) -> list[PartitionLag]:
         """Return the lag on each partition that has a committed offset, in order."""

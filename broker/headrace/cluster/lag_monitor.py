@@ -18,8 +18,8 @@ from headrace.cluster.lag import ConsumerLag, total
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
     from headrace.bridge.peers import Peers
-    from headrace.cluster.kafka import TopicPartition
     from headrace.cluster.lag import Lag, PartitionLag
+    from headrace.cluster.transport import TopicPartition
 
 log = logging.getLogger(__name__)
 
@@ -158,7 +158,7 @@ class GroupLags:
         """Return this node's evidence about a group. The requesting node authorizes the user."""
         history = self._histories.get(request["group"]) or GroupHistory()
         return {
-            **await self._engine.call("group_activity", {"group": request["group"]}),
+            **await self._engine.group_activity(group=request["group"]),
             "is_empty": history.is_empty,
             "observed_s": history.observed_s(),
             "progress": list(history.progress().items()),

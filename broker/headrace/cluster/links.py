@@ -10,8 +10,8 @@ from headrace.errors import NotFoundError
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from headrace.bridge import models
     from headrace.bridge.client import EngineApi
+    from headrace.bridge.generated import models
 
     # The name and the details of each changed resource.
     Changes = Iterable[tuple[str, Mapping[str, Any]]]
@@ -39,7 +39,7 @@ class Links:
     _engine: EngineApi
 
     async def all(self) -> list[models.LinkView]:
-        return await self._engine.call("links")
+        return await self._engine.links()
 
     async def get(self, name: str) -> models.LinkView:
         for link in await self.all():
@@ -50,24 +50,22 @@ class Links:
 
     async def put(self, name: str, settings: Mapping[str, Any], *, create: bool) -> bool:
         """Connect to the source, then create or update a link. Return whether it changed."""
-        result = await self._engine.call("link_put", {**settings, "name": name, "create": create})
-        return result.get("changed", True)
+        return await self._engine.link_put(**settings, name=name, create=create)
 
     async def delete(self, name: str) -> None:
-        await self._engine.call("link_delete", {"name": name})
+        await self._engine.link_delete(name=name)
 
     async def set_paused(self, name: str, *, paused: bool) -> None:
         """Pause or resume a link. Resuming also clears the errors of its topics."""
-        await self._engine.call("link_pause", {"name": name, "paused": paused})
+        await self._engine.link_pause(name=name, paused=paused)
 
     async def add_topics(self, name: str, topics: Iterable[NewMirror]) -> dict[str, str]:
         """Create mirror topics or add partitions to them. Return the errors by topic."""
-        results = await self._engine.call("link_add_topics", {"name": name, "topics": list(topics)})
-        return {result["name"]: result["error"] for result in results if result["error"]}
+        return await self._engine.link_add_topics(name=name, topics=list(topics))
 
     async def resync(self, name: str, topics: Iterable[NewMirror]) -> None:
         """Replace mirror topics with empty ones."""
-        await self._engine.call("link_resync", {"name": name, "topics": list(topics)})
+        await self._engine.link_resync(name=name, topics=list(topics))
 
     async def groups(
         self, name: str, *, sync: bool, returning: Iterable[str] = ()
@@ -76,8 +74,7 @@ class Links:
 
         That one also hands the idle groups of `returning` topics over to the source.
         """
-        arguments = {"name": name, "sync": sync, "returning": list(returning)}
-        return await self._engine.call("link_groups", arguments)
+        return await self._engine.link_groups(name=name, sync=sync, returning=list(returning))
 
     async def local_access(
         self, name: str, keys: list[str], *, is_complete: bool = False
@@ -86,48 +83,64 @@ class Links:
 
         If the list `is_complete`, all other access of returned topics goes back to the source.
         """
-        arguments = {"name": name, "keys": keys, "is_complete": is_complete}
-        return await self._engine.call("link_local_access", arguments)
+        return await self._engine.link_local_access(name=name, keys=keys, is_complete=is_complete)
 
     async def set_omissions(self, name: str, omissions: list[str]) -> None:
-        await self._engine.call("link_omissions", {"name": name, "omissions": omissions})
+        await self._engine.link_set_omissions(name=name, omissions=omissions)
 
     async def plan_rejoin(
-        self, takeovers: list[Any], servers: Iterable[tuple[str, int]], security: Mapping[str, Any]
-    ) -> list[tuple[dict[str, Any], int]]:
+        self,
+        takeovers: list[Any],
+        servers: Iterable[tuple[str, int]],
+        security: models.LinkSecurity,
+    ) -> list[tuple[models.Takeover, int]]:
         """Return another cluster's takeovers as they apply here, with the partition counts."""
-        arguments = {"topics": takeovers, "servers": list(map(list, servers)), "security": security}
-        return await self._engine.call("link_plan_rejoin", arguments, COMPARISON_TIMEOUT_S)
-
-    async def rejoin(self, name: str, takeovers: list[Any], copied: list[str]) -> None:
-        await self._engine.call(
-            "link_rejoin", {"name": name, "topics": takeovers, "copied": copied}
+        return await self._engine.link_plan_rejoin(
+            topics=takeovers,
+            servers=list(servers),
+            security=security,
+            timeout_s=COMPARISON_TIMEOUT_S,
         )
 
+    async def rejoin(self, name: str, takeovers: list[Any], copied: list[str]) -> None:
+        await self._engine.link_rejoin(name=name, topics=takeovers, copied=copied)
+
     async def unmirrored(
-        self, topic: str, partition: int, fork: Mapping[str, Any] | None, offset: int
-    ) -> dict[str, Any]:
+        self, topic: str, partition: int, fork: models.Fork | None, offset: int
+    ) -> models.UnmirroredPage:
         """Return a page of the records beyond a fork or, without one, of the deleted keys."""
-        arguments = {"topic": topic, "partition": partition, "fork": fork, "offset": offset}
-        return await self._engine.call("link_unmirrored", arguments, COMPARISON_TIMEOUT_S)
+        return await self._engine.link_unmirrored(
+            topic=topic,
+            partition=partition,
+            fork=fork,
+            offset=offset,
+            timeout_s=COMPARISON_TIMEOUT_S,
+        )
 
     async def begin_transition(self, name: str, topics: list[str], action: Action) -> None:
-        arguments = {"name": name, "topics": topics, "action": action}
-        await self._engine.call("link_transition", arguments)
+        await self._engine.link_transition(name=name, topics=topics, action=action)
 
     async def record_copied(self, name: str, keys: Iterable[str]) -> None:
         """Replace the keys of the ACLs and quotas that the link has copied."""
-        await self._engine.call("link_record", {"name": name, "copied": sorted(keys)})
+        await self._engine.link_set_copied(name=name, copied=sorted(keys))
 
     async def audit(self, name: str, request: str, kind: str, changes: Changes) -> None:
         """Attribute changes to a link. `request` starts with an HTTP method, as in other events."""
-        if resources := [{"type": kind, "name": key, "data": data} for key, data in changes]:
-            event = {"principal": f"Link:{name}", "host": "127.0.0.1", "request": request}
-            await self._engine.call("audit", {**event, "refusal": None, "resources": resources})
+        resources: list[models.AuditResource] = [
+            {"type": kind, "name": key, "data": data} for key, data in changes
+        ]
+        if resources:
+            await self._engine.audit(
+                principal=f"Link:{name}",
+                host="127.0.0.1",
+                request=request,
+                refusal=None,
+                resources=resources,
+            )
 
     async def led_partitions(self) -> list[models.LinkPartitionStatus]:
         """Return the status of the linked partitions that this node leads."""
-        return await self._engine.call("link_status")
+        return await self._engine.link_status()
 
     async def call_source(
         self,
@@ -141,5 +154,4 @@ class Links:
 
         Error codes in the response are left for the caller to check.
         """
-        arguments = {"name": name, "api": api, "request": request, "broker": broker}
-        return await self._engine.call("link_call", arguments)
+        return await self._engine.link_call(name=name, api=api, request=request, broker=broker)

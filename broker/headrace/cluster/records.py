@@ -5,12 +5,15 @@ from __future__ import annotations
 from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Any
 
-from headrace.cluster.kafka import Kafka, TopicPartition, User
+from headrace.cluster.kafka import Kafka, User, as_request
+from headrace.cluster.transport import TopicPartition
 
 if TYPE_CHECKING:
-    from headrace.bridge.client import EngineApi
+    from collections.abc import Iterable
 
-MASKED_OPERATIONS = frozenset({"fetch", "scan"})
+    from headrace.bridge.client import EngineApi
+    from headrace.bridge.generated import models
+
 # The most that one scan returns per partition.
 SCAN_BYTES_MAX = 4 << 20
 SCAN_TIMEOUT_S = 60.0
@@ -30,35 +33,35 @@ class MaskedKafka(Kafka):
         matching = (fields for name, fields in self._masks.items() if fnmatchcase(topic, name))
         return [field for fields in matching for field in fields]
 
-    async def _engine(self, operation: str, timeout_s: float = 30.0, **arguments: Any) -> Any:
-        if operation in MASKED_OPERATIONS and self._masks:
-            parts = arguments.get("partitions") or arguments["ranges"]
-            topics = {part["topic"] for part in parts}
-            arguments["masks"] = {topic: self.masked_fields(topic) for topic in topics}
-        return await super()._engine(operation, timeout_s, **arguments)
+    def _masks_of(self, partitions: Iterable[TopicPartition], /) -> dict[str, list[str]]:
+        topics = {tp.topic for tp in partitions} if self._masks else ()
+        return {topic: self.masked_fields(topic) for topic in topics}
 
     async def scan(
         self, ranges: dict[TopicPartition, tuple[int, int]], query: str, *, newest: bool, limit: int
-    ) -> list[dict[str, Any]]:
+    ) -> list[models.ScanResult]:
         """Return up to `limit` matching records from each partition's offset range."""
-        entries = [
+        entries: list[models.OffsetRange] = [
             {"topic": tp.topic, "partition": tp.partition, "from": start, "to": end}
             for tp, (start, end) in ranges.items()
         ]
-        options = {"newest": newest, "keep": limit, "keep_bytes": SCAN_BYTES_MAX}
-        return await self._engine("scan", SCAN_TIMEOUT_S, ranges=entries, like=query, how=options)
+        scan = self.engine.scan(
+            user=self._identity,
+            ranges=entries,
+            filter=query,
+            options={"newest": newest, "max_records": limit, "max_bytes": SCAN_BYTES_MAX},
+            masks=self._masks_of(ranges),
+            timeout_s=SCAN_TIMEOUT_S,
+        )
+        return await as_request(scan)
 
     async def matches(self, query: str, records: list[Any]) -> list[bool]:
         """Return whether each decoded record matches the query. Raises EngineError."""
-        return await self.engine.call("fitting", {"like": query, "records": records})
+        return await self.engine.match_records(filter=query, records=records)
 
     async def last_written(self, partitions: list[TopicPartition]) -> list[TopicPartition]:
         """Return the non-empty partitions, ordered by their highest timestamp, newest first."""
-        queries = [
-            {"topic": tp.topic, "partition": tp.partition, "timestamp": MAX_TIMESTAMP}
-            for tp in partitions
-        ]
-        responses = await self._engine("offsets", partitions=queries)
+        responses = await self.list_offsets([(tp, MAX_TIMESTAMP) for tp in partitions])
         non_empty = [
             response for response in responses if not response["error"] and response["offset"] >= 0
         ]

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.models import LostOffsets, ReplicaLog
+    from headrace.bridge.generated.models import LostOffsets, ReplicaLog
 
 # Salvaging a corrupt log reads and rewrites its quarantined segments.
 SALVAGE_TIMEOUT_S = 600
@@ -65,8 +65,9 @@ class Recovery:
         if group.topic is not None:
             await self._cluster.reassignments.start(group.topic, group.partition, [source])
         term = max(log["term"] for log in logs.values() if "term" in log)
-        arguments = group._asdict() | {"node_id": source, "above_term": term}
-        await self._engine.call("go_alone", arguments, SALVAGE_TIMEOUT_S)
+        await self._engine.force_single_member(
+            **group._asdict(), node_id=source, above_term=term, timeout_s=SALVAGE_TIMEOUT_S
+        )
 
         async def is_leader() -> bool:
             return (await self._leader_and_replicas())[0] == source
@@ -85,14 +86,12 @@ class Recovery:
             raise DeadlineError(
                 error.code,
                 f"{error.message}. Node {source} leads {group} and has its only replica: "
-                "add replicas with kafka-reassign-partitions.sh",
+                "add replicas with: headrace cluster reassign",
             ) from error
 
     async def acknowledge_loss(self) -> list[LostOffsets]:
         """Remove the group's lost offsets from the health overview, and return them."""
-        losses: list[LostOffsets] = await self._engine.call(
-            "acknowledge_loss", self._group._asdict()
-        )
+        losses: list[LostOffsets] = await self._engine.acknowledge_loss(**self._group._asdict())
         return losses
 
     async def _leader_and_replicas(self) -> tuple[int | None, list[int]]:
@@ -106,8 +105,9 @@ class Recovery:
         return partitions[index]["leader_id"], partitions[index]["replicas"]
 
     async def _logs(self, nodes: list[int]) -> dict[int, ReplicaLog]:
-        arguments = self._group._asdict() | {"nodes": nodes}
-        logs = await self._engine.call("copies", arguments, SALVAGE_TIMEOUT_S)
+        logs = await self._engine.inspect_replicas(
+            **self._group._asdict(), nodes=nodes, timeout_s=SALVAGE_TIMEOUT_S
+        )
         return {node: logs[str(node)] for node in nodes}
 
     def _check_source(self, source: int, logs: dict[int, ReplicaLog]) -> None:

@@ -1,18 +1,24 @@
-"""Create, delete, grow and list topics."""
+"""Create, delete, grow and trim topics."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, NamedTuple
 
-from headrace.cluster.errors import raise_for_error
+from headrace.cluster.configs import Configs
+from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError, raise_for_error
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
+from headrace.cluster.transport import TopicPartition, by_partition, by_topic, partitions_in
 
 if TYPE_CHECKING:
-    from headrace.bridge import models
-    from headrace.cluster.kafka import Kafka
+    from collections.abc import Collection
+
+    from headrace.cluster.transport import Positions, Transport
 
 TIMEOUT_MS = 30_000
+OFFSET_OUT_OF_RANGE, LEADER_NOT_AVAILABLE, POLICY_VIOLATION, ELECTION_NOT_NEEDED = 1, 5, 44, 84
+CLUSTER_AUTHORIZATION_FAILED = 31
+LEADER_ERRORS = frozenset({"LEADER_NOT_AVAILABLE", "NOT_LEADER_OR_FOLLOWER"})
 
 
 class OngoingReassignment(NamedTuple):
@@ -24,7 +30,7 @@ class OngoingReassignment(NamedTuple):
 
 @dataclass(frozen=True)
 class Topics:
-    _kafka: Kafka
+    _kafka: Transport
 
     async def create(
         self, spec: TopicSpec, *, validate_only: bool = False, timeout_ms: int = TIMEOUT_MS
@@ -50,13 +56,106 @@ class Topics:
         )
 
     async def delete(self, name: str, *, timeout_ms: int = TIMEOUT_MS) -> None:
-        request = {"topics": [{"name": name}], "timeout_ms": timeout_ms}
+        request = {"topic_names": [name], "timeout_ms": timeout_ms}
         raise_for_error((await self._kafka.call("DeleteTopics", request))["responses"][0], name)
 
-    async def set_partition_count(self, name: str, count: int) -> None:
+    async def set_partition_count(
+        self, name: str, count: int, *, validate_only: bool = False
+    ) -> None:
         topic = {"name": name, "count": count, "assignments": None}
-        request = {"topics": [topic], "timeout_ms": TIMEOUT_MS}
+        request = {"topics": [topic], "timeout_ms": TIMEOUT_MS, "validate_only": validate_only}
         raise_for_error((await self._kafka.call("CreatePartitions", request))["results"][0])
+
+    async def partitions(self, name: str, only: Collection[int] = ()) -> list[TopicPartition]:
+        """Return a topic's partitions in order, or only some, which must exist."""
+        existing = sorted(partitions_in(await self._kafka.topic(name)))
+        if missing := set(only) - {tp.partition for tp in existing}:
+            raise RequestError(NO_TOPIC, f"{name} has no partition {min(missing)}")
+        return [tp for tp in existing if not only or tp.partition in only]
+
+    async def leaders(self, name: str) -> dict[TopicPartition, int]:
+        """Return each partition's leader, or -1."""
+        return {tp: p["leader_id"] for tp, p in by_partition([await self._kafka.topic(name)])}
+
+    async def delete_records(
+        self, name: str, before: dict[int, int], *, validate_only: bool = False
+    ) -> dict[int, int | RequestError]:
+        """Advance log start offsets; -1 is the end. Return each new one, or the error."""
+        results: dict[int, int | RequestError] = {}
+        pending = {TopicPartition(name, index): offset for index, offset in before.items()}
+
+        async def attempt() -> None:
+            leaders = await self.leaders(name)
+            for node in {leaders[tp] for tp in pending}:
+                led = {tp: offset for tp, offset in pending.items() if leaders[tp] == node}
+                for tp, result in (await self._delete_records_on(node, led)).items():
+                    results[tp.partition] = result
+                    if not (isinstance(result, KafkaError) and result.name in LEADER_ERRORS):
+                        del pending[tp]
+            if pending:
+                raise KafkaError(LEADER_NOT_AVAILABLE)
+
+        await self.partitions(name, before)
+        if validate_only:
+            return await self._predict_deletion(name, pending)
+        try:
+            await self._kafka.retry(attempt, LEADER_ERRORS)
+        except RequestError as error:
+            results |= {tp.partition: error for tp in pending}
+        return dict(sorted(results.items()))
+
+    async def _predict_deletion(
+        self, name: str, before: Positions
+    ) -> dict[int, int | RequestError]:
+        values = await Configs(self._kafka).topic_values([name], ["cleanup.policy"])
+        if "delete" not in values.get(name, {}).get("cleanup.policy", "delete"):
+            return {tp.partition: _deletion_error(POLICY_VIOLATION) for tp in before}
+        starts, ends = await self._kafka.bounds(list(before))
+        return {
+            tp.partition: _deletion_error(OFFSET_OUT_OF_RANGE)
+            if offset > ends[tp]
+            else max(starts[tp], ends[tp] if offset < 0 else offset)
+            for tp, offset in sorted(before.items())
+        }
+
+    async def _delete_records_on(
+        self, node: int, before: Positions
+    ) -> dict[TopicPartition, int | RequestError]:
+        if node < 0:
+            return dict.fromkeys(before, KafkaError(LEADER_NOT_AVAILABLE))
+        topics = by_topic({tp: {"offset": offset} for tp, offset in before.items()})
+        request = {"topics": topics, "timeout_ms": TIMEOUT_MS}
+        try:
+            response = await self._kafka.call("DeleteRecords", request, node=node)
+        except RequestError as error:
+            return dict.fromkeys(before, error)
+        return {
+            tp: _deletion_error(entry["error_code"])
+            if entry["error_code"]
+            else entry["low_watermark"]
+            for tp, entry in by_partition(response["topics"])
+        }
+
+    async def elect_preferred_leaders(
+        self, partitions: list[TopicPartition]
+    ) -> dict[TopicPartition, KafkaError]:
+        """Make each partition's first replica its leader, and return the failures."""
+        topics: dict[str, list[int]] = {}
+        for name, index in partitions:
+            topics.setdefault(name, []).append(index)
+        selected = [{"topic": name, "partitions": topics[name]} for name in topics]
+        response = await self._kafka.call(
+            "ElectLeaders", {"topic_partitions": selected, "timeout_ms": TIMEOUT_MS}
+        )
+        raise_for_error(response)
+        return {
+            TopicPartition(topic["topic"], p["partition_id"]): KafkaError(
+                p["error_code"], p["error_message"]
+            )
+            for topic in response["replica_election_results"]
+            for p in topic["partition_result"]
+            if p["error_code"] not in {0, ELECTION_NOT_NEEDED}
+        }
 
     async def reassignments(self, name: str | None = None) -> list[OngoingReassignment]:
         """Return the ongoing reassignments of one topic, or of all topics."""
@@ -87,23 +186,24 @@ class Topics:
         responses, unreachable = await self._kafka.broadcast("DescribeLogDirs", {"topics": topics})
         sizes = dict.fromkeys(names, 0)
         for response in responses.values():
+            if not response["results"]:
+                # Early versions of the API have no other way to report it.
+                raise KafkaError(response["error_code"] or CLUSTER_AUTHORIZATION_FAILED)
             for log_dir in response["results"]:
                 for topic in log_dir["topics"]:
                     sizes[topic["name"]] += sum(p["partition_size"] for p in topic["partitions"])
         return sizes, unreachable
-
-    async def page(self, **query: Any) -> models.TopicsPage:
-        """Return a filtered, sorted page of the topics visible to the user. Raises EngineError."""
-        arguments = self._kafka.user.identity() | {"wanted": query}
-        return await self._kafka.engine.call("topics_page", arguments)
-
-    async def partition_map(self, measure: str, columns: int) -> models.PartitionMap:
-        """Return the load per node for ranges of visible partitions. Raises EngineError."""
-        arguments = self._kafka.user.identity() | {"measure": measure, "columns": columns}
-        return await self._kafka.engine.call("lanes", arguments)
 
     async def _partition_indexes(self, names: list[str]) -> dict[str, list[int]]:
         return {
             topic["name"]: [partition["partition_index"] for partition in topic["partitions"]]
             for topic in await self._kafka.topics(names)
         }
+
+
+def _deletion_error(code: int) -> KafkaError:
+    reasons = {
+        OFFSET_OUT_OF_RANGE: "the offset is past the end of the partition",
+        POLICY_VIOLATION: "the topic is a mirror, or its cleanup.policy does not include delete",
+    }
+    return KafkaError(code, reasons.get(code))

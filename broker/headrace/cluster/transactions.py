@@ -1,12 +1,34 @@
-"""List transactions."""
+"""List and abort transactions."""
 
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, TypedDict
+from typing import TYPE_CHECKING, Any, TypedDict
+
+from headrace.cluster.errors import CONFLICT, NOT_FOUND, KafkaError, RequestError, raise_for_error
+from headrace.cluster.topics import LEADER_ERRORS, LEADER_NOT_AVAILABLE, Topics
+from headrace.cluster.transport import (
+    COORDINATOR_ERRORS,
+    TopicPartition,
+    by_partition,
+    raise_for_partitions,
+)
 
 if TYPE_CHECKING:
-    from headrace.cluster.kafka import Kafka
+    from headrace.cluster.transport import Transport
+
+TRANSACTION_KEY = 1
+OPEN_STATES = frozenset({"Ongoing", "PrepareCommit", "PrepareAbort", "PrepareEpochFence"})
+
+
+class ProducerState(TypedDict):
+    producer_id: int
+    producer_epoch: int
+    last_sequence: int
+    last_timestamp: int
+    coordinator_epoch: int
+    # -1 without an open transaction.
+    current_txn_start_offset: int
 
 
 class TransactionTopic(TypedDict):
@@ -26,17 +48,120 @@ class Transaction(TypedDict):
 
 @dataclass(frozen=True)
 class Transactions:
-    _kafka: Kafka
+    _kafka: Transport
 
     async def describe_all(self) -> tuple[list[Transaction], list[int]]:
         """Return all transactions, and the brokers that did not respond."""
         listings, unreachable = await self._kafka.broadcast(
             "ListTransactions", {"duration_filter": -1}
         )
+        unreachable += [node for node, listing in listings.items() if listing["error_code"]]
         transactions: list[Transaction] = []
         for node, listing in listings.items():
             if ids := [state["transactional_id"] for state in listing["transaction_states"]]:
                 request = {"transactional_ids": ids}
                 response = await self._kafka.call("DescribeTransactions", request, node=node)
-                transactions += response["transaction_states"]
+                transactions += [t for t in response["transaction_states"] if not t["error_code"]]
         return transactions, unreachable
+
+    async def describe(self, transactional_id: str) -> Transaction:
+        request = {"transactional_ids": [transactional_id]}
+        transaction: Transaction = await self._call(
+            "DescribeTransactions", request, transactional_id
+        )
+        return transaction
+
+    async def abort(self, transactional_id: str, *, validate_only: bool = False) -> Transaction:
+        """Abort the ongoing transaction by fencing its producer, and return its previous state."""
+        transaction = await self.describe(transactional_id)
+        if (state := transaction["transaction_state"]) != "Ongoing":
+            raise RequestError(
+                CONFLICT, f"'{transactional_id}' has no ongoing transaction (its state is {state})"
+            )
+        if not validate_only:
+            request = {
+                "transactional_id": transactional_id,
+                "transaction_timeout_ms": transaction["transaction_timeout_ms"],
+            }
+            await self._call("InitProducerId", request, transactional_id)
+        return transaction
+
+    async def _call(self, api: str, request: dict[str, Any], transactional_id: str) -> Any:
+        async def attempt() -> Any:
+            query = {"key": transactional_id, "key_type": TRANSACTION_KEY}
+            coordinator = await self._kafka.call("FindCoordinator", query)
+            raise_for_error(coordinator, transactional_id)
+            response = await self._kafka.call(api, request, node=coordinator["node_id"])
+            entry = response.get("transaction_states", [response])[0]
+            raise_for_error(entry, transactional_id)
+            return entry
+
+        return await self._kafka.retry(attempt, COORDINATOR_ERRORS | {"CONCURRENT_TRANSACTIONS"})
+
+    async def producers(self, topic: str, indexes: list[int]) -> dict[int, list[ProducerState]]:
+        """Return the idempotent and transactional producers that partitions remember."""
+
+        async def attempt() -> dict[int, list[ProducerState]]:
+            producers: dict[int, list[ProducerState]] = {}
+            for node, led in (await self._by_leader(topic, indexes)).items():
+                request = {"topics": [{"name": topic, "partition_indexes": led}]}
+                topics = (await self._kafka.call("DescribeProducers", request, node=node))["topics"]
+                raise_for_partitions(topics)
+                producers |= {tp.partition: p["active_producers"] for tp, p in by_partition(topics)}
+            return dict(sorted(producers.items()))
+
+        return await self._kafka.retry(attempt, LEADER_ERRORS)
+
+    async def abort_hanging(
+        self, tp: TopicPartition, start_offset: int, *, validate_only: bool = False
+    ) -> ProducerState:
+        """Write an abort marker for a transaction that no coordinator will end."""
+        topic, indexes = tp.topic, [tp.partition]
+        # A transaction is hanging only if it is open both before and after this listing.
+        producer = await self._producer_at(tp, start_offset)
+        transactions, unreachable = await self.describe_all()
+        if unreachable:
+            message = f"node {unreachable[0]} did not respond, and may coordinate the transaction"
+            raise RequestError(CONFLICT, message)
+        for known in transactions:
+            has_partition = any(
+                t["topic"] == topic and tp.partition in t["partitions"] for t in known["topics"]
+            )
+            is_open = known["transaction_state"] in OPEN_STATES
+            if known["producer_id"] == producer["producer_id"] and is_open and has_partition:
+                # A marker in one partition would break its atomicity.
+                name = known["transactional_id"]
+                message = f"the transaction is not hanging; abort it by its ID '{name}'"
+                raise RequestError(CONFLICT, message)
+        await self._producer_at(tp, start_offset)
+        if not validate_only:
+            marker = {
+                "producer_id": producer["producer_id"],
+                "producer_epoch": producer["producer_epoch"],
+                "coordinator_epoch": max(0, producer["coordinator_epoch"]),
+                "transaction_result": False,
+                "topics": [{"name": topic, "partition_indexes": indexes}],
+            }
+            (node,) = await self._by_leader(topic, indexes)
+            response = await self._kafka.call("WriteTxnMarkers", {"markers": [marker]}, node=node)
+            raise_for_partitions(response["markers"][0]["topics"])
+        return producer
+
+    async def _producer_at(self, tp: TopicPartition, start_offset: int) -> ProducerState:
+        for producer in (await self.producers(tp.topic, [tp.partition]))[tp.partition]:
+            if producer["current_txn_start_offset"] == start_offset:
+                return producer
+        raise RequestError(
+            NOT_FOUND,
+            f"no open transaction starts at offset {start_offset} of {tp.topic}/{tp.partition}",
+        )
+
+    async def _by_leader(self, topic: str, indexes: list[int]) -> dict[int, list[int]]:
+        partitions = await Topics(self._kafka).partitions(topic, indexes)
+        leaders = await Topics(self._kafka).leaders(topic)
+        led: dict[int, list[int]] = {}
+        for tp in partitions:
+            if leaders[tp] < 0:
+                raise KafkaError(LEADER_NOT_AVAILABLE, about=f"{topic}-{tp.partition}")
+            led.setdefault(leaders[tp], []).append(tp.partition)
+        return led

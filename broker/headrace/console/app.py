@@ -26,7 +26,9 @@ from headrace.console.pages import (
     records,
     schemas,
     sign_in,
+    topic_changes,
     topics,
+    transactions,
     transforms,
 )
 from headrace.console.security import SESSION, SecurityMiddleware
@@ -67,7 +69,9 @@ def create_app(console: Console) -> ASGIApp:
 PAGES = (
     audit_log,
     overview,
+    topic_changes,
     topics,
+    transactions,
     produce,
     records,
     groups,

@@ -215,6 +215,14 @@ def parse_int(text: str, field: str) -> int:
     return int(text)
 
 
+def confirm_name(form: Form, kind: str, name: str) -> None:
+    """Raise HTTPException unless the user has typed the name of what is being deleted."""
+    if "name" not in form or form["name"].strip() != name.strip():
+        raise HTTPException(
+            400, f"the confirmation does not match the {kind} name {name}; nothing was deleted"
+        )
+
+
 def paginate(total: int, start: int, rows: int = PAGE_ROWS) -> dict[str, Any]:
     """Return a page's row range and the starts of the previous and next pages."""
     return {

@@ -8,11 +8,14 @@ from base64 import b64decode
 from codecs import getincrementaldecoder
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from headrace.codec import exactjson, wire
 from headrace.codec.serde import Serialized, Style, Tagged
 from headrace.registry.formats import AVRO, JSON, PROTOBUF
+
+if TYPE_CHECKING:
+    from headrace.bridge.generated.models import FetchedRecord
 
 LINE_CHARS = 200
 PAGE_CHARS = 256 * 1024
@@ -120,7 +123,7 @@ def editable(part: Part) -> tuple[str, int | None]:
     raise ValueError("serializing it again would change it")
 
 
-def download_line(partition: int, record: list[Any], key: Part, value: Part) -> str:
+def download_line(partition: int, record: FetchedRecord, key: Part, value: Part) -> str:
     """Return a record as a line of JSON."""
     fields = {
         "partition": partition,
@@ -144,7 +147,9 @@ def _exported(part: Part) -> Any:
         return {"base64": part.data}
 
 
-def filter_input(partition: int, record: list[Any], key: Part, value: Part, condition: str) -> str:
+def filter_input(
+    partition: int, record: FetchedRecord, key: Part, value: Part, condition: str
+) -> str:
     """Return a record with its decoded key and value as JSON, for the engine's filter."""
     fields = {"partition": partition, "record": record}
     for name, part in (("key", key), ("value", value)):

@@ -10,8 +10,8 @@ from headrace.console.scan import Scan, Search
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from headrace.cluster.kafka import Positions
     from headrace.cluster.records import MaskedKafka
+    from headrace.cluster.transport import Positions
     from headrace.console.record_decoder import RecordDecoder
 
 RECORDS_MAX = 1_000_000

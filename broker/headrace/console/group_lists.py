@@ -7,13 +7,13 @@ import contextlib
 from typing import TYPE_CHECKING, NamedTuple
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import BROADCAST_TIMEOUT_S
+from headrace.cluster.groups import GroupDescription
 from headrace.cluster.lag import Lag, total
 from headrace.console.sampler import combined
 
 if TYPE_CHECKING:
     from headrace.cluster.groups import GroupListing
-    from headrace.cluster.kafka import Positions
+    from headrace.cluster.transport import Positions
     from headrace.console.context import RequestContext
 
 CONCURRENT_REQUESTS = 50
@@ -36,12 +36,13 @@ async def measured(
     async def fetch(group: str) -> None:
         # An unavailable coordinator makes only its own groups unknown.
         with contextlib.suppress(RequestError, TimeoutError):
-            async with slots, asyncio.timeout(BROADCAST_TIMEOUT_S):
-                committed[group] = await admin.groups.committed_offsets(group)
+            async with slots, asyncio.timeout(admin.kafka.broadcast_timeout_s):
+                description = GroupDescription(group, "", types[group], "", [])
+                committed[group] = await admin.offsets.current(description)
 
     # Describe on the cluster lists every group, but does not reveal its offsets.
-    names = [listing["group_id"] for listing in listings]
-    await asyncio.gather(*map(fetch, await context.permitted("describe", "group", names)))
+    types = {listing["group_id"]: listing["group_type"].lower() for listing in listings}
+    await asyncio.gather(*map(fetch, await context.permitted("describe", "group", types)))
     topics = {topic} if topic else {tp.topic for offsets in committed.values() for tp in offsets}
     topics = await context.permitted("describe", "topic", topics)
     lags = await admin.lag.of_offsets(

@@ -17,7 +17,7 @@ from headrace.words import describe_loss, describe_quorum_risk, plural, quorum_r
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from headrace.bridge.models import Broker, HealthOverview, NodeUsage
+    from headrace.bridge.generated.models import Broker, HealthOverview, NodeUsage
     from headrace.console.history import History
     from headrace.links.service import LinkService
     from headrace.services import NodeServices

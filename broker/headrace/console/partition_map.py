@@ -6,11 +6,16 @@ from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
 if TYPE_CHECKING:
-    from headrace.bridge.models import PartitionMap
+    from headrace.bridge.generated.models import Measure, PartitionMap
     from headrace.console.context import RequestContext
 
 COLUMNS_MAX, SHAPES_MAX = 200, 2400
-MEASURES = {"leaders": "Leaders", "replicas": "Replicas", "size": "Size", "written": "Write rate"}
+MEASURES: dict[Measure, str] = {
+    "leaders": "Leaders",
+    "replicas": "Replicas",
+    "size": "Size",
+    "written": "Write rate",
+}
 # CSS classes, by the upper bound of a cell's load relative to the average.
 HIGH, OVERLOADED = "l4", "l5"
 SHADES = (
@@ -49,10 +54,9 @@ def _rows(distribution: PartitionMap) -> list[NodeRow]:
 
 async def partition_map(context: RequestContext, nodes: int) -> dict[str, Any]:
     """Return the template variables for the map."""
-    measure = context.query("measure", "leaders")
-    measure = measure if measure in MEASURES else "leaders"
+    measure: Measure = next((m for m in MEASURES if m == context.query("measure")), "leaders")
     columns = min(COLUMNS_MAX, SHAPES_MAX // max(1, nodes))
-    distribution = await context.admin.topics.partition_map(measure, columns)
+    distribution = await context.kafka.partition_map(measure, columns)
     return {
         "measure": measure,
         "measures": MEASURES,

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Any
 from starlette.exceptions import HTTPException
 
 from headrace.cluster.configs import SECURITY_PROPERTIES, ConfigChange, ConfigSource, ResourceType
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.transport import TopicPartition
 from headrace.console.pages.reassignments import replicas_of
 
 if TYPE_CHECKING:
-    from headrace.bridge.models import Assignment
+    from headrace.bridge.generated.models import Assignment
     from headrace.console.context import RequestContext
 
 # By the kind in an audit event: the resource type, and the source of overrides set on it.

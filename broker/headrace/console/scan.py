@@ -9,10 +9,11 @@ from __future__ import annotations
 import json
 import time
 from dataclasses import dataclass, field
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
+from headrace.bridge.generated.models import FetchedRecord
 from headrace.cluster.errors import INVALID, KafkaError, RequestError
-from headrace.cluster.kafka import Positions, TopicPartition
+from headrace.cluster.transport import Positions, TopicPartition
 
 if TYPE_CHECKING:
     from headrace.cluster.records import MaskedKafka
@@ -27,7 +28,7 @@ INITIAL_WINDOW, WINDOW_MAX = 200, 1_000_000
 FAST_SCAN_S, SLOW_SCAN_S = 0.3, 1.0
 
 # Offset, timestamp, key, value, headers.
-Record = list[Any]
+Record = FetchedRecord
 
 
 @dataclass(frozen=True)
@@ -99,13 +100,13 @@ class Search:
             tp = TopicPartition(response["topic"], response["partition"])
             if response["error"]:
                 raise KafkaError(response["error"], about=f"{tp.topic}-{tp.partition}")
-            if response["damage"]:
-                scan.errors[tp] = response["damage"]
-            if response["cut"] is not None:
-                scan.positions[tp] = response["cut"]
-            scan.scanned += response["looked_at"]
+            if response["decode_error"]:
+                scan.errors[tp] = response["decode_error"]
+            if response["truncated_at"] is not None:
+                scan.positions[tp] = response["truncated_at"]
+            scan.scanned += response["scanned_records"]
             rows += [Row(tp, record) for record in response["records"]]
-            undecided |= {(tp, offset) for offset in response["unsure"]}
+            undecided |= {(tp, offset) for offset in response["undecided"]}
         if undecided:
             self._limit = UNDECIDED_ROWS
         elapsed_s = time.monotonic() - started_at

@@ -37,7 +37,9 @@ class ConsoleServer:
 
     async def serve(self) -> None:
         """Serve until `stop` is called."""
-        await self._port.serve(self.console.monitor.run(), self.console.sampler.run())
+        await self._port.serve(
+            console_health=self.console.monitor.run, console_history=self.console.sampler.run
+        )
 
     def stop(self) -> None:
         """Stop, giving requests in flight a short time to finish."""

@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.transport import TopicPartition
 from headrace.console.scan import Row
 from headrace.console.templating import TEMPLATES
 from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, recover
@@ -15,7 +15,8 @@ from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, recover
 if TYPE_CHECKING:
     from collections.abc import AsyncIterator
 
-    from headrace.cluster.kafka import Kafka, Positions
+    from headrace.cluster.kafka import Kafka
+    from headrace.cluster.transport import Positions
     from headrace.console.decode import DisplayValue
     from headrace.console.record_decoder import RecordDecoder
 
@@ -101,7 +102,7 @@ async def _events(
                     continue
                 ((key, value),) = await decoder.previews([record])
                 yield _record_event(Row(tp, record), key, value, as_html=as_html)
-            positions[tp] = reset.get(tp, response["next"])
+            positions[tp] = reset.get(tp, response["next_offset"])
         if skipped:
             yield _event(skipped, "passed")
     yield _event("the 15-minute limit was reached", "ended")

@@ -1,4 +1,4 @@
-"""The Kafka tools for topics, groups, configuration and cluster information."""
+"""The Kafka tools for topics, configuration and cluster information."""
 # confluent_kafka.admin does not declare its exports.
 # mypy: disable-error-code="attr-defined"
 
@@ -7,14 +7,15 @@ from argparse import Namespace
 from pathlib import Path
 from typing import Any
 
-from confluent_kafka import KafkaException, TopicPartition, admin
+from confluent_kafka import admin
 
-from headrace.cli.clients import kafka_admin
-from headrace.cli.clients.kafka_admin import result
+from headrace.cli.clients.remote import RemoteAdmin
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.output import escape, table
+from headrace.cluster.configs import ConfigSource, ResourceType, set_or_delete
+from headrace.cluster.errors import KafkaError
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
-from headrace.dropin.client import TIMEOUT_S, Parser, assignments, connect, require
+from headrace.cluster.transport import EARLIEST, LATEST, TopicPartition
+from headrace.dropin.client import TIMEOUT_S, Parser, assignments, connect, remote_admin, require
 from headrace.words import split_list
 
 SCRAM_ITERATIONS = 4096
@@ -34,9 +35,9 @@ def topics(parser: Parser, arguments: list[str]) -> None:
         parser.error("--config requires --create; use kafka-configs to change a topic")
     if options.alter and options.replication_factor != CLUSTER_DEFAULT:
         raise CliError("--alter cannot change the replication factor", USAGE)
-    client = connect(options)
+    client = remote_admin(options)
     if options.create:
-        _create_topic(client, options)
+        client.run(_create_topic(client, options))
         return
     matches = _matching(client, options.topic, may_be_empty=options.list or options.if_exists)
     for name, partitions in matches.items():
@@ -47,56 +48,61 @@ def topics(parser: Parser, arguments: list[str]) -> None:
         elif options.describe:
             _describe_topic(client, name, partitions)
         elif options.alter:
-            kafka_admin.set_partition_count(client, name, require(options, "partitions"))
+            client.run(client.topics.set_partition_count(name, require(options, "partitions")))
         else:
-            result(client.delete_topics([name]))
+            client.run(client.topics.delete(name))
 
 
-def _matching(client: Any, pattern: str | None, *, may_be_empty: bool = False) -> dict[str, Any]:
+def _matching(
+    client: RemoteAdmin, pattern: str | None, *, may_be_empty: bool = False
+) -> dict[str, Any]:
     """Return the partitions of each topic that matches a regular expression."""
     try:
         expression = re.compile(".*" if pattern is None else pattern.replace(",", "|"))
     except re.error as error:
         raise CliError(f"--topic {pattern}: invalid regular expression: {error}", USAGE) from error
-    metadata = client.list_topics(timeout=TIMEOUT_S).topics
+    metadata = {topic["name"]: topic["partitions"] for topic in client.run(client.kafka.topics())}
     names = sorted(filter(expression.fullmatch, metadata))
     if pattern is not None and not names and not may_be_empty:
         raise CliError(f"Topic '{pattern}' does not exist")
-    return {name: metadata[name].partitions for name in names}
+    return {name: {p["partition_index"]: p for p in metadata[name]} for name in names}
 
 
-def _create_topic(client: Any, options: Namespace) -> None:
+async def _create_topic(client: RemoteAdmin, options: Namespace) -> None:
     partitions = CLUSTER_DEFAULT if options.partitions is None else options.partitions
     config = assignments("--config", options.config)
     spec = TopicSpec(options.topic, partitions, options.replication_factor, list(config.items()))
     try:
-        result(kafka_admin.create_topics(client, [spec]))
-    except KafkaException as error:
-        if not (options.if_not_exists and error.args[0].name() == "TOPIC_ALREADY_EXISTS"):
+        await client.topics.create(spec)
+    except KafkaError as error:
+        if not (options.if_not_exists and error.name == "TOPIC_ALREADY_EXISTS"):
             raise
     else:
         print(f"Created topic {options.topic}.")
 
 
-def _describe_topic(client: Any, name: str, partitions: dict[int, Any]) -> None:
+def _describe_topic(client: RemoteAdmin, name: str, partitions: dict[int, Any]) -> None:
     print(
         f"Topic: {name}\tPartitionCount: {len(partitions)}"
-        f"\tReplicationFactor: {len(partitions[0].replicas)}"
+        f"\tReplicationFactor: {len(partitions[0]['replica_nodes'])}"
         f"\tConfigs: {','.join(_topic_configs(client, name))}"
     )
     for number, partition in sorted(partitions.items()):
-        replicas, isr = (",".join(map(str, ids)) for ids in (partition.replicas, partition.isrs))
+        replicas, isr = (
+            ",".join(map(str, partition[key])) for key in ("replica_nodes", "isr_nodes")
+        )
         print(
-            f"\tTopic: {name}\tPartition: {number}\tLeader: {partition.leader}"
+            f"\tTopic: {name}\tPartition: {number}\tLeader: {partition['leader_id']}"
             f"\tReplicas: {replicas}\tIsr: {isr}"
         )
 
 
-def _topic_configs(client: Any, topic: str, *, with_defaults: bool = False) -> list[str]:
+def _topic_configs(client: RemoteAdmin, topic: str, *, with_defaults: bool = False) -> list[str]:
+    entries = client.run(client.configs.describe(ResourceType.TOPIC, topic))
     return [
         f"{entry['name']}={entry['value']}"
-        for entry in kafka_admin.topic_config(client, topic)
-        if with_defaults or entry["source"] == kafka_admin.TOPIC_SOURCE
+        for entry in sorted(entries, key=lambda entry: entry["name"])
+        if with_defaults or entry["config_source"] == ConfigSource.DYNAMIC_TOPIC_CONFIG
     ]
 
 
@@ -114,12 +120,14 @@ def configs(parser: Parser, arguments: list[str]) -> None:
     # Brackets enclose a value that contains commas.
     items = re.findall(r"(?:\[[^\]]*\]|[^,])+", options.add_config)
     added = {k.strip(): v.strip("[]") for k, v in assignments("--add-config", items).items()}
-    client = connect(options)
+    client = remote_admin(options)
     if options.entity_type == "users":
         if options.describe or options.delete_config:
             parser.error("users support only --add-config; see `headrace user --help`")
         for mechanism, value in added.items():
-            _set_password(client, name, mechanism, assignments(mechanism, split_list(value)))
+            _set_password(
+                connect(options), name, mechanism, assignments(mechanism, split_list(value))
+            )
         print(f"Completed updating config for user {name}.")
     elif options.describe:
         lines = _topic_configs(client, name, with_defaults=options.all)
@@ -127,7 +135,7 @@ def configs(parser: Parser, arguments: list[str]) -> None:
         print(f"{scope} configs for topic {name} are:", *lines, sep="\n  ")
     else:
         changes = dict.fromkeys(split_list(options.delete_config)) | added
-        kafka_admin.alter_topic_config(client, name, changes)
+        client.run(client.configs.alter(ResourceType.TOPIC, name, set_or_delete(changes)))
         print(f"Completed updating config for topic {name}.")
 
 
@@ -139,51 +147,19 @@ def _set_password(client: Any, user: str, mechanism: str, fields: dict[str, str]
         int(fields.get("iterations", SCRAM_ITERATIONS)),
     )
     change = admin.UserScramCredentialUpsertion(user, credential, fields["password"].encode())
-    result(client.alter_user_scram_credentials([change]))
-
-
-def groups(parser: Parser, arguments: list[str]) -> None:
-    parser.one_of("--list", "--describe", "--delete")
-    parser.flags("--all-groups")
-    parser.add_argument("--group", action="append")
-    options = parser.parse_args(arguments)
-    client = connect(options)
-    existing = sorted(group.group_id for group in client.list_consumer_groups().result().valid)
-    for group in existing if options.list or options.all_groups else require(options, "group"):
-        if group not in existing:
-            raise CliError(f"Consumer group '{group}' does not exist")
-        if options.list:
-            print(escape(group))
-        elif options.delete:
-            result(client.delete_consumer_groups([group]))
-            print(f"Deletion of requested consumer groups ('{escape(group)}') was successful.")
-        else:
-            _describe_group(client, group)
-
-
-def _describe_group(client: Any, group: str) -> None:
-    rows = []
-    for (topic, partition), offset in kafka_admin.committed_offsets(client, group).items():
-        end = _offset(client, topic, partition, "latest")
-        rows.append((group, topic, partition, offset, end, end - offset))
-    headers = ("GROUP", "TOPIC", "PARTITION", "CURRENT-OFFSET", "LOG-END-OFFSET", "LAG")
-    print(f"\n{table(headers, sorted(rows))}")
-
-
-def _offset(client: Any, topic: str, partition: int, position: str) -> int:
-    request = {TopicPartition(topic, partition): getattr(admin.OffsetSpec, position)()}
-    return int(result(client.list_offsets(request)).offset)
+    client.alter_user_scram_credentials([change])[user].result()
 
 
 def offsets(parser: Parser, arguments: list[str]) -> None:
     parser.add_argument("--topic")
     parser.add_argument("--time", choices=["latest", "-1", "earliest", "-2"], default="latest")
     options = parser.parse_args(arguments)
-    position = "latest" if options.time in {"latest", "-1"} else "earliest"
-    client = connect(options)
+    position = LATEST if options.time in {"latest", "-1"} else EARLIEST
+    client = remote_admin(options)
     for topic, partitions in _matching(client, options.topic).items():
-        for number in sorted(partitions):
-            print(f"{topic}:{number}:{_offset(client, topic, number, position)}")
+        query = {TopicPartition(topic, number): position for number in sorted(partitions)}
+        for tp, offset in client.run(client.kafka.offsets(query)).items():
+            print(f"{topic}:{tp.partition}:{offset}")
 
 
 def brokers(parser: Parser, arguments: list[str]) -> None:

@@ -7,6 +7,7 @@ from typing import Any
 
 from confluent_kafka import KafkaError, KafkaException, admin
 
+from headrace.cli.clients.remote import RemoteAdmin, RemoteKafka
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import split_assignment
 from headrace.dropin.properties import jaas_options
@@ -83,8 +84,14 @@ def client_config(options: argparse.Namespace) -> dict[str, Any]:
     }
 
 
+def remote_admin(options: argparse.Namespace) -> RemoteAdmin:
+    config = client_config(options)
+    origin = options.command_config or Path("--command-property")
+    return RemoteAdmin(RemoteKafka(config["bootstrap.servers"], config, TIMEOUT_S, origin))
+
+
 def connect(options: argparse.Namespace) -> Any:
-    """Return an admin client once the broker responds. Raise CliError."""
+    """Return librdkafka's admin client once the broker responds. Raise CliError."""
     errors: list[KafkaError] = []
     client = admin.AdminClient(client_config(options) | {"error_cb": errors.append})
     for _ in range(TIMEOUT_S // 2):

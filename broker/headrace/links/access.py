@@ -29,7 +29,7 @@ from headrace.source.inventory import ANY_ACL, Acl, parse_acls
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from headrace.bridge.models import LinkView
+    from headrace.bridge.generated.models import LinkView
     from headrace.cluster.kafka import Kafka
     from headrace.links.ledger import Ledger
     from headrace.links.problems import Problems

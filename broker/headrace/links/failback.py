@@ -6,9 +6,10 @@ import asyncio
 import time
 from typing import TYPE_CHECKING, Any
 
-from headrace.cluster.kafka import EARLIEST, LATEST, Kafka, TopicPartition
+from headrace.cluster.kafka import Kafka
 from headrace.cluster.links import Links
 from headrace.cluster.partitions import Partitions
+from headrace.cluster.transport import EARLIEST, LATEST, TopicPartition
 from headrace.errors import DeadlineError, InvalidArgumentError, RefusedError
 from headrace.links.acls import CLUSTER
 from headrace.links.models import LinkDivergence, LinkFailback
@@ -22,6 +23,7 @@ from headrace.words import abridged
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
+    from headrace.bridge.generated.models import Takeover
     from headrace.links.models import LinkRejoin
 
 REQUEST_TIMEOUT_S, REJOIN_TIMEOUT_S, POLL_S = 10.0, 30.0, 0.1
@@ -34,7 +36,7 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
     links, kafka = Links(engine), Kafka.as_node(engine)
     takeover = await _read_takeover(kafka, request)
     servers = parse_servers(request.servers)
-    security = request.security.model_dump() if request.security else {}
+    security: Any = request.security.model_dump() if request.security else {}
     planned = await links.plan_rejoin(takeover["topics"], servers, security)
     names = [topic["topic"] for topic, _ in planned]
     caveats = await _caveats(kafka, takeover) if planned else {}
@@ -83,9 +85,7 @@ def abandon_hint(name: str) -> str:
     return f"make them writable again with: headrace link failover {name} --topic TOPIC"
 
 
-def _divergence(
-    topic: dict[str, Any], index: int, ends: dict[TopicPartition, int]
-) -> LinkDivergence:
+def _divergence(topic: Takeover, index: int, ends: dict[TopicPartition, int]) -> LinkDivergence:
     fork, name = topic["forks"].get(str(index), {"end": 0, "aborted": []}), topic["topic"]
     end = ends[TopicPartition(name, index)]
     return LinkDivergence(

@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any, Literal, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from headrace.bridge.models import LinkView
+    from headrace.bridge.generated.models import LinkView
     from headrace.cluster.links import Links
 
 Kind = Literal["acl", "role", "quota"]

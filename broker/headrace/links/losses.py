@@ -12,7 +12,7 @@ from headrace.links.selection import Selection
 from headrace.words import abridged, counted
 
 if TYPE_CHECKING:
-    from headrace.bridge.models import LinkView, MirrorTopicView
+    from headrace.bridge.generated.models import LinkView, MirrorTopicView
     from headrace.links.models import LinkTopic
     from headrace.links.problems import Problems
     from headrace.links.remote import Remote, SourceMetadata

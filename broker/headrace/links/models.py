@@ -7,7 +7,7 @@ from typing import Annotated, Literal
 
 from pydantic import BaseModel, ConfigDict, Field, StrictBool
 
-from headrace.bridge.models import MirrorState
+from headrace.bridge.generated.models import MirrorState
 from headrace.links.selection import LINK_NAME, TOPIC_PATTERN
 
 CONTACT = "When the source last responded to the copy, in Unix milliseconds."

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
 from headrace.cluster.configs import ResourceType
 from headrace.cluster.errors import KafkaError
-from headrace.cluster.kafka import LATEST, TopicPartition
+from headrace.cluster.transport import LATEST, TopicPartition
 from headrace.errors import InvalidArgumentError
 from headrace.readers.units import InvalidValueError
 from headrace.source.client_config import Address, parse_addresses
@@ -16,8 +16,8 @@ from headrace.source.client_config import Address, parse_addresses
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
-    from headrace.cluster.kafka import Positions
     from headrace.cluster.links import Links
+    from headrace.cluster.transport import Positions
 
     Call = Callable[[str, dict[str, Any]], Awaitable[dict[str, Any]]]
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.models import LinkView
+    from headrace.bridge.generated.models import LinkView
     from headrace.links.ledger import Ledger
     from headrace.links.problems import Problems
     from headrace.source.inventory import Acl

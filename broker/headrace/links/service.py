@@ -36,7 +36,7 @@ from headrace.words import abridged
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.models import LinkView, MirrorTopicView
+    from headrace.bridge.generated.models import LinkView, MirrorTopicView
     from headrace.bridge.peers import Peers
     from headrace.cluster.links import Action
     from headrace.links.models import (

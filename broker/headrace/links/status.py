@@ -12,7 +12,7 @@ from headrace.links.sync import SyncReport
 from headrace.source.client_config import Address
 
 if TYPE_CHECKING:
-    from headrace.bridge.models import LinkView, MirrorTopicView
+    from headrace.bridge.generated.models import LinkView, MirrorTopicView
 
 # In the other states, leaders have nothing to copy.
 COPYING = {"mirroring", "switching", "reversed", "returning"}

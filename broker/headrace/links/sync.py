@@ -28,7 +28,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.models import GroupSyncReport, LinkView
+    from headrace.bridge.generated.models import GroupSyncReport, LinkView
     from headrace.bridge.peers import Peers
 
 log = logging.getLogger(__name__)

@@ -25,7 +25,7 @@ from headrace.source.configs import is_same
 from headrace.source.inventory import Config
 
 if TYPE_CHECKING:
-    from headrace.bridge.models import LinkView
+    from headrace.bridge.generated.models import LinkView
     from headrace.cluster.kafka import Kafka
     from headrace.links.problems import Problems
     from headrace.links.remote import Call, Remote, SourceMetadata

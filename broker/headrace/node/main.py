@@ -24,11 +24,12 @@ from headrace.node.engine_config import engine_config_json
 from headrace.node.properties import warn_about_overrides
 from headrace.node.systemd import Notifier
 from headrace.settings.data_directory import SANDBOX, access_problem, sandbox_problem
+from headrace.supervisor import supervise
 from headrace.web.certificate import Certificate
 from headrace.web.listener import bind
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Coroutine
     from pathlib import Path
 
     from headrace.admin import AdminServer, AdminState
@@ -130,7 +131,7 @@ class _Node:
         uses_https = any(service is not None and service.tls for service in services)
         certificate = Certificate(node.tls) if uses_https and node.tls else None
         if certificate is not None:
-            self.background_tasks.append(asyncio.create_task(certificate.watch_files()))
+            self._start(supervise("certificates", certificate.watch_files))
         listener = bind(node.admin.address, node.admin.port)
         with contextlib.closing(listener):
             self.engine = engine = Engine(engine_config_json(self.settings))
@@ -184,20 +185,20 @@ class _Node:
             from headrace.node.token_keys import TokenKeys  # noqa: PLC0415 - rarely needed
 
             keys = TokenKeys(self.settings.headrace.token_login.keys, engine)
-            self.background_tasks.append(asyncio.create_task(keys.run()))
+            self._start(supervise("token_keys", keys.run))
         if not await self._wait_ready(engine):
             return
         state.phase = "ready"
 
         state.lags = GroupLags(engine, state.peers)
-        self.background_tasks.append(asyncio.create_task(state.lags.run()))
-        self.background_tasks.append(asyncio.create_task(state.peers.run()))
-        self.background_tasks.append(asyncio.create_task(state.leaving.release_when_caught_up()))
-        self.background_tasks.append(asyncio.create_task(state.transforms.follow()))
-        self.background_tasks.append(asyncio.create_task(state.links.run()))
+        self._start(supervise("consumer_lag", state.lags.run))
+        self._start(supervise("peer_requests", state.peers.run))
+        self._start(supervise("restart_permit", state.leaving.release_when_caught_up))
+        self._start(supervise("transforms", state.transforms.follow))
+        self._start(supervise("links", state.links.run))
         for server in (self.registry, self.proxy, self.console):
             if server is not None:
-                self.background_tasks.append(asyncio.create_task(server.serve()))
+                self._start(server.serve(), type(server).__name__)
         identity = engine.status()
         log.info("node %s of cluster %s is ready", identity["node_id"], identity["cluster_uuid"])
         self.notifier.ready(f"node {identity['node_id']} is ready")
@@ -206,6 +207,10 @@ class _Node:
             asyncio.get_running_loop().call_soon(self.on_ready)
         await warn_about_overrides(engine, self.settings.headrace)
         await self._supervise(engine)
+
+    def _start(self, task: Coroutine[None, None, None], name: str | None = None) -> None:
+        """Run a task until the node stops. If it raises, the node stops with an error."""
+        self.background_tasks.append(asyncio.create_task(task, name=name))
 
     async def _extend_timeout(self) -> None:
         """Keep extending systemd's start or stop timeout until canceled."""
@@ -226,7 +231,7 @@ class _Node:
                 self.notifier.begin_waiting(last_status)
             self.notifier.watchdog()
             try:
-                await engine.call("wait_ready", {"timeout_ms": READY_POLL_MS})
+                await engine.wait_ready(timeout_ms=READY_POLL_MS)
             except UnavailableError as error:
                 if str(error) != last_status:
                     last_status = str(error)
@@ -249,6 +254,10 @@ class _Node:
             status = engine.status()
             if status["failure"] is not None:
                 raise engine_error(Failure(**status["failure"]))
+            for task in self.background_tasks:
+                if task.done() and (error := task.exception()):
+                    log.error("background task failed: task=%s", task.get_name(), exc_info=error)
+                    raise EngineError("internal", f"{task.get_name()} failed: {error}")
             if status["trouble"] != problem:
                 problem = status["trouble"]
                 self.notifier.status(problem or f"node {status['node_id']} is ready")

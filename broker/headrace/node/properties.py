@@ -8,13 +8,14 @@ has none. Differences are logged.
 from __future__ import annotations
 
 import logging
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from headrace.errors import EngineError
 from headrace.settings.cluster_keys import CLUSTER_KEYS
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
+    from headrace.bridge.generated.models import ConfigProperty
     from headrace.settings.table import NodeSettings
 
 log = logging.getLogger(__name__)
@@ -32,7 +33,7 @@ def file_values(node: NodeSettings) -> dict[str, str]:
 
 async def warn_about_overrides(engine: EngineApi, node: NodeSettings) -> None:
     try:
-        effective = await engine.call("cluster_config")
+        effective = await engine.cluster_config()
     except EngineError as error:
         log.warning("cannot compare the cluster properties with the configuration file: %s", error)
         return
@@ -40,7 +41,7 @@ async def warn_about_overrides(engine: EngineApi, node: NodeSettings) -> None:
         log.warning("%s", text)
 
 
-def overridden(effective: list[dict[str, Any]], node: NodeSettings) -> list[str]:
+def overridden(effective: list[ConfigProperty], node: NodeSettings) -> list[str]:
     """Return a message for each value in the file that the cluster overrides."""
     entries, configured = {entry["name"]: entry for entry in effective}, file_values(node)
     return [

@@ -41,7 +41,7 @@ class TokenKeys:
         attempt = LogOnce(log.warning, f"cannot load token keys from {self._source}", *errors)
         while True:
             with attempt:
-                await self._engine.call("set_token_keys", {"keys": await self._read()})
+                await self._engine.set_token_keys(keys=await self._read())
                 log.info("loaded token keys from %s", self._source)
                 await self._until_due()
                 continue

@@ -5,13 +5,14 @@ from __future__ import annotations
 import asyncio
 from typing import TYPE_CHECKING, Any
 
+from headrace.bridge.generated.models import ProduceResult
 from headrace.cluster.kafka import Kafka
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
     from headrace.cluster.kafka import User
 
-ProduceResults = list[dict[str, Any]]
+ProduceResults = list[ProduceResult]
 
 
 class ProduceBatcher:

@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.errors import FAILED, KafkaError, RequestError
-from headrace.cluster.kafka import EARLIEST, LATEST, TopicPartition
+from headrace.cluster.transport import EARLIEST, LATEST, TopicPartition
 from headrace.proxy.errors import ALREADY_SUBSCRIBED, ILLEGAL_STATE
 from headrace.proxy.formats import Delivery, readable
 from headrace.proxy.member import Member
@@ -18,6 +18,7 @@ from headrace.proxy.member import Member
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from headrace.bridge.generated.models import FetchedPartition
     from headrace.cluster.kafka import Kafka
     from headrace.proxy.formats import Decoder
 
@@ -219,7 +220,7 @@ class Consumer:
         return await self._deliver(responses, positions)
 
     async def _deliver(
-        self, responses: list[dict[str, Any]], offsets: dict[TopicPartition, int]
+        self, responses: list[FetchedPartition], offsets: dict[TopicPartition, int]
     ) -> list[Delivery]:
         """Decode the responses to a fetch at `offsets` and advance. Raises RequestError."""
         decoded: dict[TopicPartition, list[str]] = {}
@@ -238,7 +239,7 @@ class Consumer:
                 for offset, record in readable(tp, response):
                     decoded.setdefault(tp, []).append(record)
                     advanced[tp] = offset + 1
-                advanced[tp] = response["next"]
+                advanced[tp] = response["next_offset"]
             except RequestError:
                 # Return the preceding records first; the next poll reports the error.
                 if not decoded:

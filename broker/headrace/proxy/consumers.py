@@ -16,7 +16,8 @@ import time
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from headrace.cluster.errors import TOO_MANY, RequestError
-from headrace.cluster.kafka import Kafka, TopicPartition, User
+from headrace.cluster.kafka import Kafka, User
+from headrace.cluster.transport import TopicPartition
 from headrace.errors import EngineError
 from headrace.proxy.consumer import Consumer, ConsumerConfig
 from headrace.proxy.credentials import IDLE_CHECK_S, Credentials

@@ -6,7 +6,8 @@ import asyncio
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import Kafka, TopicPartition
+from headrace.cluster.kafka import Kafka
+from headrace.cluster.transport import TopicPartition
 from headrace.codec.batch import Failure
 from headrace.codec.exactjson import dumps
 from headrace.proxy.event_ids import ids_for, to_id
@@ -17,7 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
     from headrace.bridge.client import EngineApi
-    from headrace.cluster.kafka import Positions, User
+    from headrace.cluster.kafka import User
+    from headrace.cluster.transport import Positions
     from headrace.proxy.formats import Decoder
 
 # Also bounds how long a topic's deletion goes unnoticed.
@@ -67,7 +69,7 @@ class EventFetcher:
             partition = TopicPartition(response["topic"], response["partition"])
             id_at = ids_for(positions, partition, compact=compact)
             events += _events(response, id_at)
-            positions[partition] = response["next"]
+            positions[partition] = response["next_offset"]
             # Encoding the IDs of a thousand partitions must not block other requests.
             await asyncio.sleep(0)
         return b"".join(events), positions
@@ -76,8 +78,8 @@ class EventFetcher:
 def _events(response: dict[str, Any], id_at: Callable[[int], str]) -> Iterator[bytes]:
     """Yield the events of one partition. Raises RequestError if its next batch is corrupt."""
     tp = TopicPartition(response["topic"], response["partition"])
-    if response["damage"] and not response["records"]:
-        raise RequestError(500, f"{tp.topic}-{tp.partition}: {response['damage']}")
+    if response["decode_error"] and not response["records"]:
+        raise RequestError(500, f"{tp.topic}-{tp.partition}: {response['decode_error']}")
     for offset, text in response["records"]:
         event_id = id_at(offset + 1)
         if isinstance(text, Failure):

@@ -18,12 +18,12 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from headrace.cluster.errors import INVALID, RequestError
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.transport import TopicPartition
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from headrace.cluster.kafka import Positions
+    from headrace.cluster.transport import Positions
 
 PLAIN_MAX_CHARS = 512
 # Fits 1,000 topics with names of the maximum length.

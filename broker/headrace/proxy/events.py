@@ -12,7 +12,8 @@ import time
 from typing import TYPE_CHECKING
 
 from headrace.cluster.errors import INVALID, RequestError
-from headrace.cluster.kafka import EARLIEST, Kafka
+from headrace.cluster.kafka import Kafka
+from headrace.cluster.transport import EARLIEST
 from headrace.proxy.event_fetcher import FETCH_S, event
 from headrace.proxy.event_ids import from_id, to_id
 from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, with_new_partitions
@@ -20,7 +21,7 @@ from headrace.proxy.positions import METADATA_MAX_AGE_S, partitions_of, with_new
 if TYPE_CHECKING:
     from starlette.types import Receive, Scope, Send
 
-    from headrace.cluster.kafka import Positions
+    from headrace.cluster.transport import Positions
     from headrace.proxy.credentials import Credentials
     from headrace.proxy.event_fetcher import EventFetcher
 

@@ -22,7 +22,8 @@ from headrace.registry.reading import source_of
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from headrace.cluster.kafka import TopicPartition
+    from headrace.bridge.generated.models import FetchedPartition, FetchedRecord
+    from headrace.cluster.transport import TopicPartition
     from headrace.proxy.envelope import Selector
     from headrace.registry.access import Caller
     from headrace.registry.service import Registry
@@ -205,7 +206,7 @@ class SchemaLookup:
         self._has_caught_up = False
 
     async def attach(
-        self, topic: str, record: list[Any], column: int
+        self, topic: str, record: FetchedRecord, column: int
     ) -> Serialized | Failure | None:
         """Return a record's key or value with its schema, or None if null. Raise RequestError."""
         if (data := record[column]) is None:
@@ -231,7 +232,7 @@ class Decoder:
         self._schemas = schemas
         self._format = format_
 
-    async def __call__(self, responses: list[dict[str, Any]]) -> list[dict[str, Any]]:
+    async def __call__(self, responses: list[FetchedPartition]) -> list[dict[str, Any]]:
         """Return fetch responses whose records are pairs of an offset and JSON text or a Failure.
 
         A response is shortened if decoding exceeds a request's budget. Raise RequestError.
@@ -261,7 +262,7 @@ class Decoder:
         return decoded
 
     async def _call(
-        self, response: dict[str, Any], record: list[Any], lookup: SchemaLookup
+        self, response: FetchedPartition, record: FetchedRecord, lookup: SchemaLookup
     ) -> Call:
         size, schema_chars = record_size(record), 0
         if schema_type := SCHEMA_TYPES.get(self._format):
@@ -278,7 +279,7 @@ class Decoder:
         return Call(arguments, size, schema_chars)
 
 
-async def _as_base64(response: dict[str, Any]) -> list[tuple[int, str]]:
+async def _as_base64(response: FetchedPartition) -> list[tuple[int, str]]:
     """Render records in slices. Their data is only copied, so a worker would save nothing."""
     topic, partition, size, rendered = response["topic"], response["partition"], 0, []
     for record in response["records"]:
@@ -290,7 +291,7 @@ async def _as_base64(response: dict[str, Any]) -> list[tuple[int, str]]:
     return rendered
 
 
-def record_size(record: list[Any]) -> int:
+def record_size(record: FetchedRecord) -> int:
     """Return roughly how many bytes a fetched record takes as JSON."""
     _, _, key, value, headers = record
     size = len(key or "") + len(value or "")
@@ -299,7 +300,7 @@ def record_size(record: list[Any]) -> int:
     return size
 
 
-def _interleaved(responses: list[dict[str, Any]]) -> Iterator[tuple[int, list[Any]]]:
+def _interleaved(responses: list[FetchedPartition]) -> Iterator[tuple[int, FetchedRecord]]:
     """Yield records round-robin with their response's index, so that no partition starves."""
     partitions = list(enumerate(response["records"] for response in responses))
     position = 0
@@ -327,8 +328,8 @@ def readable(tp: TopicPartition, response: dict[str, Any]) -> Iterator[tuple[int
         if isinstance(text, Failure):
             raise unreadable(tp, offset, text.message)
         yield offset, text
-    if response["damage"]:
-        raise unreadable(tp, response["next"], response["damage"])
+    if response["decode_error"]:
+        raise unreadable(tp, response["next_offset"], response["decode_error"])
 
 
 def json_array(texts: Iterable[str]) -> str:

@@ -12,7 +12,7 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.errors import KafkaError, RequestError
-from headrace.cluster.kafka import COORDINATOR_ERRORS, TopicPartition
+from headrace.cluster.transport import COORDINATOR_ERRORS, TopicPartition
 
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable

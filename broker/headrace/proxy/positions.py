@@ -3,14 +3,15 @@
 from __future__ import annotations
 
 import asyncio
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
-from headrace.cluster.kafka import EARLIEST, Positions, TopicPartition, partitions_in
+from headrace.cluster.transport import EARLIEST, Positions, TopicPartition, partitions_in
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
+    from headrace.bridge.generated.models import FetchedPartition
     from headrace.cluster.kafka import Kafka
 
 
@@ -31,7 +32,7 @@ async def with_new_partitions(kafka: Kafka, positions: Positions) -> Positions:
     return {partition: positions.get(partition, 0) for partition in partitions}
 
 
-async def recover(kafka: Kafka, responses: list[dict[str, Any]]) -> Positions:
+async def recover(kafka: Kafka, responses: list[FetchedPartition]) -> Positions:
     """Handle the partition errors of a fetch and return the positions that were reset.
 
     Backs off once if no partition can make progress. Raises RequestError if an error is permanent.

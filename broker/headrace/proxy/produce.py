@@ -28,6 +28,7 @@ from headrace.workers import WorkerError
 if TYPE_CHECKING:
     from fastapi import Request
 
+    from headrace.bridge.generated.models import ProduceResult
     from headrace.cluster.kafka import User
     from headrace.codec.serde import Schema
     from headrace.proxy.envelope import Row
@@ -163,7 +164,7 @@ class _Outcome:
         self._is_uniform = True
         self._has_valid_rows = False
 
-    def add(self, rows: list[Row | str], results: list[dict[str, Any]]) -> None:
+    def add(self, rows: list[Row | str], results: list[ProduceResult]) -> None:
         """Add a chunk, given the engine's results for its valid rows."""
         self._has_valid_rows |= bool(results)
         produced = map(_offset_entry, results)
@@ -186,7 +187,7 @@ class _Outcome:
             raise RequestError(self._first["error_code"], f"{topic}: {self._first['error']}")
 
 
-def _offset_entry(result: dict[str, Any]) -> dict[str, Any]:
+def _offset_entry(result: ProduceResult) -> dict[str, Any]:
     if "offset" in result:
         return {
             "partition": result["partition"],
@@ -199,7 +200,7 @@ def _offset_entry(result: dict[str, Any]) -> dict[str, Any]:
         return _error_entry(NO_PARTITION, error.message)
     if error.code in REQUEST_ERRORS:
         return _error_entry(error.code, error.message)
-    return _error_entry(FAILED_RETRIABLE if result["again"] else FAILED, error.message)
+    return _error_entry(FAILED_RETRIABLE if result["retriable"] else FAILED, error.message)
 
 
 def _error_entry(code: int, message: str) -> dict[str, Any]:

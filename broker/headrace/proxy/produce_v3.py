@@ -24,6 +24,7 @@ from headrace.proxy.produce import serialize
 from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
+    from headrace.bridge.generated.models import ProduceResult
     from headrace.cluster.kafka import Kafka
     from headrace.codec.serde import Schema
     from headrace.proxy.envelope import Selector
@@ -115,11 +116,11 @@ class V3Producer:
         return schema
 
     def _report(
-        self, result: dict[str, Any], record: V3Record, schemas: dict[str, Schema]
+        self, result: ProduceResult, record: V3Record, schemas: dict[str, Schema]
     ) -> Report:
         if "offset" not in result:
             error = KafkaError(result["error"], result["message"], self._topic)
-            if result["again"]:
+            if result["retriable"]:
                 error.code = FAILED_RETRIABLE
             return _failure(error)
         timestamp = EPOCH + timedelta(milliseconds=result["timestamp"])

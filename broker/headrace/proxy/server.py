@@ -43,7 +43,10 @@ class ProxyServer:
     async def serve(self) -> None:
         """Serve until `stop` is called."""
         consumers, idle_s = self.proxy.consumers, self.proxy.settings.consumer_idle_s
-        await self._port.serve(consumers.expire(idle_s), consumers.watch_credentials())
+        await self._port.serve(
+            proxy_expiry=lambda: consumers.expire(idle_s),
+            proxy_credentials=consumers.watch_credentials,
+        )
 
     async def stop(self) -> None:
         """Close all consumers and give requests in flight a short time to finish."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from contextlib import suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from headrace.bridge.shared_log import SharedLog
@@ -60,11 +61,11 @@ class SchemaLog(SharedLog[State]):
 
     async def _advance_counter(self, context: str, *, take: bool) -> int:
         last_id = self.state.contexts[context].last_id if context in self.state.contexts else 0
-        arguments: dict[str, Any] = {"context": context, "known": last_id, "take": take}
+        advance = partial(
+            self._engine.advance_schema_id, context=context, highest_used=last_id, allocate=take
+        )
         try:
-            response = await self._engine.call("schema_id", arguments)
+            return await advance()
         except DeadlineError:
             # The controller may have failed during the request. A repetition at worst skips an ID.
-            response = await self._engine.call("schema_id", arguments)
-        schema_id: int = response["id"]
-        return schema_id
+            return await advance()

@@ -54,9 +54,9 @@ class RegistryServer:
         """Serve until `stop`. Schema validation runs even while the port is unavailable."""
         try:
             await self._port.serve(
-                self.registry.log.follow(),
-                validation.serve_requests(self.registry, self._engine),
-                validation.invalidate_on_deletion(self.registry, self._engine),
+                schema_log=self.registry.log.follow,
+                schema_validation=lambda: validation.serve_requests(self.registry, self._engine),
+                schema_cache=lambda: validation.invalidate_on_deletion(self.registry, self._engine),
             )
         finally:
             self.registry.reader.close()

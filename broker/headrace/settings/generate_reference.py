@@ -57,6 +57,7 @@ To change a property on a running cluster, use its Kafka name, such as `log.rete
 
 | tool | method |
 | --- | --- |
+| CLI | `headrace cluster config --set KEY=VALUE` |
 | [admin API](admin-api.md) | `PUT /v1/cluster_config`; `GET` returns the effective values |
 | Ansible | `headrace_cluster_properties` |
 | Kafka tools | `kafka-configs.sh --alter --entity-type brokers --entity-default --add-config …` |

@@ -17,7 +17,7 @@ from headrace.readers.client_properties import (
     read_entries,
     restore_line_breaks,
 )
-from headrace.readers.textfile import InputError, read_pem
+from headrace.readers.textfile import InputError, read_pem, read_text
 from headrace.readers.units import InvalidValueError
 from headrace.source.keystores import decrypt_key, read_key_store, read_trust_store
 from headrace.web.trust import trust
@@ -75,9 +75,10 @@ def parse_addresses(name: str, text: str) -> list[Address]:
 class _Properties:
     """The properties of a file, and the JAAS options as `jaas.NAME`."""
 
-    def __init__(self, file: Path) -> None:
+    def __init__(self, file: Path, values: dict[str, str] | None = None) -> None:
+        """`values` are librdkafka properties to take literally, instead of reading the file."""
         self.file = file
-        self.values, self._lines, _ = read_entries(file)
+        self.values, self._lines = read_entries(file)[:2] if values is None else (values, {})
         if jaas := self.get(JAAS):
             for name, value in parse_jaas(file, jaas, self._lines[JAAS]).items():
                 self.values[f"jaas.{name}"] = value
@@ -87,7 +88,7 @@ class _Properties:
         """Return the value of the first key that has one, or an empty string."""
         for key in keys:
             if value := self.values.get(key):
-                if PLACEHOLDER.fullmatch(value):
+                if key in self._lines and PLACEHOLDER.fullmatch(value):
                     name = key.removeprefix("jaas.")
                     raise self.error(f"{name}: replace the placeholder with its value", key)
                 return value
@@ -105,10 +106,24 @@ def export_client_config(file: Path) -> tuple[str, dict[str, Any]]:
     the key decrypted. Raise InputError or OSError.
     """
     properties = _Properties(file)
+    return properties.get("bootstrap.servers", "metadata.broker.list"), _security(properties)
+
+
+def client_security(origin: Path, settings: dict[str, str]) -> dict[str, Any]:
+    """Return the `security` that librdkafka would use, apart from VERIFICATION."""
+    values = {"security.protocol": "PLAINTEXT"} | settings | {VERIFICATION: "", JAAS: ""}
+    security = _security(_Properties(origin, values))
+    if security["tls"] and (revoked := settings.get("ssl.crl.location")):
+        security["tls"]["ca_pem"] += read_text(Path(revoked))
+    return security
+
+
+def _security(properties: _Properties) -> dict[str, Any]:
     protocol = _protocol(properties)
-    login = asdict(_login(properties)) if protocol.startswith("SASL") else None
-    tls = _tls(properties) if protocol.endswith("SSL") else None
-    return properties.get("bootstrap.servers", "metadata.broker.list"), {"tls": tls, "sasl": login}
+    return {
+        "sasl": asdict(_login(properties)) if protocol.startswith("SASL") else None,
+        "tls": _tls(properties) if protocol.endswith("SSL") else None,
+    }
 
 
 def _certificates(pem: str) -> str:

@@ -9,12 +9,12 @@ from headrace.source.errors import AuthenticationError
 from headrace.web.trust import trust
 
 
-async def fetch_token(login: Login, timeout_s: float) -> str:
+async def fetch_token(login: Login, timeout_s: float, ca_pem: str | None = None) -> str:
     """Use the client credentials grant (RFC 6749). Errors omit the URL and the response body."""
     form = {"grant_type": "client_credentials", **({"scope": login.scope} if login.scope else {})}
     auth = (quote_plus(login.username), quote_plus(login.password))
     try:
-        async with httpx.AsyncClient(verify=trust(), timeout=timeout_s) as client:
+        async with httpx.AsyncClient(verify=trust(ca_pem=ca_pem), timeout=timeout_s) as client:
             response = await client.post(login.token_url, data=form, auth=auth)
     except (httpx.HTTPError, httpx.InvalidURL) as error:
         reason = type(error).__name__

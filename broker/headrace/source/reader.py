@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 
 from headrace.cluster.configs import ConfigSource, ResourceType
 from headrace.cluster.errors import KafkaError
-from headrace.cluster.kafka import EARLIEST, LATEST
+from headrace.cluster.transport import EARLIEST, LATEST
 from headrace.source.cluster import SourceCluster
 from headrace.source.errors import SourceError
 from headrace.source.inventory import (

@@ -6,11 +6,10 @@ import json
 import logging
 import secrets
 import time
-from collections.abc import Iterable, Iterator, Mapping
-from concurrent.futures import wait
+from collections.abc import Coroutine, Iterable, Iterator, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Any
+from typing import Any, TypeVar
 
 from confluent_kafka import (
     OFFSET_BEGINNING,
@@ -20,20 +19,19 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from confluent_kafka.admin import AdminClient
 
-from headrace.cli.clients.kafka_admin import (
-    alter_topic_config,
-    committed_offsets,
-    create_topics,
-    set_partition_count,
-)
+from headrace.cli.clients.remote import RemoteAdmin, RemoteKafka, wait
 from headrace.cli.dev.child import client_environment
+from headrace.cluster import errors
+from headrace.cluster.configs import ResourceType, set_or_delete
 from headrace.cluster.topic_spec import TopicSpec
+from headrace.cluster.transport import partitions_in
+from headrace.errors import HeadraceError
 from headrace.readers.client_properties import read_properties
 
 log = logging.getLogger(__name__)
 
+T = TypeVar("T")
 TIMEOUT_S = 30.0
 POLL_INTERVAL_S = 0.02
 # librdkafka's defaults add up to a second to the first request of every client.
@@ -85,7 +83,9 @@ class Kafka:
         self._undeclared: set[str] = set()
         # Topics that were deleted after an earlier test, and a group that was still reading each.
         self._interrupted: dict[str, str] = {}
-        self._admin = AdminClient(self._client_config)
+        self._admin = RemoteAdmin(
+            RemoteKafka(self.address, self.config, TIMEOUT_S, Path(cluster.get("client", "")))
+        )
         self._producer: Producer | None = None
 
     def topic(
@@ -107,16 +107,16 @@ class Kafka:
         if name in self._undeclared:
             self._undeclared.remove(name)
             if partitions > len(self._partitions([name])):
-                set_partition_count(self._admin, name, partitions)
+                _run(self._admin.topics.set_partition_count(name, partitions))
                 # It has cached the old partition count.
                 self._producer = None
             if settings:
-                alter_topic_config(self._admin, name, settings)
+                _run(self._admin.configs.alter(ResourceType.TOPIC, name, set_or_delete(settings)))
         elif name not in self._topics:
             actual = name if exact else f"{name}-{self._suffix}"
             self._warn_if_interrupted(actual)
             spec = TopicSpec(actual, partitions, configs=list(settings.items()))
-            create_topics(self._admin, [spec], request_timeout=TIMEOUT_S)[actual].result()
+            _run(self._admin.topics.create(spec))
             self._topics[name] = self._topics[actual] = actual
         return self._topics[name]
 
@@ -229,11 +229,13 @@ class Kafka:
         finally:
             if new_topics := self._list_topics() - topics - set(self._topics.values()):
                 self._interrupted |= self._readers(new_topics)
-                for deletion in self._admin.delete_topics(list(new_topics)).values():
-                    deletion.result()
-            if new_groups := self._list_groups() - groups - set(self._groups.values()):
-                # Ignore errors: a group with an unclosed consumer cannot be deleted.
-                wait(self._admin.delete_consumer_groups(list(new_groups)).values())
+                for topic in new_topics:
+                    _run(self._admin.topics.delete(topic))
+            for name in self._list_groups() - groups - set(self._groups.values()):
+                # A group with an unclosed consumer cannot be deleted.
+                with contextlib.suppress(KafkaException):
+                    if group := _run(self._admin.groups.find(name)):
+                        _run(self._admin.groups.delete(group))
 
     def close(self) -> None:
         """Disconnect the helpers' clients."""
@@ -241,16 +243,13 @@ class Kafka:
 
     def _readers(self, topics: set[str]) -> dict[str, str]:
         """Return a group for each of the topics that is assigned to a consumer."""
-        groups = list(self._list_groups())
-        descriptions = self._admin.describe_consumer_groups(groups) if groups else {}
-        return {
-            partition.topic: group
-            for group, description in descriptions.items()
-            if description.exception() is None
-            for member in description.result().members
-            for partition in member.assignment.topic_partitions
-            if partition.topic in topics
-        }
+        groups = self._list_groups()
+        return {topic: group for group in groups for topic in self._assigned(group) & topics}
+
+    def _assigned(self, group: str) -> set[str]:
+        description = _run(self._admin.groups.find(group))
+        members = description.members if description else []
+        return {tp.topic for member in members for tp in member.assignment}
 
     def _warn_if_interrupted(self, topic: str) -> None:
         # Not an error, because the member may belong to an application that was killed.
@@ -264,29 +263,26 @@ class Kafka:
             )
 
     def _list_topics(self) -> set[str]:
-        topics = self._admin.list_topics(timeout=TIMEOUT_S).topics
-        return {name for name in topics if not name.startswith("_")}
+        names = (topic["name"] for topic in _run(self._admin.kafka.topics()))
+        return {name for name in names if not name.startswith("_")}
 
     def _list_groups(self) -> set[str]:
-        return {group.group_id for group in self._admin.list_consumer_groups().result().valid}
+        return set(self._admin.group_ids())
 
     def _partitions(self, topics: Iterable[str]) -> dict[tuple[str, int], int]:
         """Return the partitions of the topics that exist, positioned at the beginning."""
-        metadata = self._admin.list_topics(timeout=TIMEOUT_S).topics
-        return {
-            (topic, number): OFFSET_BEGINNING
-            for topic in metadata.keys() & topics
-            for number in metadata[topic].partitions
-        }
+        names, metadata = set(topics), _run(self._admin.kafka.topics())
+        selected = (topic for topic in metadata if topic["name"] in names)
+        return {tp: OFFSET_BEGINNING for topic in selected for tp in partitions_in(topic)}
 
     def _unread(self, group: str, topics: set[str]) -> str:
         """Describe what a group has not committed yet, or return an empty string."""
         try:
-            committed = committed_offsets(self._admin, group)
-            members = self._admin.describe_consumer_groups([group])[group].result().members
+            offsets = _run(self._admin.groups.committed_offsets(group))
+            assigned = self._assigned(group)
         except KafkaException as error:
             return f"is unavailable: {error.args[0].str()}"
-        assigned = {p.topic for member in members for p in member.assignment.topic_partitions}
+        committed = {(tp.topic, tp.partition): offset for tp, offset in offsets.items()}
         partitions = self._partitions(topics or assigned | {topic for topic, _ in committed})
         if missing := topics - {topic for topic, _ in partitions}:
             return f"cannot read {min(missing)!r}, which does not exist"
@@ -351,3 +347,12 @@ def _encode(value: object) -> bytes | None:
     if value is None or isinstance(value, bytes):
         return value
     return (value if isinstance(value, str) else json.dumps(value)).encode()
+
+
+def _run(operation: Coroutine[Any, Any, T]) -> T:
+    """Wait for an admin operation. Like the other helpers, raise KafkaException."""
+    try:
+        return wait(operation)
+    except HeadraceError as error:
+        code = error.number if isinstance(error, errors.KafkaError) else KafkaError.UNKNOWN
+        raise KafkaException(KafkaError(code, str(error))) from None

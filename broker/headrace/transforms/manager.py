@@ -12,7 +12,8 @@ from typing import TYPE_CHECKING, Any
 
 from headrace.bridge.shared_log import POLL_INTERVAL_S, SharedLog
 from headrace.cluster.api import Cluster
-from headrace.cluster.kafka import EARLIEST, LATEST, User
+from headrace.cluster.kafka import User
+from headrace.cluster.transport import EARLIEST, LATEST
 from headrace.errors import EngineError, InvalidArgumentError, NotFoundError, RefusedError
 from headrace.retry import LogOnce
 from headrace.transforms import worker
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from headrace.bridge.client import EngineApi
+    from headrace.bridge.generated.models import TransformDefinition, TransformSetup
     from headrace.bridge.peers import Peers
     from headrace.bridge.shared_log import Change
     from headrace.transforms.definition import Definition
@@ -51,7 +53,7 @@ class Transforms:
         self._peers = peers
         self._directory = directory
         self._log = SharedLog(engine, "transform", "_headrace_transforms", Catalog)
-        self._applied_specs: list[dict[str, Any]] | None = None
+        self._applied_specs: list[TransformDefinition] | None = None
         self._reconcile_lock = asyncio.Lock()
         # Digests of code that is being validated and is not in the log yet.
         self._validating: set[str] = set()
@@ -90,8 +92,7 @@ class Transforms:
                     await self._fetch_code(deployment.revision)
                     specs.append(self._engine_spec(deployment, is_denied=name in self._denied))
             if specs != self._applied_specs:
-                arguments = {"command": worker.command(), "transforms": specs}
-                await self._engine.call("set_transforms", arguments)
+                await self._engine.set_transforms(command=worker.command(), transforms=specs)
                 self._applied_specs = specs
                 needed = {deployment.revision.code for deployment in transforms.values()}
                 await asyncio.to_thread(self._delete_unused_code, needed | self._validating)
@@ -121,7 +122,7 @@ class Transforms:
             return
         code = bytearray()
         for _, offset in sorted(self._log.state.code[revision.code].items()):
-            page = await self._engine.call("transform_log", {"offset": offset})
+            page = await self._engine.read_transform_log(offset=offset)
             chunk = next(
                 (value for position, _, value in page["records"] if position == offset), None
             )
@@ -130,19 +131,21 @@ class Transforms:
             code += base64.b64decode(chunk)
         await asyncio.to_thread(unpack, bytes(code), directory)
 
-    def _engine_spec(self, deployment: Deployment, *, is_denied: bool = False) -> dict[str, Any]:
+    def _engine_spec(
+        self, deployment: Deployment, *, is_denied: bool = False
+    ) -> TransformDefinition:
         definition = deployment.revision.definition
         return {
             "setup": self._setup(deployment.revision),
             "delivery": definition.delivery,
             "workers": definition.workers,
             "is_paused": deployment.is_paused or is_denied,
-            "start": deployment.start,
+            "start": {str(index): offset for index, offset in deployment.start.items()},
             "resumed": deployment.resumed,
-            "skip": deployment.skip,
+            "skip": {str(index): offset for index, offset in deployment.skip.items()},
         }
 
-    def _setup(self, revision: Revision) -> dict[str, Any]:
+    def _setup(self, revision: Revision) -> TransformSetup:
         definition = revision.definition
         return {
             "name": definition.name,
@@ -166,7 +169,7 @@ class Transforms:
         if self._log.next < request["until"]:
             await self._log.read()
             await self._reconcile()
-        statuses = await self._engine.call("transforms")
+        statuses = await self._engine.transform_status()
         return {"enabled": True, "transforms": statuses, "barred": self._denied}
 
     # -- cluster-wide operations --
@@ -225,13 +228,14 @@ class Transforms:
     ) -> int:
         definition = revision.definition
         await asyncio.to_thread(unpack, code, self._directory / revision.code)
-        request = {"command": worker.command(), "setup": self._setup(revision)}
-        await self._engine.call("check_transform", request, VALIDATION_TIMEOUT_S)
+        await self._engine.check_transform(
+            command=worker.command(), setup=self._setup(revision), timeout_s=VALIDATION_TIMEOUT_S
+        )
         current = self._log.state.transforms.get(definition.name)
         start = current.start if current is not None else {}
         if current is None:
             # Clear any offsets left by an incomplete deletion of a transform with this name.
-            await self._engine.call("forget_transform", {"name": definition.name})
+            await self._engine.delete_transform_offsets(name=definition.name)
         if current is None or current.revision.definition.input_topic != definition.input_topic:
             start = await self._start_offsets(definition.input_topic, from_offset)
         for number, chunk in enumerate(chunks_of(code)):
@@ -322,8 +326,7 @@ class Transforms:
         return {partition: max(end - number, starts[partition]) for partition, end in ends.items()}
 
     async def _offsets(self, topic: str, timestamp: int) -> dict[int, int]:
-        request = {"topic": topic, "timestamp": timestamp}
-        partitions = await self._engine.call("transform_offsets", request)
+        partitions = await self._engine.transform_offsets(topic=topic, timestamp=timestamp)
         if any(partition["error"] for partition in partitions):
             message = f"a partition of topic '{topic}' has no leader; retry later"
             raise RefusedError("refused", message)
@@ -421,7 +424,7 @@ class Transforms:
         self._check_enabled()
         await self._log.change(decide)
         await self._wait_until_stopped(name)
-        await self._engine.call("forget_transform", {"name": name})
+        await self._engine.delete_transform_offsets(name=name)
         log.info("transform deleted: name=%s", name)
 
 

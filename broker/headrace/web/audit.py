@@ -48,8 +48,12 @@ class AuditMiddleware:
         failed = status >= HTTPStatus.BAD_REQUEST
         failure = f"HTTP {status} {responses.get(status, '')}" if failed else None
         try:
-            await self._engine.call(
-                "audit", {**event, "refusal": failure, "resources": pending.resources}
+            await self._engine.audit(
+                principal=event["principal"],
+                host=event["host"],
+                request=event["request"],
+                refusal=failure,
+                resources=pending.resources,
             )
         except EngineError as error:
             # The change has been made, so its response must not turn into an error.

@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 
 from headrace.errors import AddressInUseError
 from headrace.retry import LogOnce
+from headrace.supervisor import supervise
 from headrace.web.listener import bind
 
 if TYPE_CHECKING:
     import socket
-    from collections.abc import Coroutine
+    from collections.abc import Awaitable, Callable
 
     from headrace.settings.addresses import Address
     from headrace.web.server import Server
@@ -30,9 +31,9 @@ class Port:
         self._address = address
         self._server = server
 
-    async def serve(self, *background: Coroutine[None, None, None]) -> None:
+    async def serve(self, **background: Callable[[], Awaitable[None]]) -> None:
         """Serve until `stop` is called. `background` runs even while the port is unavailable."""
-        tasks = [asyncio.create_task(coroutine) for coroutine in background]
+        tasks = [asyncio.create_task(supervise(*named)) for named in background.items()]
         try:
             with await self._bind() as listener:
                 await self._server.serve(listener)

@@ -113,6 +113,7 @@ APIS = (
 # The APIs that the control plane calls with JSON requests and responses.
 JSON_APIS = frozenset(
     {
+        "AlterShareGroupOffsets",
         "ConsumerGroupDescribe",
         "ConsumerGroupHeartbeat",
         "CreateAcls",
@@ -120,6 +121,8 @@ JSON_APIS = frozenset(
         "CreateTopics",
         "DeleteAcls",
         "DeleteGroups",
+        "DeleteRecords",
+        "DeleteShareGroupOffsets",
         "DeleteTopics",
         "DescribeAcls",
         "DescribeClientQuotas",
@@ -128,16 +131,23 @@ JSON_APIS = frozenset(
         "DescribeGroups",
         "DescribeLogDirs",
         "DescribeProducers",
+        "DescribeShareGroupOffsets",
         "DescribeTransactions",
+        "ElectLeaders",
+        "FindCoordinator",
         "IncrementalAlterConfigs",
+        "InitProducerId",
         "ListGroups",
         "ListOffsets",
         "ListPartitionReassignments",
         "ListTransactions",
         "Metadata",
         "OffsetCommit",
+        "OffsetDelete",
         "OffsetFetch",
         "ShareGroupDescribe",
+        "StreamsGroupDescribe",
+        "WriteTxnMarkers",
     }
 )
 # Messages without an API key: frame headers and the embedded consumer protocol.

@@ -18,7 +18,7 @@ from headrace.admin.models import (
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from headrace.bridge import models as engine
+    from headrace.bridge.generated import models as engine
 
 
 class RedpandaError(ResponseModel):

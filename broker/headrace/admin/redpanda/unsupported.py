@@ -25,7 +25,7 @@ HINTS = (
     ),
     (
         rf"/v1/transactions?(/.*)?|{PARTITION}/(transactions|mark_transaction_expired)",
-        "kafka-transactions.sh lists, describes and aborts transactions",
+        "`headrace transaction` lists, describes and aborts transactions",
     ),
     (r"/v1/cluster/partitions/.*", "partitions cannot be disabled"),
     (rf"{PARTITION}/replicas/[^/]+", "partitions are assigned to threads automatically"),
@@ -35,7 +35,7 @@ HINTS = (
         "set the log level with headrace.log_level in headrace.yaml",
     ),
     (r"/v1/features/license", "Headrace needs no license key"),
-    (r"/v1/features/.*", "kafka-features.sh raises the cluster's feature level"),
+    (r"/v1/features/.*", "`headrace cluster finalize` raises the cluster's feature level"),
     (
         r"/v1/(cloud_storage|migrations)(/.*)?|/v1/topics/(un)?mount",
         "tiered storage is not supported",

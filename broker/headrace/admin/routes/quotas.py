@@ -9,7 +9,7 @@ from headrace.admin.dependencies import State
 from headrace.admin.models import RequestModel
 from headrace.admin.redpanda.security import Address
 from headrace.admin.redpanda.users import MAX_NAME_LENGTH
-from headrace.bridge import models
+from headrace.bridge.generated import models
 from headrace.web.numbers import NUMBER
 
 router = APIRouter(prefix="/v1/security/quotas", tags=["security"])

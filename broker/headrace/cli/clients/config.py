@@ -17,6 +17,7 @@ CA_HINT = (
     "check the host name, and that ssl.ca.location in the client configuration "
     f"(${CLIENT_CONFIG_VARIABLE}) names the cluster's CA certificate"
 )
+LOGIN_HINT = "check the user name, password and sasl.mechanism in the client configuration"
 MECHANISM = "SCRAM-SHA-512"
 JAAS = "org.apache.kafka.common.security.scram.ScramLoginModule required"
 

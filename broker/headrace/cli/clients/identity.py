@@ -14,8 +14,8 @@ def admin_cluster_id(api: AdminApi) -> str:
 
 
 def kafka_cluster_id(session: Session) -> str:
-    metadata = session.call(lambda: session.admin().list_topics(timeout=session.timeout_s))
-    return str(metadata.cluster_id)
+    admin = session.admin()
+    return str(admin.run(admin.kafka.cluster())["cluster_id"])
 
 
 def registry_cluster_id(registry: AdminApi) -> str | None:

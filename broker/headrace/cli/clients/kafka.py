@@ -1,16 +1,17 @@
-"""Broker discovery, confluent-kafka clients and translation of their errors."""
+"""Broker discovery, Kafka clients, and translation of confluent-kafka's errors."""
 
 import logging
 import os
 import time
 from collections.abc import Callable
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Literal, NoReturn, TypeVar
+from typing import TYPE_CHECKING, Any, NoReturn, TypeVar
 
 from headrace.cli.clients.config import (
     BOOTSTRAP,
     CA_HINT,
     CLIENT_CONFIG_VARIABLE,
+    LOGIN_HINT,
     client_settings,
     configured_brokers,
     local_node_brokers,
@@ -18,12 +19,12 @@ from headrace.cli.clients.config import (
 )
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cli.options import dev_cluster, local_node_settings
-from headrace.cluster.topic_spec import TopicSpec
 from headrace.readers.textfile import read_pem
 
 if TYPE_CHECKING:
     from confluent_kafka import Consumer, KafkaError, Producer
-    from confluent_kafka.admin import AdminClient
+
+    from headrace.cli.clients.remote import RemoteAdmin
 
 T = TypeVar("T")
 
@@ -83,7 +84,7 @@ class Session:
         self._last_error = ""
         self._rejection = ""
         self._clients: list[Any] = []
-        self._admin: AdminClient | None = None
+        self._admin: RemoteAdmin | None = None
 
     def conf(self, **extra: Any) -> dict[str, Any]:
         """Return the librdkafka configuration, with the library's logging suppressed."""
@@ -103,8 +104,7 @@ class Session:
     def _record_error(self, error: "KafkaError") -> None:
         reason = error.str()
         if error.name() == "_AUTHENTICATION":
-            hint = "check the user name, password and sasl.mechanism in the client configuration"
-            self._rejection = f"authentication failed: {reason}; {hint}"
+            self._rejection = f"authentication failed: {reason}; {LOGIN_HINT}"
         elif "certificate verify failed" in reason:
             self._rejection = f"cannot verify the broker's certificate: {reason}; {CA_HINT}"
         elif error.name() != "_ALL_BROKERS_DOWN":
@@ -129,28 +129,14 @@ class Session:
         if self._rejection:
             raise CliError(self._rejection, FAILED)
 
-    def admin(self) -> "AdminClient":
-        """Return the admin client, cached because its futures fail if it is garbage collected."""
-        from confluent_kafka.admin import AdminClient
+    def admin(self) -> "RemoteAdmin":
+        from headrace.cli.clients.remote import RemoteAdmin, RemoteKafka
 
         if self._admin is None:
-            # Describing a misspelled topic must not create it.
-            self._admin = self._create(AdminClient, {"allow.auto.create.topics": False})
+            settings = client_settings(self.brokers.split(","))
+            origin = Path(os.environ.get(CLIENT_CONFIG_VARIABLE, "client configuration"))
+            self._admin = RemoteAdmin(RemoteKafka(self.brokers, settings, self.timeout_s, origin))
         return self._admin
-
-    def create_topics(self, specs: list[TopicSpec], *, dry_run: bool) -> dict[str, Any]:
-        """Send a CreateTopics request and return a future for each topic name."""
-        from headrace.cli.clients import kafka_admin
-
-        return self.call(
-            lambda: kafka_admin.create_topics(
-                self.admin(),
-                specs,
-                operation_timeout=self.timeout_s,
-                request_timeout=self.timeout_s,
-                validate_only=dry_run,
-            )
-        )
 
     def topic_partitions(self, client: Any, topic: str) -> dict[int, Any]:
         """Return a topic's partition metadata by partition number, or raise CliError."""
@@ -219,35 +205,6 @@ class Session:
         ):
             raise CliError(f"{prefix}{error.str()}", FAILED)
         raise CliError(f"{prefix}no response from {self.brokers}: {reason}", FAILED)
-
-
-def list_offsets(
-    session: Session,
-    topic: str,
-    partitions: list[int],
-    position: Literal["earliest", "latest"] | int,
-) -> dict[int, int | None]:
-    """Return each partition's offset at a position or a timestamp, or None if it is unavailable."""
-    from confluent_kafka import KafkaException, TopicPartition
-    from confluent_kafka.admin import OffsetSpec  # type: ignore[attr-defined]
-
-    if not partitions:
-        return {}
-    admin = session.admin()
-    spec: Any = (
-        OffsetSpec.for_timestamp(position)
-        if isinstance(position, int)
-        else getattr(OffsetSpec, position)()
-    )
-    request = {TopicPartition(topic, number): spec for number in partitions}
-    futures = session.call(lambda: admin.list_offsets(request, request_timeout=session.timeout_s))
-    by_partition: dict[int, int | None] = {}
-    for partition, future in futures.items():
-        try:
-            by_partition[partition.partition] = int(future.result().offset)
-        except KafkaException:
-            by_partition[partition.partition] = None
-    return by_partition
 
 
 def format_broker_error(error: "KafkaError") -> str:

@@ -4,15 +4,17 @@ Anything that the manifest omits is left unchanged. No topic is deleted.
 """
 
 from collections.abc import Mapping
-from functools import partial
+from functools import cached_property
 from typing import Annotated, Any
 
 from pydantic import BeforeValidator, Field
 
 from headrace.cli.clients.admin import CLUSTER_CONFIG, AdminApi
 from headrace.cli.clients.kafka import Session
+from headrace.cli.clients.remote import RemoteAdmin
 from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.manifest import Integer, Section, validate
+from headrace.cluster.configs import ResourceType, set_or_delete
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.readers.acl_syntax import PLACEHOLDER
 from headrace.readers.units import config_value
@@ -119,6 +121,10 @@ class Reconciler:
         self._dry_run = dry_run
         self.changes: list[str] = []
 
+    @cached_property
+    def _admin(self) -> RemoteAdmin:
+        return Session(self._brokers, self._timeout).admin()
+
     def apply(self, manifest: ClusterManifest) -> None:
         """Apply cluster properties first, so that new topics inherit them."""
         properties = {property_name(name): value for name, value in manifest.properties.items()}
@@ -156,12 +162,10 @@ class Reconciler:
             ]
 
     def _create_topic(self, name: str, topic: Topic, config: dict[str, str]) -> None:
-        session = Session(self._brokers, self._timeout)
         partitions = topic.partitions or CLUSTER_DEFAULT
         replicas = topic.replicas or CLUSTER_DEFAULT
         spec = TopicSpec(name, partitions, replicas, list(config.items()))
-        futures = session.create_topics([spec], dry_run=self._dry_run)
-        session.call(futures[name].result, name)
+        self._admin.run(self._admin.topics.create(spec, validate_only=self._dry_run), name)
         self.changes.append(f"created topic {name}")
 
     def _add_partitions(self, name: str, topic: Topic, current: dict[str, Any]) -> list[str]:
@@ -170,24 +174,22 @@ class Reconciler:
         partition_count, replicas = current["partitions"], current["replication_factor"]
         if topic.replicas not in {None, replicas}:
             mismatch = f"topic {name} has replication factor {replicas}, not {topic.replicas}"
-            errors.append(f"{mismatch}; change it with kafka-reassign-partitions")
+            errors.append(f"{mismatch}; change it with: headrace cluster replicate")
         if topic.partitions is None or topic.partitions == partition_count:
             return errors
         if topic.partitions < partition_count:
             mismatch = f"topic {name} has {partition_count} partitions, not {topic.partitions}"
             return [*errors, f"{mismatch}; the partition count cannot be reduced"]
-        from headrace.cli.clients.kafka_admin import set_partition_count
-
-        session = Session(self._brokers, self._timeout)
-        options = {"operation_timeout": self._timeout, "validate_only": self._dry_run}
-        request = partial(set_partition_count, session.admin(), name, topic.partitions, **options)
-        session.call(request, name)
+        self._admin.run(
+            self._admin.topics.set_partition_count(
+                name, topic.partitions, validate_only=self._dry_run
+            ),
+            name,
+        )
         self.changes.append(f"topic {name}: {topic.partitions} partitions (was {partition_count})")
         return errors
 
     def _apply_topic_config(self, name: str, desired: dict[str, str], unset: set[str]) -> None:
-        from headrace.cli.clients.kafka_admin import alter_topic_config
-
         if not desired and not unset:
             return
         entries = self._api.get(f"{TOPICS}/{name}")["configs"]
@@ -197,8 +199,10 @@ class Reconciler:
         updates = _pending_updates(desired, entries, "topic") | removals
         if not updates:
             return
-        session = Session(self._brokers, self._timeout)
-        options = {"request_timeout": self._timeout, "validate_only": self._dry_run}
-        session.call(partial(alter_topic_config, session.admin(), name, updates, **options), name)
+        self._admin.run(
+            self._admin.configs.alter(
+                ResourceType.TOPIC, name, set_or_delete(updates), validate_only=self._dry_run
+            )
+        )
         text = ", ".join(f"{k}={'(default)' if v is None else v}" for k, v in updates.items())
         self.changes.append(f"topic {name}: {text}")

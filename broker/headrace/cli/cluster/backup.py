@@ -4,7 +4,6 @@ The backup is a YAML file. It holds properties and topics in the `cluster apply`
 and quotas in the admin API format; schemas with their IDs; and committed offsets.
 """
 
-from functools import partial
 from pathlib import Path
 from typing import Annotated, Literal
 
@@ -27,6 +26,7 @@ from headrace.cli.manifest import Integer, Section, validate
 from headrace.cli.registry import commands as registry
 from headrace.cli.registry import importer
 from headrace.cli.security.role import ROLES, role_path
+from headrace.cluster.transport import TopicPartition, partitions_in
 from headrace.files import write_atomically
 from headrace.readers.quota_syntax import BYTE_RATES, parse_limits
 from headrace.readers.textfile import MIB, InputError
@@ -140,13 +140,10 @@ def _export_schemas(registries: str | None, timeout: float) -> tuple[list[Json],
 
 def _committed_offsets(session: Session) -> dict[str, dict[str, dict[int, int]]]:
     """Return committed offsets by group, topic and partition."""
-    from headrace.cli.clients.kafka_admin import committed_offsets
-
     admin = session.admin()
-    listing = session.call(lambda: admin.list_consumer_groups(request_timeout=session.timeout_s))
     committed: dict[str, dict[str, dict[int, int]]] = {}
-    for group in sorted(listed.group_id for listed in session.call(listing.result).valid):
-        offsets = session.call(partial(committed_offsets, admin, group), group)
+    for group in admin.group_ids():
+        offsets = admin.run(admin.groups.committed_offsets(group))
         for (topic, partition), offset in offsets.items():
             committed.setdefault(group, {}).setdefault(topic, {})[partition] = offset
     return committed
@@ -180,18 +177,17 @@ def restore(
 
 def _commit_offsets(session: Session, groups: dict[str, dict[str, dict[int, int]]]) -> None:
     """Commit offsets even if they exceed the log end offset: records may be restored later."""
-    from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
-
     admin = session.admin()
+    # A backup can have offsets of a topic that was deleted while it was taken.
+    existing = {tp for topic in admin.run(admin.kafka.topics()) for tp in partitions_in(topic)}
     for group, topics in groups.items():
-        partitions = [
-            TopicPartition(topic, partition, offset)
+        positions = {
+            TopicPartition(topic, partition): offset
             for topic, offsets in topics.items()
             for partition, offset in offsets.items()
-        ]
-        request = ConsumerGroupTopicPartitions(group, partitions)
-        futures = session.call(partial(admin.alter_consumer_group_offsets, [request]))
-        session.call(futures[group].result, group)
+            if (topic, partition) in existing
+        }
+        admin.run(admin.kafka.commit(group, positions), group)
 
 
 def to_yaml(backup: Backup) -> str:

@@ -8,7 +8,7 @@ import typer
 
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.clients.identity import check_brokers
-from headrace.cli.cluster import reassignments, verify
+from headrace.cli.cluster import placement, properties, reassignments, verify
 from headrace.cli.errors import REJECTED
 from headrace.cli.options import (
     AdminOption,
@@ -32,6 +32,9 @@ BELOW_TARGET = (
     "{target_replication_factor}; if this persists, run: headrace cluster rebalance"
 )
 reassignments.register(app)
+app.command("replicate")(placement.replicate)
+app.command("elect-leaders")(placement.elect_leaders)
+app.command("config")(properties.config)
 app.command("verify")(verify.verify)
 
 

@@ -20,7 +20,7 @@ CONTROLLER_NOTE = (
 )
 PARTITION_NOTE = (
     "Only running nodes get a replica. Restore the others with: headrace cluster reassign\n"
-    "If read_committed consumers stall, abort the transaction that has lost its marker."
+    "If read_committed consumers stall, see: headrace transaction abort-hanging --help"
 )
 TopicArgument = Annotated[
     str,

@@ -8,12 +8,12 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.names import TopicArgument
 from headrace.cli.options import (
     AdminOption,
     Format,
     FormatOption,
     TimeoutOption,
-    TopicArgument,
     option_aliases,
     seconds_option,
 )

@@ -30,7 +30,7 @@ from headrace.cli.options import (
     command_group,
     file_argument,
 )
-from headrace.cli.output import emit, emit_changes, note
+from headrace.cli.output import emit, emit_changes, emit_deletion, note
 from headrace.words import counted
 
 app = command_group("Mirror topics from another cluster, to migrate or for disaster recovery.")
@@ -259,12 +259,17 @@ def end_reverse(
     name: NameArgument,
     topics: TopicsOption = None,
     yes: YesOption = False,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 60,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Stop copying switched topics back to the source. They can no longer be switched back."""
     api, path = admin_client(admin, timeout), f"{link_path(name)}/end_reverse"
+    if dry_run:
+        result = api.post(path, {"topics": topics or [], "dry_run": True})
+        _report(fmt, result, f"would end reverse copying of {text.topics(result['topics'])}")
+        return
     if not yes:
         topics = api.post(path, {"topics": topics or [], "dry_run": True})["topics"]
         _confirm(f"End reverse copying of {text.topics(topics)}? There is no way back.")
@@ -303,6 +308,7 @@ def failover(
 def resync(
     topic: Annotated[str, typer.Argument(metavar="TOPIC", help="A mirror topic.")],
     yes: YesOption = False,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 90,
     fmt: FormatOption = Format.TEXT,
@@ -313,6 +319,9 @@ def resync(
     """
     api, body = admin_client(admin, timeout), {"topics": [topic]}
     path = f"{link_path(link_of(api, topic))}/resync"
+    if dry_run:
+        _report(fmt, api.post(path, body | {"dry_run": True}), f"would mirror topic {topic} anew")
+        return
     if not yes:
         api.post(path, body | {"dry_run": True})
         _confirm(
@@ -410,6 +419,7 @@ def replay(
 def delete(
     name: NameArgument,
     yes: YesOption = False,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 90,
     fmt: FormatOption = Format.TEXT,
@@ -420,6 +430,14 @@ def delete(
     pause the link and delete its mirror topics first.
     """
     api = admin_client(admin, timeout)
+    if dry_run:
+        from headrace.cluster.links import OWNED
+
+        states = api.get(link_path(name))["topics"]
+        if mirrors := [topic["name"] for topic in states if topic["state"] not in OWNED]:
+            raise CliError(f"link '{name}' still mirrors {text.topics(mirrors)}", REJECTED)
+        emit_deletion(fmt, {"deleted": name}, name, dry_run=True)
+        return
     if not yes:
         servers = ",".join(find_link(api, name)["servers"])
         _confirm(f"Delete link {name} to {servers}? No switch back or failback is possible then.")

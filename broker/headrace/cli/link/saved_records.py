@@ -132,8 +132,9 @@ def replay(file: Path, session: Session, topics: list[str]) -> int:
 
 def _check_partitions(session: Session, partitions: set[tuple[str, int]]) -> None:
     for topic in sorted({topic for topic, _ in partitions}):
-        existing = session.topic_partitions(session.admin(), topic)
-        if missing := {index for name, index in partitions if name == topic} - existing.keys():
+        admin = session.admin()
+        existing = {tp.partition for tp in admin.run(admin.topics.partitions(topic))}
+        if missing := {index for name, index in partitions if name == topic} - existing:
             raise CliError(f"topic {topic} has no partition {min(missing)}; add it first", USAGE)
 
 

@@ -88,7 +88,7 @@ class Reference:
     async def reject_quota(self, quota: Quota) -> str | None:
         try:
             async with self._slots:
-                await self._engine.call("set_quotas", quota._asdict())
+                await self._engine.set_quotas(**quota._asdict())
         except (InvalidArgumentError, RefusedError) as error:
             return str(error)
         return None
@@ -107,8 +107,9 @@ async def reference_node() -> AsyncIterator[Reference]:
         with contextlib.closing(engine):
             try:
                 await engine.start()
-                timeout = {"timeout_ms": READY_TIMEOUT_S * 1000}
-                await engine.call("wait_ready", timeout, READY_TIMEOUT_S)
+                await engine.wait_ready(
+                    timeout_ms=READY_TIMEOUT_S * 1000, timeout_s=READY_TIMEOUT_S
+                )
                 reference = Reference(engine)
                 await reference.load(Address(HOST, ports.kafka))
                 yield reference

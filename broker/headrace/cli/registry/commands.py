@@ -22,7 +22,7 @@ from headrace.cli.options import (
     file_argument,
     local_node_settings,
 )
-from headrace.cli.output import emit, escape, table
+from headrace.cli.output import emit, emit_deletion, escape, table
 from headrace.readers.textfile import MIB, read_text
 from headrace.words import split_list
 
@@ -173,6 +173,7 @@ def list_subjects(
 def delete_subject(
     subject: SubjectArgument,
     permanent: PermanentOption = False,
+    dry_run: DryRunOption = False,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
@@ -182,9 +183,29 @@ def delete_subject(
     Its schemas remain available by ID until you also delete it with --permanent.
     """
     client = registry_client(registry, timeout)
-    versions = client.delete(subject_path(subject), permanent=permanent)
-    text = f"deleted {subject}: versions {', '.join(map(str, versions))}"
-    emit(fmt, {"subject": subject, "deleted": versions}, text)
+    if dry_run:
+        versions = _deletable_versions(client, subject, None, permanent=permanent)
+    else:
+        versions = client.delete(subject_path(subject), permanent=permanent)
+    text = f"{subject}: versions {', '.join(map(str, versions))}"
+    emit_deletion(fmt, {"subject": subject, "deleted": versions}, text, dry_run=dry_run)
+
+
+def _deletable_versions(
+    client: AdminApi, subject: str, version: str | None, *, permanent: bool
+) -> list[int]:
+    """Return what a deletion would remove, or raise the error that it would."""
+    path = f"{subject_path(subject)}/versions"
+    numbers: list[int] = client.get(path, deleted=permanent)
+    if version is not None:
+        numbers = [client.get(f"{path}/{quote(version)}", deleted=permanent)["version"]]
+    is_live = not permanent or subject in client.get("/subjects", subjectPrefix=subject)
+    for number in sorted(set(numbers) & set(client.get(path) if is_live else ())):
+        if permanent:
+            raise CliError(f"delete version {number} without --permanent first", REJECTED)
+        if client.get(f"{path}/{number}/referencedby"):
+            raise CliError(f"another schema references version {number}", REJECTED)
+    return numbers
 
 
 @schemas.command("register")
@@ -309,14 +330,21 @@ def delete_schema(
     subject: SubjectArgument,
     version: Annotated[str, typer.Argument(metavar="VERSION", help="Version number or `latest`.")],
     permanent: PermanentOption = False,
+    dry_run: DryRunOption = False,
     registry: RegistryOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Delete one version of a subject."""
     path = f"{subject_path(subject)}/versions/{quote(version)}"
-    number = registry_client(registry, timeout).delete(path, permanent=permanent)
-    emit(fmt, {"subject": subject, "deleted": number}, f"deleted {subject} version {number}")
+    client = registry_client(registry, timeout)
+    if dry_run:
+        (number,) = _deletable_versions(client, subject, version, permanent=permanent)
+    else:
+        number = client.delete(path, permanent=permanent)
+    emit_deletion(
+        fmt, {"subject": subject, "deleted": number}, f"{subject} version {number}", dry_run=dry_run
+    )
 
 
 def _format_incompatibility(file: Path, subject: str, response: str) -> str:

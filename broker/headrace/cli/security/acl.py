@@ -8,7 +8,14 @@ import typer
 
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import REJECTED, USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
+from headrace.cli.options import (
+    AdminOption,
+    DryRunOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+)
 from headrace.cli.output import emit, note, table
 from headrace.readers.acl_syntax import (
     PRINCIPAL_TYPES,
@@ -105,6 +112,7 @@ def delete(
     resource: ResourceArgument,
     deny: Annotated[bool, typer.Option("--deny", help="Delete a deny ACL.")] = False,
     host: HostOption = "*",
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
@@ -114,8 +122,14 @@ def delete(
     Pass the same arguments that created it.
     """
     acl = build_acl(principal, operation, resource, host, deny=deny)
-    deleted = admin_client(admin, timeout).delete(ACLS, **acl)
-    emit(fmt, deleted, f"deleted:\n{_table([deleted])}")
+    api = admin_client(admin, timeout)
+    if not dry_run:
+        deleted = api.delete(ACLS, **acl)
+        emit(fmt, deleted, f"deleted:\n{_table([deleted])}")
+    elif acl in api.get(ACLS, principal=acl["principal"]):
+        emit(fmt, {**acl, "dry_run": True}, f"would delete:\n{_table([acl])}")
+    else:
+        raise CliError("the ACL does not exist; list ACLs with: headrace acl list", REJECTED)
 
 
 @app.command("test")

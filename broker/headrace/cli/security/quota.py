@@ -6,8 +6,15 @@ import typer
 
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, escape, table
+from headrace.cli.options import (
+    AdminOption,
+    DryRunOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+)
+from headrace.cli.output import emit, emit_deletion, escape, table
 from headrace.readers.quota_syntax import check_entity, format_entity, parse_entity, parse_limits
 
 app = command_group("Manage client quotas.")
@@ -68,14 +75,20 @@ def list_quotas(
 @app.command("delete")
 def delete(
     components: EntityArgument,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Delete all quotas of an entity."""
     entity = parse_entity(components)
-    admin_client(admin, timeout).put(QUOTAS, {**entity, "limits": {}})
-    emit(fmt, entity, f"deleted the quotas of {escape(format_entity(entity))}")
+    api = admin_client(admin, timeout)
+    subject = f"the quotas of {escape(format_entity(entity))}"
+    if dry_run:
+        subject += f"\n{_table([quota for quota in api.get(QUOTAS) if entity == _entity(quota)])}"
+    else:
+        api.put(QUOTAS, {**entity, "limits": {}})
+    emit_deletion(fmt, entity, subject, dry_run=dry_run)
 
 
 def _entity(quota: dict[str, Any]) -> dict[str, str]:

@@ -8,8 +8,15 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import USAGE, CliError
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, escape, table
+from headrace.cli.options import (
+    AdminOption,
+    DryRunOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+)
+from headrace.cli.output import emit, emit_deletion, escape, table
 from headrace.cli.security.acl import check_member
 from headrace.readers.acl_syntax import PRINCIPAL_TYPES, split_principal
 
@@ -88,13 +95,15 @@ def unassign(
 @app.command("delete")
 def delete(
     name: NameArgument,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Delete a role and its ACLs."""
-    admin_client(admin, timeout).delete(role_path(name))
-    emit(fmt, {"deleted": name}, f"deleted {escape(name)} and its ACLs")
+    api = admin_client(admin, timeout)
+    (api.get if dry_run else api.delete)(role_path(name))
+    emit_deletion(fmt, {"deleted": name}, f"{escape(name)} and its ACLs", dry_run=dry_run)
 
 
 def role_path(name: str) -> str:

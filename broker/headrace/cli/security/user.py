@@ -8,8 +8,16 @@ from urllib.parse import quote
 import typer
 
 from headrace.cli.clients.admin import admin_client
-from headrace.cli.options import AdminOption, Format, FormatOption, TimeoutOption, command_group
-from headrace.cli.output import emit, escape, table
+from headrace.cli.errors import REJECTED, CliError
+from headrace.cli.options import (
+    AdminOption,
+    DryRunOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+)
+from headrace.cli.output import emit, emit_deletion, escape, table
 from headrace.readers.textfile import read_secret
 
 app = command_group("Manage SASL users.")
@@ -80,6 +88,7 @@ def list_users(
 @app.command("delete")
 def delete(
     name: NameArgument,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
@@ -88,8 +97,12 @@ def delete(
 
     The user's connections are closed on their next request. The user's ACLs are kept.
     """
-    admin_client(admin, timeout).delete(user_path(name))
-    emit(fmt, {"deleted": name}, f"deleted {escape(name)}")
+    api = admin_client(admin, timeout)
+    if not dry_run:
+        api.delete(user_path(name))
+    elif name not in api.get(USERS):
+        raise CliError(f'user "{name}" not found', REJECTED)
+    emit_deletion(fmt, {"deleted": name}, escape(name), dry_run=dry_run)
 
 
 def user_path(name: str) -> str:

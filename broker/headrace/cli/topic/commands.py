@@ -1,28 +1,35 @@
 """`headrace topic`: create, list, describe and delete topics over the Kafka protocol."""
 
-from typing import Annotated, Any
+from collections.abc import Awaitable, Callable
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from headrace.cli.clients.kafka import Session, format_broker_error, list_offsets
-from headrace.cli.errors import REJECTED, CliError
+from headrace.cli import overrides
+from headrace.cli.clients.kafka import Session
+from headrace.cli.errors import CliError
+from headrace.cli.names import TopicArgument, TopicsArgument
 from headrace.cli.options import (
     BrokersOption,
+    DryRunOption,
     Format,
     FormatOption,
     TimeoutOption,
-    TopicArgument,
-    TopicsArgument,
     command_group,
     split_assignment,
 )
-from headrace.cli.output import dict_table, emit, pairs
+from headrace.cli.output import dict_table, dry_run_field, emit, note, pairs, table
 from headrace.cli.topic.alter import alter
 from headrace.cli.topic.consume import consume
 from headrace.cli.topic.produce import produce
 from headrace.cli.topic.trim import trim
 from headrace.cluster.topic_spec import TopicSpec
-from headrace.readers.units import config_value
+from headrace.readers.units import config_value, format_size
+
+if TYPE_CHECKING:
+    from headrace.cluster.errors import RequestError
+
+CONCURRENT_REQUESTS = 8
 
 app = command_group("Manage topics; produce and consume records.")
 app.command("produce")(produce)
@@ -72,17 +79,16 @@ def create(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Create topics."""
-    from confluent_kafka import KafkaError
-
-    session = Session(brokers, timeout)
+    admin = Session(brokers, timeout).admin()
     config = parse_topic_configs(configs or [])
-    specs = [
-        TopicSpec(name, partitions, replicas, list(config.items()))
-        for name in dict.fromkeys(topics)
-    ]
-    created, errors = _wait_for_topics(session.create_topics(specs, dry_run=dry_run))
-    tolerated = {KafkaError.TOPIC_ALREADY_EXISTS} if if_not_exists else set()
-    existed = [name for name, error in errors.items() if error.code() in tolerated]
+
+    async def create_topic(name: str) -> None:
+        spec = TopicSpec(name, partitions, replicas, list(config.items()))
+        await admin.topics.create(spec, validate_only=dry_run, timeout_ms=int(timeout * 1000))
+
+    created, errors = admin.run(_for_each(topics, create_topic))
+    tolerated = {"TOPIC_ALREADY_EXISTS"} if if_not_exists else set()
+    existed = [name for name, error in errors.items() if getattr(error, "name", "") in tolerated]
     failed = {name: error for name, error in errors.items() if name not in existed}
     verb = "would create" if dry_run else "created"
     lines = [f"{verb} {name}" for name in created] + [f"{name} already exists" for name in existed]
@@ -91,7 +97,7 @@ def create(
     if lines or not failed:
         data = {"created": created, "existed": existed, "dry_run": dry_run, "configs": config}
         emit(fmt, data, "\n".join(lines))
-    _raise_failures(session, failed)
+    _raise_failures(failed)
 
 
 @app.command("list")
@@ -100,24 +106,35 @@ def list_(
         bool,
         typer.Option("--internal", "-i", help="Include internal topics (names starting with __)."),
     ] = False,
+    size: Annotated[
+        bool, typer.Option("--size", help="Add the disk space that all replicas use.")
+    ] = False,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 10,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """List topics with partition count and replication factor."""
-    session = Session(brokers, timeout)
-    metadata = session.call(lambda: session.admin().list_topics(timeout=timeout))
+    admin = Session(brokers, timeout).admin()
+    metadata = admin.run(admin.kafka.call("Metadata", {"topics": None}))
     topics = [
         {
-            "name": name,
-            "partitions": len(topic.partitions),
-            "replicas": max((len(p.replicas) for p in topic.partitions.values()), default=0),
+            "name": topic["name"],
+            "partitions": len(topic["partitions"]),
+            "replicas": max((len(p["replica_nodes"]) for p in topic["partitions"]), default=0),
         }
-        for name, topic in sorted(metadata.topics.items())
-        if internal or not name.startswith("__")
+        for topic in sorted(metadata["topics"], key=lambda topic: topic["name"])
+        if internal or not topic["name"].startswith("__")
     ]
-    listing = {"topics": topics, "cluster_id": metadata.cluster_id}
-    emit(fmt, listing, dict_table(("NAME", "PARTITIONS", "REPLICAS"), topics))
+    headers, rows = ["NAME", "PARTITIONS", "REPLICAS"], [list(topic.values()) for topic in topics]
+    if size:
+        sizes, unreachable = admin.run(admin.topics.sizes([topic["name"] for topic in topics]))
+        for node in unreachable:
+            note(f"warning: the sizes exclude node {node}, which did not respond")
+        headers.append("SIZE")
+        for topic, row in zip(topics, rows, strict=True):
+            topic["size_bytes"] = sizes[topic["name"]]
+            row.append(format_size(topic["size_bytes"]))
+    emit(fmt, {"topics": topics, "cluster_id": metadata["cluster_id"]}, table(headers, rows))
 
 
 @app.command("describe")
@@ -128,83 +145,81 @@ def describe(
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Show a topic's partitions, offsets and configuration."""
-    from headrace.cli.clients.kafka_admin import TOPIC_SOURCE, topic_config
+    from headrace._engine import WITHOUT_EFFECT
+    from headrace.cluster.configs import ResourceType
+    from headrace.cluster.transport import by_partition
 
-    session = Session(brokers, timeout)
-    admin = session.admin()
-    metadata = session.topic_partitions(admin, topic)
-    numbers = sorted(metadata)
-    start_offsets = list_offsets(session, topic, numbers, "earliest")
-    end_offsets = list_offsets(session, topic, numbers, "latest")
+    admin = Session(brokers, timeout).admin()
+    metadata = dict(by_partition([admin.run(admin.kafka.topic(topic))]))
+    starts, ends = admin.run(admin.kafka.available_bounds(metadata))
     partitions = [
         {
-            "partition": number,
-            "leader": metadata[number].leader,
-            "replicas": list(metadata[number].replicas),
-            "in_sync": list(metadata[number].isrs),
-            "start_offset": start_offsets.get(number),
-            "end_offset": end_offsets.get(number),
+            "partition": tp.partition,
+            "leader": entry["leader_id"],
+            "replicas": entry["replica_nodes"],
+            "in_sync": entry["isr_nodes"],
+            "start_offset": starts.get(tp),
+            "end_offset": ends.get(tp),
         }
-        for number in numbers
+        for tp, entry in sorted(metadata.items())
     ]
-    configs = session.call(lambda: topic_config(admin, topic, request_timeout=timeout), topic)
+    configs = overrides.with_sources(admin.run(admin.configs.describe(ResourceType.TOPIC, topic)))
     headers = ("PARTITION", "LEADER", "REPLICAS", "IN-SYNC", "START", "END")
-    ignored = _ignored_config_keys()
     overridden = [
-        (c["name"], f"{c['value']} (no effect)" if c["name"] in ignored else c["value"])
+        (c["name"], f"{c['value']} (no effect)" if c["name"] in WITHOUT_EFFECT else c["value"])
         for c in configs
-        if c["source"] == TOPIC_SOURCE
+        if c["source"] == "dynamic_topic"
     ]
     text = dict_table(headers, partitions) + (f"\n\n{pairs(overridden)}" if overridden else "")
     emit(fmt, {"name": topic, "partitions": partitions, "configs": configs}, text)
 
 
-def _ignored_config_keys() -> frozenset[str]:
-    """Return the topic configuration keys that are accepted but have no effect."""
-    try:
-        from headrace import _engine
-    except ImportError:
-        return frozenset()
-    return frozenset(_engine.WITHOUT_EFFECT)
-
-
 @app.command("delete")
 def delete(
     topics: TopicsArgument,
+    dry_run: DryRunOption = False,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
     """Permanently delete topics and their records."""
-    session = Session(brokers, timeout)
-    futures = session.call(
-        lambda: session.admin().delete_topics(
-            list(dict.fromkeys(topics)), operation_timeout=timeout, request_timeout=timeout
-        )
-    )
-    deleted, failed = _wait_for_topics(futures)
+    admin = Session(brokers, timeout).admin()
+
+    async def delete_topic(name: str) -> None:
+        await admin.topics.delete(name, timeout_ms=int(timeout * 1000))
+
+    deleted, failed = admin.run(_for_each(topics, admin.kafka.topic if dry_run else delete_topic))
     if deleted:
-        emit(fmt, {"deleted": deleted}, "\n".join(f"deleted {name}" for name in deleted))
-    _raise_failures(session, failed)
+        lines = (f"{'would delete' if dry_run else 'deleted'} {name}" for name in deleted)
+        emit(fmt, {"deleted": deleted} | dry_run_field(dry_run), "\n".join(lines))
+    _raise_failures(failed)
 
 
-def _wait_for_topics(futures: dict[str, Any]) -> tuple[list[str], dict[str, Any]]:
-    """Return the topics whose request succeeded, and the KafkaError of each other topic."""
-    from confluent_kafka import KafkaException
+async def _for_each(
+    topics: list[str], action: Callable[[str], Awaitable[object]]
+) -> "tuple[list[str], dict[str, RequestError]]":
+    """Return the topics whose request succeeded, and the error of each other topic."""
+    import asyncio
 
-    failed = {}
-    for name, future in futures.items():
+    from headrace.cluster.errors import RequestError
+
+    names, slots = list(dict.fromkeys(topics)), asyncio.Semaphore(CONCURRENT_REQUESTS)
+
+    async def attempt(name: str) -> RequestError | None:
         try:
-            future.result()
-        except KafkaException as error:
-            failed[name] = error.args[0]
-    return [name for name in futures if name not in failed], failed
+            async with slots:
+                await action(name)
+        except RequestError as error:
+            return error
+        return None
+
+    errors = await asyncio.gather(*map(attempt, names))
+    failed = {name: error for name, error in zip(names, errors, strict=True) if error}
+    return [name for name in names if name not in failed], failed
 
 
-def _raise_failures(session: Session, failed: dict[str, Any]) -> None:
-    if len(failed) == 1:
-        ((name, error),) = failed.items()
-        session.fail(error, name)
-    if failed:
-        lines = [f"{name}: {format_broker_error(error)}" for name, error in failed.items()]
-        raise CliError("\n".join(lines), REJECTED)
+def _raise_failures(failed: "dict[str, RequestError]") -> None:
+    from headrace.cli.clients.remote import cli_error
+
+    if errors := [cli_error(error, name) for name, error in failed.items()]:
+        raise CliError("\n".join(map(str, errors)), max(error.exit_status for error in errors))

@@ -10,14 +10,8 @@ import typer
 from headrace.cli.clients.kafka import Session, bytes_to_json
 from headrace.cli.clients.last_records import start_offsets
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
-from headrace.cli.options import (
-    BrokersOption,
-    Format,
-    FormatOption,
-    RegistryOption,
-    TimeoutOption,
-    TopicsArgument,
-)
+from headrace.cli.names import TopicsArgument, group_names
+from headrace.cli.options import BrokersOption, Format, FormatOption, RegistryOption, TimeoutOption
 from headrace.cli.output import Progress, escape, escape_lines, note
 from headrace.codec import exactjson, wire
 from headrace.readers.units import InvalidValueError, parse_count
@@ -42,7 +36,13 @@ CountOption = Annotated[
     int | None, typer.Option("--num", "-n", min=1, help="Stop after this many records.")
 ]
 GroupOption = Annotated[
-    str | None, typer.Option("--group", "-g", help="Join this consumer group and commit offsets.")
+    str | None,
+    typer.Option(
+        "--group",
+        "-g",
+        help="Join this consumer group and commit offsets.",
+        autocompletion=group_names,
+    ),
 ]
 PartitionsOption = Annotated[
     list[int] | None,

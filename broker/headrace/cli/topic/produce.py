@@ -15,16 +15,17 @@ import typer
 
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import FAILED, USAGE, CliError
+from headrace.cli.names import TopicArgument
 from headrace.cli.options import (
     BrokersOption,
     Format,
     FormatOption,
     RegistryOption,
     TimeoutOption,
-    TopicArgument,
     split_assignment,
 )
 from headrace.cli.output import Progress, note
+from headrace.errors import HeadraceError
 from headrace.readers.textfile import AUTO, BINARY, LINE_MAX_BYTES, STDIN, InputError, read_lines
 from headrace.words import counted
 
@@ -35,6 +36,7 @@ POLL_INTERVAL_S = 0.2
 FLUSH_EXTRA_S = 5
 TOPIC_ATTEMPTS = 5
 LOOKUP_TIMEOUT_S = 5
+DESCRIBE_CONFIGS = 1 << 10
 
 FileOption = Annotated[
     Path | None,
@@ -216,25 +218,16 @@ def _finish(session: Session, producer: Any, topic: str, deliveries: "_DeliveryT
 
 def max_batch_bytes(session: Session, topic: str) -> int:
     """Return a batch size that the topic accepts, if the user may read its configuration."""
-    from confluent_kafka import KafkaException, TopicCollection
-    from confluent_kafka.admin import AclOperation  # type: ignore[attr-defined]
-
-    from headrace.cli.clients.kafka_admin import topic_config
-
-    admin = session.admin()
+    request = {"topics": [{"name": topic}], "include_topic_authorized_operations": True}
     try:
+        admin = Session(session.brokers, LOOKUP_TIMEOUT_S).admin()
         # Checked first, because a denied request would appear in the audit log.
-        description = admin.describe_topics(
-            TopicCollection([topic]),
-            include_authorized_operations=True,
-            request_timeout=LOOKUP_TIMEOUT_S,
-        )[topic].result()
-        if AclOperation.DESCRIBE_CONFIGS not in (description.authorized_operations or ()):
+        (metadata,) = admin.run(admin.kafka.call("Metadata", request))["topics"]
+        if metadata["error_code"] or not metadata["topic_authorized_operations"] & DESCRIBE_CONFIGS:
             return BATCH_BYTES
-        entries = topic_config(admin, topic, request_timeout=LOOKUP_TIMEOUT_S)
-        values = {entry["name"]: entry["value"] for entry in entries}
+        values = admin.run(admin.configs.topic_values([topic], ["max.message.bytes"]))[topic]
         return max(1, min(BATCH_BYTES, int(values["max.message.bytes"])))
-    except (KafkaException, KeyError):
+    except (HeadraceError, KeyError):
         return BATCH_BYTES
 
 

@@ -4,45 +4,59 @@ from typing import Annotated
 
 import typer
 
-from headrace.cli.clients.kafka import Session, format_broker_error
-from headrace.cli.errors import REJECTED, CliError
-from headrace.cli.options import BrokersOption, Format, FormatOption, TimeoutOption, TopicArgument
-from headrace.cli.output import dict_table, emit
+from headrace.cli.clients.kafka import Session
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.names import TopicArgument
+from headrace.cli.options import (
+    BrokersOption,
+    DryRunOption,
+    Format,
+    FormatOption,
+    PartitionsOption,
+    TimeoutOption,
+)
+from headrace.cli.output import dict_table, dry_run_field, emit
+
+END = -1
 
 
 def trim(
     topic: TopicArgument,
     before: Annotated[
-        int, typer.Option(metavar="OFFSET", help="First offset to keep; -1 deletes all.", min=-1)
+        str,
+        typer.Option(
+            metavar="OFFSET|TIME|end",
+            help="The first record to keep, as in `headrace group seek`. end or -1 deletes all.",
+        ),
     ],
-    partitions: Annotated[
-        list[int] | None,
-        typer.Option("--partition", "-p", help="Trim only this partition. Can be repeated."),
-    ] = None,
+    partitions: PartitionsOption = None,
+    dry_run: DryRunOption = False,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Permanently delete the records before an offset."""
-    from confluent_kafka import KafkaException, TopicPartition
+    """Permanently delete the records before an offset or a time."""
+    from headrace.cli.clients.remote import cli_error
+    from headrace.cli.positions import parse_target
 
-    session = Session(brokers, timeout)
-    admin = session.admin()
-    metadata = session.topic_partitions(admin, topic)
-    request = [TopicPartition(topic, number, before) for number in partitions or metadata]
-    futures = session.call(
-        lambda: admin.delete_records(request, operation_timeout=timeout, request_timeout=timeout)
-    )
-    trimmed: list[dict[str, int]] = []
-    failed: list[str] = []
-    for partition, future in sorted(futures.items(), key=lambda item: item[0].partition):
-        try:
-            start = future.result().low_watermark
-            trimmed.append({"partition": partition.partition, "start_offset": start})
-        except KafkaException as error:
-            failed.append(f"{topic}/{partition.partition}: {format_broker_error(error.args[0])}")
+    target = parse_target("--before", "end" if before.strip() == "-1" else before.removeprefix("+"))
+    if target.kind == "shift":
+        raise CliError(f"--before {before}: expected an offset, a time or end", USAGE)
+    admin = Session(brokers, timeout).admin()
+    selected = admin.run(admin.topics.partitions(topic, partitions or ()))
+    if target.kind in {"offset", "end"}:
+        offsets = dict.fromkeys(selected, END if target.kind == "end" else target.value)
+    else:
+        offsets = admin.run(admin.offsets.resolve(target, selected, {}))
+    requested = {tp.partition: offset for tp, offset in offsets.items()}
+    results = admin.run(admin.topics.delete_records(topic, requested, validate_only=dry_run))
+    trimmed = [
+        {"partition": n, "start_offset": r} for n, r in results.items() if isinstance(r, int)
+    ]
+    failed = [cli_error(r, f"{topic}/{n}") for n, r in results.items() if not isinstance(r, int)]
     if trimmed or not failed:
-        text = dict_table(("PARTITION", "START"), trimmed)
-        emit(fmt, {"name": topic, "partitions": trimmed}, text)
+        heading = f"would trim {topic}\n" if dry_run else ""
+        data = {"name": topic, "partitions": trimmed} | dry_run_field(dry_run)
+        emit(fmt, data, heading + dict_table(("PARTITION", "START"), trimmed))
     if failed:
-        raise CliError("\n".join(failed), REJECTED)
+        raise CliError("\n".join(map(str, failed)), REJECTED)

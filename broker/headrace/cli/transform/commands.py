@@ -14,13 +14,14 @@ from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cli.options import (
     AdminOption,
     BrokersOption,
+    DryRunOption,
     Format,
     FormatOption,
     TimeoutOption,
     command_group,
     split_assignment,
 )
-from headrace.cli.output import emit, escape, note, table
+from headrace.cli.output import emit, emit_deletion, escape, note, table
 from headrace.cli.transform.project import (
     FUNCTION_TEMPLATE,
     SAMPLE_RECORDS,
@@ -430,6 +431,7 @@ def resume(
 def delete(
     name: NameArgument,
     yes: Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")] = False,
+    dry_run: DryRunOption = False,
     admin: AdminOption = None,
     timeout: TimeoutOption = 60,
     fmt: FormatOption = Format.TEXT,
@@ -440,6 +442,9 @@ def delete(
     """
     api = admin_client(admin, timeout)
     transform = _get_transform(api, name)
+    if dry_run:
+        emit_deletion(fmt, {"deleted": name}, name, dry_run=True)
+        return
     if not yes:
         if not sys.stdin.isatty():
             raise CliError(f"pass --yes to confirm deleting {name}", USAGE)

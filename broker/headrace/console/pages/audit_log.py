@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any
 
 from starlette.exceptions import HTTPException
 
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.transport import TopicPartition
 from headrace.console.context import Form, RequestContext, Routes, parse_int
 from headrace.console.pages.records import newest_records, record_at
 from headrace.console.revert import describe_changes, revert

@@ -1,4 +1,4 @@
-"""Consumer groups, their lag, offset resets, and transactions."""
+"""Consumer groups: their lag, configuration, offset resets and deletion."""
 
 from __future__ import annotations
 
@@ -9,11 +9,22 @@ from urllib.parse import quote
 
 from starlette.exceptions import HTTPException
 
+from headrace.cluster.configs import ResourceType
 from headrace.cluster.diagnosis import diagnose
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import Positions, TopicPartition
+from headrace.cluster.group_offsets import Target
 from headrace.cluster.lag import PartitionLag, total
-from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate, parse_int
+from headrace.cluster.transport import Positions, TopicPartition
+from headrace.console import overrides
+from headrace.console.context import (
+    PAGE_ROWS,
+    Form,
+    RequestContext,
+    Routes,
+    confirm_name,
+    paginate,
+    parse_int,
+)
 from headrace.console.group_lists import lagging, measured
 from headrace.console.plots import LAG, LAG_TIME, chart_panel
 from headrace.console.templating import zone
@@ -66,15 +77,10 @@ async def _find(context: RequestContext, name: str) -> GroupListing:
     raise HTTPException(404, f"consumer group {name} not found")
 
 
-async def _describe(context: RequestContext, listing: GroupListing) -> GroupDescription | None:
+async def _describe(context: RequestContext) -> GroupDescription:
     """Use only the API for the group's type: any other would count in the error metrics."""
-    match listing["group_type"].lower():
-        case "classic":
-            return await context.admin.groups.describe_classic(listing["group_id"])
-        case "consumer":
-            return await context.admin.groups.describe(listing["group_id"])
-    # Share and streams groups have describe APIs of their own.
-    return None
+    listing = await _find(context, context.params["group"])
+    return await context.admin.groups.describe(listing["group_id"], [listing["group_type"].lower()])
 
 
 async def _diagnosis(context: RequestContext, name: str, membership: Membership) -> dict[str, Any]:
@@ -88,12 +94,10 @@ async def _diagnosis(context: RequestContext, name: str, membership: Membership)
 @ROUTES.get("/groups/{group:quoted}")
 async def _group(context: RequestContext) -> Response:
     name, start = context.params["group"], context.number("from")
-    listing = await _find(context, name)
-    description = await _describe(context, listing)
-    members = description.members if description else []
-    state = description.state if description else listing["group_state"]
+    description = await _describe(context)
+    state, members = description.state, description.members
     lags, diagnosis = await asyncio.gather(
-        context.admin.lag.of_group(name), _diagnosis(context, name, (state, members))
+        context.admin.offsets.lag(description), _diagnosis(context, name, (state, members))
     )
     if len(lags) > PAGE_ROWS:
         lags.sort(key=lambda entry: (entry.lag is not None, -(entry.lag or 0)))
@@ -107,7 +111,6 @@ async def _group(context: RequestContext) -> Response:
         name=name,
         shell_name=shlex.quote(name),
         base=_group_url(name),
-        listing=listing,
         description=description,
         members=[
             (member, total(by_partition[tp] for tp in member.assignment if tp in by_partition))
@@ -125,39 +128,36 @@ async def _group(context: RequestContext) -> Response:
 
 async def _targets(context: RequestContext, lags: list[PartitionLag], form: Form) -> Positions:
     """Return the target offsets of a reset form, for the partitions that are available."""
-    start = {entry.tp: entry.start for entry in lags if entry.start is not None}
-    end = {entry.tp: entry.end for entry in lags if entry.end is not None}
     value = form.get("value", "").strip()
-    match target := form.get("to", ""):
+    match kind := form.get("to", ""):
         case "start":
-            return start
+            target = Target("start")
         case "end":
-            return end
+            target = Target("end")
         case "time":
-            offsets = await context.kafka.offsets(dict.fromkeys(end, parse_time_ms(value, zone())))
-            return {tp: offset if offset >= 0 else end[tp] for tp, offset in offsets.items()}
+            target = Target("time", parse_time_ms(value, zone()))
         case "offset":
-            offsets = dict.fromkeys(end, parse_count("value", value))
+            target = Target("offset", parse_count("value", value))
         case "by":
-            shift = parse_int(value, "value")
-            offsets = {entry.tp: entry.committed + shift for entry in lags}
+            target = Target("shift", parse_int(value, "value"))
         case _:
-            raise HTTPException(400, f"unknown reset target {target!r}")
-    return {tp: min(end[tp], max(start[tp], offsets[tp])) for tp in end}
+            raise HTTPException(400, f"unknown reset target {kind!r}")
+    current = {entry.tp: entry.committed for entry in lags if entry.end is not None}
+    return await context.admin.offsets.resolve(target, list(current), current, clamps=True)
 
 
 @ROUTES.get("/groups/{group:quoted}/reset")
 async def _reset_form(context: RequestContext) -> Response:
     name = context.params["group"]
-    listing = await _find(context, name)
-    committed = await context.admin.groups.committed_offsets(name)
+    group = await _describe(context)
+    committed = await context.admin.offsets.current(group)
     partitions = [f"{tp.topic}/{tp.partition}" for tp in sorted(committed)]
     return context.render(
         "reset_form.html",
         title=f"Reset offsets of {name}",
         name=name,
         base=_group_url(name),
-        state=listing["group_state"],
+        state=group.state,
         partitions={"": "All"} | {partition: partition for partition in partitions},
         is_allowed=await context.is_allowed("read", "group", name),
     )
@@ -169,16 +169,17 @@ async def _reset(context: RequestContext, form: Form) -> Response:
     name = context.params["group"]
     topic, _, index = form.get("place", "").rpartition("/")
     selected = TopicPartition(topic, parse_int(index, "place")) if topic else None
+    group = await _describe(context)
     lags = [
-        entry for entry in await context.admin.lag.of_group(name) if selected in {None, entry.tp}
+        entry for entry in await context.admin.offsets.lag(group) if selected in {None, entry.tp}
     ]
     if "sure" in form:
-        if (await _find(context, name))["group_state"] != "Empty":
+        if group.members:
             raise HTTPException(409, f"no offsets were reset: {name} has active members")
         by_field = {f"{entry.tp.topic}/{entry.tp.partition}": entry for entry in lags}
         confirmed = {key: entry for key, entry in by_field.items() if key in form}
         targets = {entry.tp: parse_int(form[key], "offset") for key, entry in confirmed.items()}
-        await context.kafka.commit(name, targets)
+        await context.admin.offsets.reset(group, targets)
         values = {key: [entry.committed, targets[entry.tp]] for key, entry in confirmed.items()}
         await context.audit_change("offsets", name, values)
         count = counted(len(targets), "partition")
@@ -202,15 +203,50 @@ async def _reset(context: RequestContext, form: Form) -> Response:
     )
 
 
-@ROUTES.get("/transactions")
-async def _transactions(context: RequestContext) -> Response:
-    transactions, unreachable = await context.admin.transactions.describe_all()
-    transactions.sort(
-        key=lambda txn: (txn["transaction_state"] != "Ongoing", txn["transaction_start_time_ms"])
-    )
+@ROUTES.get("/groups/{group:quoted}/delete")
+async def _delete_form(context: RequestContext) -> Response:
+    name, group = context.params["group"], await _describe(context)
     return context.render(
-        "transactions.html",
-        title="Transactions",
-        transactions=transactions,
-        unreachable=unreachable,
+        "group_delete.html",
+        title=f"Delete {name}",
+        name=name,
+        shell_name=shlex.quote(name),
+        base=_group_url(name),
+        group=group,
+        topics=sorted({tp.topic for tp in await context.admin.offsets.current(group)}),
+        is_allowed=await context.is_allowed("delete", "group", name),
     )
+
+
+@ROUTES.post("/groups/{group:quoted}/delete", _delete_form)
+async def _delete(context: RequestContext, form: Form) -> Response:
+    """Delete a group's offsets in one topic, or the whole group."""
+    name, group = context.params["group"], await _describe(context)
+    if "topic" in form:
+        offsets = await context.admin.offsets.delete(group, [form["topic"]])
+        return context.redirect(
+            "/groups", f"Deleted {counted(len(offsets), 'offset')} of {name} in {form['topic']}."
+        )
+    confirm_name(form, "group", name)
+    await context.admin.groups.delete(group)
+    return context.redirect("/groups", f"Group {name} deleted.")
+
+
+@ROUTES.get("/groups/{group:quoted}/settings")
+async def _config(context: RequestContext) -> Response:
+    name = context.params["group"]
+    return context.render(
+        "group_config.html",
+        title=f"Configuration of {name}",
+        name=name,
+        base=_group_url(name),
+        sections=await overrides.sections_of(context, ResourceType.GROUP, name),
+        can_alter=await context.is_allowed("alter_configs", "group", name),
+    )
+
+
+@ROUTES.post("/groups/{group:quoted}/settings", _config)
+async def _alter_config(context: RequestContext, form: Form) -> Response:
+    name = context.params["group"]
+    message = await overrides.alter(context, ResourceType.GROUP, name, form)
+    return context.redirect(f"{_group_url(name)}/settings", message)

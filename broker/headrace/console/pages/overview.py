@@ -12,7 +12,7 @@ from headrace.console.plots import CLUSTER_CHARTS, chart_panel
 from headrace.settings.addresses import join_host_port
 
 if TYPE_CHECKING:
-    from headrace.bridge.models import Broker
+    from headrace.bridge.generated.models import Broker
 
 RESULTS_MAX = 20
 TOP_ROWS = 5
@@ -27,7 +27,9 @@ async def _overview(context: RequestContext) -> Response:
         return RedirectResponse("/topics", 303)
     brokers, usage = await context.console.monitor.nodes()
     loads = {load["node_id"]: load for load in usage}
-    listing = await context.admin.topics.page(sort="written", descending=True, limit=TOP_ROWS)
+    listing = await context.kafka.topics_page(
+        {"sort": "written", "descending": True, "limit": TOP_ROWS}
+    )
     return context.render(
         "overview.html",
         title="Overview",
@@ -51,7 +53,7 @@ def _bootstrap(brokers: list[Broker]) -> list[str]:
 async def _search(context: RequestContext) -> Response:
     """Search topic and group names."""
     text = context.query("q")
-    matches = await context.admin.topics.page(search=text, limit=RESULTS_MAX)
+    matches = await context.kafka.topics_page({"search": text, "limit": RESULTS_MAX})
     listings, _ = await context.admin.groups.list_all()
     groups = [group["group_id"] for group in listings if text.lower() in group["group_id"].lower()]
     names = [topic["name"] for topic in matches["topics"]]

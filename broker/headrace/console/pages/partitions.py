@@ -10,7 +10,7 @@ from headrace.console.partition_map import partition_map
 if TYPE_CHECKING:
     from starlette.responses import Response
 
-    from headrace.bridge.models import NodeUsage
+    from headrace.bridge.generated.models import NodeUsage
 
     Metric = Literal["leaders", "replicas", "bytes", "bytes_per_second"]
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from base64 import b64decode, b64encode
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from starlette.exceptions import HTTPException
 
@@ -21,6 +21,8 @@ from headrace.workers import WorkerError
 
 if TYPE_CHECKING:
     from starlette.responses import Response
+
+    from headrace.bridge.generated.models import FetchedRecord
 
 PARTS = ("key", "value")
 # Values of the fields key_schema and value_schema, besides a schema ID.
@@ -68,7 +70,7 @@ async def _formats(context: RequestContext, part: str, fields: Form) -> dict[str
     return formats | {NO_SCHEMA: "Plain text, without a schema"} if formats else {}
 
 
-async def _form_fields(context: RequestContext, record: list[Any]) -> Form:
+async def _form_fields(context: RequestContext, record: FetchedRecord) -> Form:
     """Return a record's form fields. Raises HTTPException if a form would alter the record."""
     decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
     fields: Form = {}

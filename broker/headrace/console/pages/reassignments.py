@@ -16,7 +16,7 @@ from headrace.words import counted
 if TYPE_CHECKING:
     from starlette.responses import Response
 
-    from headrace.bridge.models import Assignment, NodeUsage, PlannedReassignment
+    from headrace.bridge.generated.models import Assignment, NodeUsage, PlannedReassignment
 
 LIST_LIMIT = 50
 SUGGESTIONS_MAX = 200
@@ -86,7 +86,9 @@ def _loads(loads: list[NodeUsage], plan: list[PlannedReassignment]) -> list[dict
 async def _form(context: RequestContext) -> Response:
     await context.authorize("describe")
     _, loads = await context.console.monitor.nodes()
-    largest = await context.admin.topics.page(sort="size", descending=True, limit=SUGGESTIONS_MAX)
+    largest = await context.kafka.topics_page(
+        {"sort": "size", "descending": True, "limit": SUGGESTIONS_MAX}
+    )
     return context.render(
         "reassign.html",
         title="Reassign partitions",

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 from base64 import b64decode
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from starlette.exceptions import HTTPException
 from starlette.responses import Response, StreamingResponse
 
 from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError
-from headrace.cluster.kafka import Positions, TopicPartition, partitions_in
+from headrace.cluster.transport import Positions, TopicPartition, partitions_in
 from headrace.console.context import OFFSET_MAX, RequestContext, Routes
 from headrace.console.download import lines
 from headrace.console.pages.topics import topic_header, topic_url
@@ -19,6 +19,9 @@ from headrace.console.tail import tail
 from headrace.console.templating import zone
 from headrace.readers.dates import parse_time_ms
 from headrace.readers.units import InvalidValueError, parse_count
+
+if TYPE_CHECKING:
+    from headrace.bridge.generated.models import FetchedRecord
 
 SEEK_MODES = {
     "newest": "Newest first",
@@ -189,23 +192,22 @@ async def _download_results(context: RequestContext) -> Response:
 
 async def record_at(
     context: RequestContext, topic: str, partition: int, offset: int, *, or_next: bool = False
-) -> list[Any]:
+) -> FetchedRecord:
     """Return the record at an offset; `or_next` skips gaps. Raises RequestError, HTTPException."""
     _check_records_enabled(context)
     tp = TopicPartition(topic, partition)
     # Wait briefly, because the local replica may lag behind the leader.
     responses = await context.kafka.fetch({tp: offset}, wait_s=WAIT_S)
-    response: dict[str, Any] = responses[0] if responses else {"error": 0, "records": []}
-    if response["error"]:
-        raise KafkaError(response["error"], about=f"{tp.topic}-{tp.partition}, offset {offset}")
-    record = next(iter(response["records"]), None)
+    if responses and (error := responses[0]["error"]):
+        raise KafkaError(error, about=f"{tp.topic}-{tp.partition}, offset {offset}")
+    record = next((record for response in responses for record in response["records"]), None)
     if record is None and tp not in (await context.kafka.available_bounds([tp]))[0]:
         # A fetch returns nothing while it waits for a leader.
         raise HTTPException(503, f"partition {topic}-{partition} is unavailable; try again later")
     if record is None or (record[0] != offset and not or_next):
         hint = f"; the next record is at offset {record[0]}" if record else ""
         raise HTTPException(404, f"no record at offset {offset}{hint}")
-    return list(record)
+    return record
 
 
 @ROUTES.get("/topics/{topic:quoted}/records/{partition:int}/{offset:int}")

@@ -8,9 +8,12 @@ from urllib.parse import quote
 from starlette.exceptions import HTTPException
 
 from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate
-from headrace.registry import jobs
+from headrace.registry import jobs, names, settings
+from headrace.registry.compatibility import DEFAULT_LEVEL, LEVELS
 from headrace.registry.errors import RegistryError
+from headrace.registry.formats import TYPES
 from headrace.registry.models import SchemaBody
+from headrace.registry.records import CONFIG
 from headrace.registry.routes import authorize_subject
 
 if TYPE_CHECKING:
@@ -35,10 +38,10 @@ async def _subjects(context: RequestContext) -> Response:
     registry = _registry(context)
     state = await registry.state()
     text = context.query("q").lower()
-    names = [name for name in sorted(state.subjects) if text in name.lower()]
-    readable = await context.console.caller(context.user).filter_allowed("read", names)
+    matches = [name for name in sorted(state.subjects) if text in name.lower()]
+    readable = await context.console.caller(context.user).filter_allowed("read", matches)
     # Hide soft-deleted versions.
-    subjects = [(name, state.versions(name)) for name in names if name in readable]
+    subjects = [(name, state.versions(name)) for name in matches if name in readable]
     subjects = [(name, versions) for name, versions in subjects if versions]
     start = context.number("from")
     return context.render(
@@ -83,6 +86,59 @@ async def _render_subject(
         base=f"/schemas/{quote(name, safe='')}",
         draft=draft,
         problems=problems,
+        compatibility=await _compatibility(context, name),
+    )
+
+
+async def _compatibility(context: RequestContext, subject: str) -> dict[str, object] | None:
+    if not await context.console.caller(context.user).filter_allowed("describe_configs", [subject]):
+        return None
+    state = await _registry(context).state()
+    return {
+        "effective": state.setting(subject, settings.LEVEL) or DEFAULT_LEVEL,
+        "override": state.configs.get(subject, {}).get(settings.LEVEL, ""),
+        "options": {"": "Registry default"} | {level: level for level in LEVELS},
+    }
+
+
+@ROUTES.post("/schemas/{subject:quoted}/compatibility", _render_subject)
+async def _set_compatibility(context: RequestContext, form: Form) -> Response:
+    name, caller = context.params["subject"], context.console.caller(context.user)
+    await caller.check_scope("alter_configs", name)
+    registry, level = _registry(context), form.get("level") or None
+    if level or (await registry.state()).configs.get(name, {}).keys() - {settings.LEVEL}:
+        await settings.change(registry.log, name, {settings.LEVEL: level})
+    else:
+        await settings.delete(registry.log, CONFIG, name)
+    await caller.audit()
+    return context.redirect(
+        f"/schemas/{quote(name, safe='')}", f"Compatibility set to {level or 'the default'}."
+    )
+
+
+@ROUTES.get("/create-subject")
+async def _create_form(context: RequestContext) -> Response:
+    _registry(context)
+    return context.render("subject_create.html", title="Create subject", types=sorted(TYPES))
+
+
+@ROUTES.post("/schemas", _create_form)
+async def _create(context: RequestContext, form: Form) -> Response:
+    registry, caller = _registry(context), context.console.caller(context.user)
+    name, text = form.get("name", "").strip(), form.get("schema", "").replace("\r\n", "\n")
+    if not (name and text.strip() and form.get("type") in TYPES):
+        raise HTTPException(400, "a subject needs a name, a type and a schema")
+    body = SchemaBody.model_validate({"schema": text, "schemaType": form["type"]})
+    state, subject = await authorize_subject(
+        registry, caller, "write", names.join(names.DEFAULT, name), body
+    )
+    if state.versions(subject):
+        raise HTTPException(409, f"subject {subject} already exists; add a version on its page")
+    version = await registry.register(subject, body, normalize=False)
+    await caller.audit()
+    return context.redirect(
+        f"/schemas/{quote(subject, safe='')}",
+        f"Subject {subject} created with schema ID {version.id}.",
     )
 
 

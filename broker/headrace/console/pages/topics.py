@@ -5,29 +5,36 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 from urllib.parse import quote
 
-from starlette.exceptions import HTTPException
-
-from headrace.cluster.configs import ConfigChange, ConfigSource, ResourceType
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.configs import ResourceType
 from headrace.cluster.links import Links
 from headrace.cluster.topic_spec import TopicSpec
-from headrace.console.context import PAGE_ROWS, Form, RequestContext, Routes, paginate, parse_int
+from headrace.cluster.transport import TopicPartition, by_partition
+from headrace.console import overrides
+from headrace.console.context import (
+    PAGE_ROWS,
+    Form,
+    RequestContext,
+    Routes,
+    confirm_name,
+    paginate,
+    parse_int,
+)
 from headrace.console.group_lists import consumers, measured
 from headrace.console.plots import RECORDS, chart_panel
 from headrace.console.properties import (
     RETENTION_KEYS,
-    Property,
     describe_retention,
     form_value,
-    sections,
 )
 
 if TYPE_CHECKING:
     from starlette.responses import Response
 
+    from headrace.bridge.generated import models
+
 TIMEOUT_MS = 15_000
-OVERRIDE = ConfigSource.DYNAMIC_TOPIC_CONFIG
-SORTS = frozenset({"name", "partitions", "trouble", "size", "written"})
+CATEGORIES: tuple[models.TopicFilter, ...] = ("own", "not_well", "internal")
+SORTS: tuple[models.TopicSort, ...] = ("name", "partitions", "trouble", "size", "written")
 
 ROUTES = Routes()
 
@@ -40,12 +47,15 @@ def topic_url(name: str) -> str:
 async def _topics(context: RequestContext) -> Response:
     category, sort = context.query("only", "own"), context.query("sort", "name")
     start = context.number("from")
-    listing = await context.admin.topics.page(
-        search=context.query("q"),
-        only=category if category in {"own", "not_well", "internal"} else "own",
-        sort=sort if sort in SORTS else "name",
-        descending=context.query("order") == "down",
-        **{"from": start, "limit": PAGE_ROWS},
+    listing = await context.kafka.topics_page(
+        {
+            "search": context.query("q"),
+            "only": next((known for known in CATEGORIES if known == category), "own"),
+            "sort": next((known for known in SORTS if known == sort), "name"),
+            "descending": context.query("order") == "down",
+            "from": start,
+            "limit": PAGE_ROWS,
+        }
     )
     names = [topic["name"] for topic in listing["topics"]]
     return context.render(
@@ -95,7 +105,11 @@ async def topic_header(context: RequestContext) -> dict[str, Any]:
     # Sizes, like health, require DESCRIBE on the cluster.
     measured_topics = [] if context.hides_health else [name]
     sizes, unreachable = await context.unchecked_admin().topics.sizes(measured_topics)
+    online = [tp for tp, entry in by_partition([topic]) if entry["leader_id"] >= 0]
+    starts, ends = await context.kafka.available_bounds(online)
     return {
+        "record_count": sum(ends[tp] - starts[tp] for tp in ends),
+        "uncounted": len(topic["partitions"]) - len(ends),
         "title": name,
         "topic": topic,
         "name": name,
@@ -155,25 +169,12 @@ async def _groups(context: RequestContext) -> Response:
 @ROUTES.get("/topics/{topic:quoted}/settings")
 async def _config(context: RequestContext) -> Response:
     header = await topic_header(context)
-    configs = await context.admin.configs.describe(
-        ResourceType.TOPIC, header["name"], documentation=True
-    )
-    properties = [
-        Property(
-            config["name"],
-            config["value"] or "",
-            config["documentation"] or "",
-            is_override=config["config_source"] == OVERRIDE,
-            is_read_only=config["read_only"],
-        )
-        for config in configs
-    ]
     can_alter = await context.is_allowed("alter_configs", "topic", header["name"])
     can_delete = await context.is_allowed("delete", "topic", header["name"])
     return context.render(
         "topic_config.html",
         **header,
-        sections=sections(properties, context.query("q")),
+        sections=await overrides.sections_of(context, ResourceType.TOPIC, header["name"]),
         can_alter=can_alter,
         can_delete=can_delete,
     )
@@ -181,21 +182,14 @@ async def _config(context: RequestContext) -> Response:
 
 @ROUTES.post("/topics/{topic:quoted}/settings", _config)
 async def _alter_config(context: RequestContext, form: Form) -> Response:
-    """Set a configuration override or remove it."""
-    name, key = context.params["topic"], form.get("key", "")
-    value = None if "default" in form else form_value(key, form.get("value", "").strip())
-    change = ConfigChange(key, value, delete=value is None)
-    await context.admin.configs.alter(ResourceType.TOPIC, name, [change], about=key)
-    message = f"Reset {key} to its default." if change.delete else f"Set {key} to {value}."
+    name = context.params["topic"]
+    message = await overrides.alter(context, ResourceType.TOPIC, name, form)
     return context.redirect(f"{topic_url(name)}/settings", message)
 
 
 @ROUTES.post("/topics/{topic:quoted}/delete")
 async def _delete(context: RequestContext, form: Form) -> Response:
     name = context.params["topic"]
-    if form.get("name", "").strip() != name:
-        raise HTTPException(
-            400, f"the confirmation does not match the topic name {name}; nothing was deleted"
-        )
+    confirm_name(form, "topic", name)
     await context.admin.topics.delete(name, timeout_ms=TIMEOUT_MS)
     return context.redirect("/topics", f"Topic {name} deleted.")

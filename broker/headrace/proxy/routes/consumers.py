@@ -11,7 +11,7 @@ from fastapi import APIRouter, Body, Depends, Path, Query, Request, Response
 from pydantic import AliasChoices, BeforeValidator, Field
 
 from headrace.cluster.errors import INVALID, RequestError
-from headrace.cluster.kafka import EARLIEST, LATEST
+from headrace.cluster.transport import EARLIEST, LATEST
 from headrace.proxy.consumer import ConsumerConfig
 from headrace.proxy.errors import FORMAT_MISMATCH
 from headrace.proxy.formats import Delivery, json_array

@@ -9,7 +9,8 @@ from fastapi.responses import Response
 from pydantic import AfterValidator
 
 from headrace.cluster.errors import TOO_MANY, RequestError
-from headrace.cluster.kafka import EARLIEST, LATEST, Kafka
+from headrace.cluster.kafka import Kafka
+from headrace.cluster.transport import EARLIEST, LATEST
 from headrace.proxy.events import EventStream, start_positions
 from headrace.proxy.routes import LONG_MAX, credentials_of, proxy_of
 

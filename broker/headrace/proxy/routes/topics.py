@@ -9,7 +9,7 @@ from fastapi.responses import Response
 
 from headrace.cluster.configs import Configs, ResourceType
 from headrace.cluster.errors import KafkaError, RequestError
-from headrace.cluster.kafka import TopicPartition
+from headrace.cluster.transport import TopicPartition
 from headrace.proxy import produce
 from headrace.proxy.formats import json_array, readable
 from headrace.proxy.protocol import ACCEPT_FORMAT

@@ -11,6 +11,7 @@ use headrace_cluster::controller::properties::{survives_replace, AUDIT_LOG_ENABL
 use headrace_cluster::image::Image;
 use headrace_cluster::Node;
 use headrace_env::Clock;
+use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::{json, Value};
 use tokio::sync::Semaphore;
@@ -53,7 +54,8 @@ pub struct Actor<'a> {
 }
 
 /// A resource affected by an event.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
+#[schemars(rename = "AuditResource")]
 #[serde(deny_unknown_fields)]
 pub struct Target {
     /// For example `topic`, `user` or `acl`.

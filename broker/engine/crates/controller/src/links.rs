@@ -15,7 +15,7 @@ pub const LINKED_PRODUCER_IDS_FROM: i64 = 1 << 48;
 pub const OWNERS_SINCE_LEVEL: i32 = 4;
 
 /// Text that is redacted in debug output.
-#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct SecretText(pub String);
 
@@ -35,7 +35,7 @@ pub enum LinkMode {
     Standby,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct LinkTls {
     /// Empty for the system's trust store.
     pub ca_pem: String,
@@ -45,7 +45,7 @@ pub struct LinkTls {
 }
 
 /// With OAUTHBEARER, `username` and `password` identify the OAuth client.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LinkSasl {
     pub mechanism: String,
@@ -56,7 +56,7 @@ pub struct LinkSasl {
     pub extensions: BTreeMap<String, SecretText>,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(default)]
 pub struct LinkSecurity {
     pub tls: Option<LinkTls>,
@@ -213,7 +213,7 @@ pub struct Checkpoint {
 }
 
 /// The point at which a partition's two logs part.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Fork {
     pub end: i64,
     /// The producer ID and first offset of each transaction that the failover aborted.
@@ -221,7 +221,7 @@ pub struct Fork {
 }
 
 /// What a topic's final owner tells the previous one, so that it can rejoin as a mirror.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub struct Takeover {
     pub topic: String,
     /// The topic's ID in the owner's cluster.
@@ -263,7 +263,7 @@ impl Fork {
     }
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Transition {
     Switch,

@@ -18,11 +18,13 @@ pub struct PartitionUsage {
     pub bytes: u64,
     /// Combined size of all replicas.
     pub stored_bytes: u64,
+    /// The offsets between the start and the end of the log.
+    pub records: u64,
     /// Write rate per replica.
     pub bytes_per_second: u64,
 }
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TopicFilter {
     /// Topics created by users.
@@ -36,7 +38,7 @@ pub enum TopicFilter {
 }
 
 /// The sort key. Ties are broken by name.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum TopicSort {
     #[default]
@@ -53,7 +55,7 @@ pub enum TopicSort {
     WriteRate,
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicQuery {
     /// A case-insensitive substring of the topic name.
@@ -88,6 +90,8 @@ pub struct TopicSummary {
     pub settings: usize,
     /// Combined size of all replicas.
     pub stored_bytes: u64,
+    /// An upper bound, which includes transaction markers and compacted records.
+    pub records: u64,
     /// Produce rate.
     pub bytes_per_second: u64,
 }
@@ -107,6 +111,7 @@ impl TopicSummary {
             under_replicated: 0,
             settings: topic.overrides.len(),
             stored_bytes: 0,
+            records: 0,
             bytes_per_second: 0,
         };
         for partition in &topic.partitions {
@@ -115,6 +120,7 @@ impl TopicSummary {
             summary.under_replicated += usize::from(is_under_replicated);
             let usage = usage_of(partition.group);
             summary.stored_bytes += usage.stored_bytes;
+            summary.records += usage.records;
             summary.bytes_per_second += usage.bytes_per_second;
         }
         summary

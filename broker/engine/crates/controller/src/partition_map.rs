@@ -10,7 +10,7 @@ use super::lists::PartitionUsage;
 use crate::image::{NodeId, ReplicaGroupId};
 
 /// The quantity reported for each node.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
     /// Leader count.

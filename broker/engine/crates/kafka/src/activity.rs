@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use schemars::JsonSchema;
 use serde::Serialize;
 
 /// The most groups, and the most clients, that are tracked. The least recent are evicted.
@@ -15,7 +16,7 @@ const MAX_REBALANCES: usize = 32;
 /// How long a client is reported after its throttle time has ended.
 const THROTTLE_RETENTION: Duration = Duration::from_secs(15);
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, JsonSchema)]
 pub struct ThrottledClient {
     pub user: String,
     pub client_id: String,
@@ -26,7 +27,7 @@ pub struct ThrottledClient {
 }
 
 /// What one node has observed that can explain a group's lag.
-#[derive(Debug, Default, Serialize)]
+#[derive(Debug, Default, Serialize, JsonSchema)]
 pub struct GroupActivity {
     /// Oldest first.
     rebalance_ages_s: Vec<f64>,

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use headrace_access::{Access, Principal};
 use headrace_wire::Writer;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
@@ -29,7 +30,7 @@ const MAX_THROTTLE: Duration = Duration::from_secs(10);
 pub struct User(Bytes);
 
 /// An authenticated user and the origin of the request.
-#[derive(Deserialize, Serialize)]
+#[derive(Deserialize, Serialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct UserIdentity {
     /// The principal (`User:ann`), followed by any groups from its token.

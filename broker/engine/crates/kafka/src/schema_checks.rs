@@ -11,6 +11,7 @@ use headrace_cluster::image::SubjectNameStrategy;
 use headrace_wire::messages::produce::BatchIndexAndErrorMessage;
 use headrace_wire::records::{Record, RecordIter};
 use headrace_wire::{ErrorCode, Str};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{oneshot, Notify};
 use tokio::time::Instant;
@@ -28,7 +29,7 @@ const HEADERS: [&str; 2] = ["__key_schema_id", "__value_schema_id"];
 const GUID_BYTES: usize = 16;
 
 /// The schema that a record refers to.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SchemaRef {
     /// The ID that follows the magic byte.
@@ -38,7 +39,7 @@ pub enum SchemaRef {
 }
 
 /// A query whether a schema is registered under the subject that a topic requires.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 pub struct SchemaLookup {
     pub topic: String,
     pub is_key: bool,
@@ -48,7 +49,7 @@ pub struct SchemaLookup {
 }
 
 /// The registry's response to a lookup.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum SchemaVerdict {
     /// Whether the schema is registered.

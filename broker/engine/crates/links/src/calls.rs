@@ -1,6 +1,4 @@
-//! Read-only requests to the source as JSON, using the protocol's field names.
-
-use std::time::Duration;
+//! Requests to another cluster as JSON, using the protocol's field names.
 
 use headrace_cluster::controller::links::{LinkMode, LinkSecurity, LinkSettings};
 use headrace_cluster::HostPort;
@@ -12,7 +10,7 @@ use serde::Serialize;
 use serde_json::{json, Value};
 
 use crate::error::{LinkError, Result};
-use crate::source::{Source, TokenSource};
+use crate::source::{ClientOptions, Source, TokenSource};
 
 /// The broker of the source that handles a request.
 pub enum Target {
@@ -21,30 +19,48 @@ pub enum Target {
     Address(HostPort),
 }
 
-/// A link's client without a link, to inspect a cluster before one is created.
+/// A link's client without a link, for commands that run without a node.
 pub struct SourceClient(Source);
 
 impl SourceClient {
-    pub fn new(security: LinkSecurity, env: Env, tokens: TokenSource, timeout: Duration) -> Self {
-        let settings = LinkSettings {
-            mode: LinkMode::Standby,
-            servers: Vec::new(),
-            security,
-            source_cluster_id: None,
-            include: Vec::new(),
-            exclude: Vec::new(),
-            sync_acls: false,
-            sync_quotas: false,
-        };
-        SourceClient(Source::new(settings.into(), env, tokens, timeout))
+    pub fn new(
+        security: LinkSecurity,
+        env: Env,
+        tokens: TokenSource,
+        options: ClientOptions,
+    ) -> Self {
+        let settings = LinkSettings::new(LinkMode::Standby, Vec::new(), security);
+        SourceClient(Source::new(settings.into(), env, tokens, options))
     }
 
-    /// Sends a JSON request and returns the JSON response.
+    /// Sends a read-only JSON request and returns the JSON response.
     ///
     /// # Errors
     /// Fails if the API is unknown or the broker does not respond.
     pub async fn call(&self, address: HostPort, api: &str, request: Value) -> Result<String> {
         call(&self.0, api, Target::Address(address), request).await
+    }
+
+    /// Like `call`, with the admin APIs that change the cluster.
+    pub async fn administer(&self, address: HostPort, api: &str, request: Value) -> Result<String> {
+        let (source, to) = (&self.0, Target::Address(address));
+        macro_rules! relay {
+            ($($name:ident)*) => {$(
+                if stringify!($name).strip_suffix("Request") == Some(api) {
+                    return relay::<m::$name>(source, to, request).await;
+                }
+            )*};
+        }
+        relay! {
+            AlterShareGroupOffsetsRequest CreateAclsRequest CreatePartitionsRequest
+            CreateTopicsRequest DeleteAclsRequest DeleteGroupsRequest DeleteRecordsRequest
+            DeleteShareGroupOffsetsRequest DeleteTopicsRequest DescribeShareGroupOffsetsRequest
+            DescribeTransactionsRequest ElectLeadersRequest FindCoordinatorRequest
+            IncrementalAlterConfigsRequest InitProducerIdRequest ListPartitionReassignmentsRequest
+            ListTransactionsRequest OffsetCommitRequest OffsetDeleteRequest OffsetFetchRequest
+            ShareGroupDescribeRequest StreamsGroupDescribeRequest WriteTxnMarkersRequest
+        }
+        call(source, api, to, request).await
     }
 }
 

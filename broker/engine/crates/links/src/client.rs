@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use crate::fetcher::Fetchers;
 use crate::lock;
-use crate::source::{Source, TokenSource, REQUEST_TIMEOUT};
+use crate::source::{ClientOptions, Source, TokenSource};
 use crate::writer::Writer;
 
 const VERIFICATIONS_IN_FLIGHT: usize = 2;
@@ -50,8 +50,12 @@ pub(crate) struct LinkClient {
 
 impl LinkClient {
     pub fn start(name: &str, link: &Link, env: Env, tokens: TokenSource) -> LinkClient {
-        let source =
-            Arc::new(Source::new(Arc::clone(&link.settings), env, tokens, REQUEST_TIMEOUT));
+        let source = Arc::new(Source::new(
+            Arc::clone(&link.settings),
+            env,
+            tokens,
+            ClientOptions::default(),
+        ));
         LinkClient {
             name: name.to_owned(),
             producer_id: link.producer_id,

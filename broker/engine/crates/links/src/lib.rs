@@ -43,12 +43,12 @@ pub use exports::export;
 pub use groups::{CommitPermit, GroupOffsets, LinkedGroups, Refusal};
 pub use page::Page;
 pub use partition::LinkedPartition;
-pub use source::{TokenSource, CLIENT_ID};
+pub use source::{ClientOptions, TokenSource, CLIENT_ID};
 pub use status::LinkPartitionStatus;
 pub use translation::TRANSLATION_TIMESTAMPS;
 
 use registry::Registry;
-use source::{Source, REQUEST_TIMEOUT};
+use source::Source;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -145,7 +145,7 @@ impl Links {
 
     fn connect(&self, settings: LinkSettings) -> Source {
         let Registry { deps, tokens, .. } = &*self.registry;
-        Source::new(settings.into(), deps.env.clone(), tokens.clone(), REQUEST_TIMEOUT)
+        Source::new(settings.into(), deps.env.clone(), tokens.clone(), ClientOptions::default())
     }
 
     /// Connects with new settings and returns the source's cluster ID.

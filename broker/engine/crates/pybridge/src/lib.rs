@@ -141,7 +141,7 @@ fn compile_protobuf(py: Python<'_>, name: &str, files: Vec<(String, String)>) ->
 
 #[pyfunction]
 fn result_schema() -> String {
-    ops::result_schema()
+    ops::schema()
 }
 
 /// Returns the topic configs that are accepted but have no effect.

@@ -4,7 +4,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use headrace_cluster::HostPort;
-use headrace_links::TokenSource;
+use headrace_links::{ClientOptions, TokenSource, CLIENT_ID};
 use pyo3::exceptions::{PyConnectionError, PyValueError};
 use pyo3::prelude::*;
 use tokio::runtime::{Builder, Runtime};
@@ -13,6 +13,7 @@ use tokio::sync::watch;
 #[pyclass(frozen)]
 pub struct SourceClient {
     client: headrace_links::SourceClient,
+    is_admin: bool,
     token: Arc<Mutex<String>>,
     is_closed: watch::Sender<bool>,
     runtime: Option<Runtime>,
@@ -27,8 +28,15 @@ impl Drop for SourceClient {
 
 #[pymethods]
 impl SourceClient {
+    /// With `admin_id` as its client ID, the client may change the cluster.
     #[new]
-    fn new(security_json: &str, timeout_s: f64) -> PyResult<SourceClient> {
+    #[pyo3(signature = (security_json, timeout_s, admin_id=None, verifies_certificates=true))]
+    fn new(
+        security_json: &str,
+        timeout_s: f64,
+        admin_id: Option<String>,
+        verifies_certificates: bool,
+    ) -> PyResult<SourceClient> {
         // The parser's message could quote a password.
         let invalid = |_| PyValueError::new_err("invalid connection settings");
         let security = serde_json::from_str(security_json).map_err(invalid)?;
@@ -39,10 +47,13 @@ impl SourceClient {
             let token = current.lock().unwrap_or_else(PoisonError::into_inner).clone();
             Box::pin(async { Ok(token) })
         });
+        let is_admin = admin_id.is_some();
+        let client_id = admin_id.unwrap_or_else(|| CLIENT_ID.to_owned());
+        let options = ClientOptions { client_id, timeout, verifies_certificates };
         let client =
-            headrace_links::SourceClient::new(security, headrace_env::real(), tokens, timeout);
+            headrace_links::SourceClient::new(security, headrace_env::real(), tokens, options);
         let runtime = Some(Builder::new_multi_thread().worker_threads(1).enable_all().build()?);
-        Ok(SourceClient { client, token, is_closed: watch::Sender::default(), runtime })
+        Ok(SourceClient { client, is_admin, token, is_closed: watch::Sender::default(), runtime })
     }
 
     fn set_token(&self, token: String) {
@@ -59,11 +70,15 @@ impl SourceClient {
         let request = serde_json::from_str(request_json);
         let request = request.map_err(|error| PyValueError::new_err(error.to_string()))?;
         let (mut is_closed, (host, port)) = (self.is_closed.subscribe(), address);
+        let send = async {
+            match self.is_admin {
+                true => self.client.administer(HostPort { host, port }, api, request).await,
+                false => self.client.call(HostPort { host, port }, api, request).await,
+            }
+        };
         let call = async {
             tokio::select! {
-                response = self.client.call(HostPort { host, port }, api, request) => {
-                    response.map_err(|error| error.to_string())
-                }
+                response = send => response.map_err(|error| error.to_string()),
                 _ = is_closed.wait_for(|is_closed| *is_closed) => Err("canceled".to_owned()),
             }
         };

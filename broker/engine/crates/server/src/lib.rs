@@ -16,4 +16,4 @@ pub use headrace_links::Links;
 pub use schemas::Schemas;
 pub use server::{Server, ServerError};
 pub use shared_log::{Change, Page, SharedLog};
-pub use transforms::{Definition, Transforms};
+pub use transforms::{Definition, TransformStatus, Transforms};

@@ -5,14 +5,17 @@ use std::sync::Arc;
 
 use headrace_env::Socket;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::client::WebPkiServerVerifier;
-use rustls::crypto::aws_lc_rs;
+use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
+use rustls::crypto::{self, aws_lc_rs, WebPkiSupportedAlgorithms};
 use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::pki_types::{
+    CertificateDer, CertificateRevocationListDer, PrivateKeyDer, ServerName, UnixTime,
+};
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
 use tokio_rustls::TlsConnector;
+use x509_parser::extensions::GeneralName;
 
 use crate::stream::Stream;
 
@@ -25,8 +28,8 @@ const SYSTEM_CA_FILES: [&str; 2] =
 pub struct Connector(TlsConnector);
 
 impl Connector {
-    /// An empty `ca_pem` selects the system's trust store. `identity_pem` holds the client's
-    /// certificates and unencrypted key, or is empty.
+    /// An empty `ca_pem` selects the system's trust store; any other may include revocation lists.
+    /// `identity_pem` holds the client's certificates and unencrypted key, or is empty.
     ///
     /// # Errors
     /// A message that quotes none of the input.
@@ -38,17 +41,33 @@ impl Connector {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(trusted.iter().cloned());
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let inner = WebPkiServerVerifier::builder_with_provider(roots.into(), provider.clone());
-        let inner = inner.build().map_err(|_| "the trust store contains no valid certificate")?;
-        let builder = ClientConfig::builder_with_provider(provider)
+        let inner = WebPkiServerVerifier::builder_with_provider(roots.into(), provider)
+            .with_crls(
+                CertificateRevocationListDer::pem_slice_iter(ca_pem.as_bytes())
+                    .map_while(Result::ok),
+            )
+            .only_check_end_entity_revocation();
+        let inner = inner.build().map_err(|error| match error {
+            VerifierBuilderError::InvalidCrl(_) => {
+                "the revocation list is not a valid version 2 CRL"
+            }
+            _ => "the trust store contains no valid certificate",
+        })?;
+        Self::with_verifier(Verifier { inner: Some(inner), trusted, verify_hostname }, identity_pem)
+    }
+
+    /// Accepts any broker, as librdkafka does with `enable.ssl.certificate.verification=false`.
+    pub fn unverified(identity_pem: &str) -> Result<Self, String> {
+        let verifier = Verifier { inner: None, trusted: Vec::new(), verify_hostname: false };
+        Self::with_verifier(verifier, identity_pem)
+    }
+
+    fn with_verifier(verifier: Verifier, identity_pem: &str) -> Result<Self, String> {
+        let builder = ClientConfig::builder_with_provider(aws_lc_rs::default_provider().into())
             .with_safe_default_protocol_versions()
             .map_err(|error| error.to_string())?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(Verifier {
-                inner,
-                trusted,
-                verify_hostname,
-            }));
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let config = if identity_pem.is_empty() {
             builder.with_no_client_auth()
         } else {
@@ -78,11 +97,29 @@ fn system_trust_store() -> Result<String, &'static str> {
     pem.ok_or("this node has no system trust store; set ssl.ca.location in the client file")
 }
 
+fn algorithms() -> WebPkiSupportedAlgorithms {
+    aws_lc_rs::default_provider().signature_verification_algorithms
+}
+
+/// Java and OpenSSL fall back on the common name of a certificate that lists no DNS name.
+fn is_named_by_subject(certificate: &CertificateDer<'_>, name: &ServerName<'_>) -> bool {
+    let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else { return false };
+    let (ServerName::DnsName(host), Ok(names)) = (name, parsed.subject_alternative_name()) else {
+        return false;
+    };
+    let mut names = names.iter().flat_map(|names| &names.value.general_names);
+    let wildcard = host.as_ref().split_once('.').map(|(_, domain)| format!("*.{domain}"));
+    let common_name = parsed.subject().iter_common_name().last().and_then(|cn| cn.as_str().ok());
+    let is_match = |host: &str| common_name.is_some_and(|cn| cn.eq_ignore_ascii_case(host));
+    !names.any(|name| matches!(name, GeneralName::DNSName(_)))
+        && (is_match(host.as_ref()) || wildcard.as_deref().is_some_and(is_match))
+}
+
 /// Verifies as Kafka's clients do: the host name check is optional, and a broker's own certificate
 /// may be in the trust store.
 #[derive(Debug)]
 struct Verifier {
-    inner: Arc<WebPkiServerVerifier>,
+    inner: Option<Arc<WebPkiServerVerifier>>,
     trusted: Vec<CertificateDer<'static>>,
     verify_hostname: bool,
 }
@@ -97,16 +134,18 @@ impl ServerCertVerifier for Verifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         use CertificateError as E;
-        match self.inner.verify_server_cert(certificate, intermediates, name, ocsp, now) {
+        let Some(inner) = &self.inner else { return Ok(ServerCertVerified::assertion()) };
+        let checks_name = self.verify_hostname && !is_named_by_subject(certificate, name);
+        match inner.verify_server_cert(certificate, intermediates, name, ocsp, now) {
             // The name is checked last, so the chain is valid.
             Err(Error::InvalidCertificate(
                 E::NotValidForName | E::NotValidForNameContext { .. },
-            )) if !self.verify_hostname => {}
+            )) if !checks_name => {}
             // The validity period is checked first, and has errors of its own.
             Err(Error::InvalidCertificate(E::UnknownIssuer | E::Other(_)))
                 if self.trusted.contains(certificate) =>
             {
-                if self.verify_hostname {
+                if checks_name {
                     rustls::client::verify_server_name(&certificate.try_into()?, name)?;
                 }
             }
@@ -121,7 +160,7 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls12_signature(message, certificate, signature)
+        crypto::verify_tls12_signature(message, certificate, signature, &algorithms())
     }
 
     fn verify_tls13_signature(
@@ -130,10 +169,10 @@ impl ServerCertVerifier for Verifier {
         certificate: &CertificateDer<'_>,
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        self.inner.verify_tls13_signature(message, certificate, signature)
+        crypto::verify_tls13_signature(message, certificate, signature, &algorithms())
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.inner.supported_verify_schemes()
+        algorithms().supported_schemes()
     }
 }

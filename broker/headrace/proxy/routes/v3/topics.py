@@ -8,9 +8,9 @@ from fastapi import APIRouter, Response
 from pydantic import Field
 
 from headrace.cluster.errors import RequestError
-from headrace.cluster.kafka import TopicPartition
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.cluster.topics import OngoingReassignment
+from headrace.cluster.transport import TopicPartition
 from headrace.proxy.routes import INT_MAX, Model, PartitionNumber, TopicName, partition_of
 from headrace.proxy.routes.v3.clusters import BrokerId
 from headrace.proxy.routes.v3.configs import Text

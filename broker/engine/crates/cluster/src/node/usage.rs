@@ -63,7 +63,7 @@ pub struct ClusterUsage {
     refreshed_at: Option<Instant>,
     by_group: HashMap<ReplicaGroupId, PartitionLoad>,
     stored: HashMap<ReplicaGroupId, u64>,
-    ends: HashMap<ReplicaGroupId, i64>,
+    largest: HashMap<ReplicaGroupId, ReplicaUsage>,
     disks: BTreeMap<NodeId, u64>,
     free: BTreeMap<NodeId, u64>,
     /// The size of each node's replicas plus its unreserved free space. The volume may be shared.
@@ -76,7 +76,13 @@ impl ClusterUsage {
     pub fn partition_usage(&self, group: ReplicaGroupId) -> PartitionUsage {
         let size = self.by_group.get(&group).copied().unwrap_or_default();
         let stored_bytes = self.stored.get(&group).copied().unwrap_or_default();
-        PartitionUsage { bytes: size.bytes, stored_bytes, bytes_per_second: size.bytes_per_second }
+        let records = self.largest.get(&group).map_or(0, |replica| replica.records.max(0) as u64);
+        PartitionUsage {
+            bytes: size.bytes,
+            stored_bytes,
+            records,
+            bytes_per_second: size.bytes_per_second,
+        }
     }
 
     /// Returns a node's disk capacity and free bytes, or `None` if it did not respond.
@@ -109,13 +115,12 @@ impl ClusterUsage {
                 *biggest = replica;
             }
         }
-        let previous = std::mem::take(&mut self.ends);
-        self.ends = largest.iter().map(|(&group, replica)| (group, replica.end)).collect();
+        let previous = std::mem::replace(&mut self.largest, largest.clone());
         let size = |(group, replica): (ReplicaGroupId, ReplicaUsage)| {
             // Estimate the bytes written from the average record size.
             let record_bytes = replica.bytes as f64 / replica.records.max(1) as f64;
             let written =
-                previous.get(&group).map_or(0, |previous| (replica.end - previous).max(0));
+                previous.get(&group).map_or(0, |previous| (replica.end - previous.end).max(0));
             let rate = elapsed_s.map_or(0.0, |s| written as f64 * record_bytes / s.max(1.0));
             // Smooth the rate, so that a short burst does not trigger a reassignment.
             let rate = (rate + self.rate(group)) / 2.0;

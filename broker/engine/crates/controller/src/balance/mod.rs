@@ -10,6 +10,7 @@ mod replicas;
 
 use std::collections::BTreeMap;
 
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::command::Reassignment;
@@ -21,17 +22,14 @@ use plan::Plan;
 pub use plan::{BalanceInputs, Obstacle};
 
 /// The goal of an operator-requested plan.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum BalanceGoal {
     /// Balances load across nodes and spreads replicas across racks.
-    #[serde(rename = "even")]
     Rebalance,
     /// Moves all replicas off a node.
-    #[serde(rename = "empty")]
     Drain(NodeId),
     /// Sets a topic's replication factor.
-    #[serde(rename = "copies")]
     ReplicationFactor(String, usize),
 }
 

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headrace_log::Compaction;
 use headrace_wire::compression::{Codec, Compression};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{topic_property, value, Overrides, TOPIC};
@@ -26,7 +27,7 @@ pub struct CleanupPolicy {
 }
 
 /// The subject under which a record's schema must be registered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum SubjectNameStrategy {
     /// `orders-value`.

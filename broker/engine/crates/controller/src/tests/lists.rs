@@ -9,7 +9,12 @@ use crate::image::ReplicaGroupId;
 
 /// Returns a usage derived from the group ID.
 fn usage_of(group: ReplicaGroupId) -> PartitionUsage {
-    PartitionUsage { bytes: group, stored_bytes: 2 * group, bytes_per_second: 100 - group }
+    PartitionUsage {
+        bytes: group,
+        stored_bytes: 2 * group,
+        records: 1,
+        bytes_per_second: 100 - group,
+    }
 }
 
 fn names(query: &TopicQuery) -> Vec<String> {

@@ -18,7 +18,7 @@ const MAX_RESPONSE_BYTES: usize = 256 << 20;
 /// The first two bytes of a TLS alert.
 const TLS_ALERT: usize = 0x1503;
 
-/// The versions that a link can use. Later ones identify topics by ID or batch groups.
+/// The versions that this client can use. Later ones identify topics by ID or batch groups.
 pub(crate) fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
     match key {
         ApiKey::Produce => 7..=9,
@@ -31,9 +31,17 @@ pub(crate) fn usable_versions(key: ApiKey) -> RangeInclusive<i16> {
         ApiKey::DescribeGroups => 0..=5,
         ApiKey::ListGroups => 0..=5,
         ApiKey::DescribeConfigs => 1..=4,
-        ApiKey::DescribeAcls => 1..=3,
-        ApiKey::SaslHandshake | ApiKey::DescribeLogDirs | ApiKey::ShareGroupDescribe => 1..=1,
-        ApiKey::SaslAuthenticate | ApiKey::DescribeClientQuotas => 0..=1,
+        ApiKey::DescribeAcls | ApiKey::CreateAcls | ApiKey::DeleteAcls => 1..=3,
+        ApiKey::SaslHandshake
+        | ApiKey::DescribeLogDirs
+        | ApiKey::ShareGroupDescribe
+        | ApiKey::WriteTxnMarkers => 1..=1,
+        ApiKey::CreateTopics => 2..=7,
+        ApiKey::DeleteTopics => 1..=5,
+        ApiKey::ElectLeaders => 1..=2,
+        ApiKey::SaslAuthenticate
+        | ApiKey::DescribeClientQuotas
+        | ApiKey::DescribeShareGroupOffsets => 0..=1,
         _ => 0..=0,
     }
 }
@@ -43,14 +51,15 @@ pub(super) struct Connection {
     stream: Stream,
     /// The broker's address, for messages.
     label: String,
+    client_id: Str,
     versions: BTreeMap<i16, RangeInclusive<i16>>,
     correlation_id: i32,
 }
 
 impl Connection {
-    pub async fn open(stream: Stream, label: String) -> Result<Connection> {
+    pub async fn open(stream: Stream, label: String, client_id: Str) -> Result<Connection> {
         let versions = BTreeMap::from([(ApiKey::ApiVersions as i16, 0..=0)]);
-        let mut connection = Connection { stream, label, versions, correlation_id: 0 };
+        let mut connection = Connection { stream, label, client_id, versions, correlation_id: 0 };
         let response = connection.send(&ApiVersionsRequest::default()).await?;
         check(response.error_code)?;
         let apis = response.api_keys.iter();
@@ -106,7 +115,7 @@ impl Connection {
             request_api_key: key as i16,
             request_api_version: version,
             correlation_id: self.correlation_id,
-            client_id: Some(Str::from_static(CLIENT_ID)),
+            client_id: Some(self.client_id.clone()),
         };
         header.encode(out, api::request_header_version(key, version))
     }

@@ -26,8 +26,8 @@ use crate::error::{check, single, LinkError, Result};
 use crate::lock;
 pub(crate) use connection::usable_versions;
 pub use connection::CLIENT_ID;
+pub use pool::ClientOptions;
 use pool::Pool;
-pub(crate) use pool::REQUEST_TIMEOUT;
 pub use sasl::TokenSource;
 
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
@@ -109,10 +109,10 @@ impl Source {
         settings: Arc<LinkSettings>,
         env: Env,
         tokens: TokenSource,
-        timeout: Duration,
+        options: ClientOptions,
     ) -> Source {
         Source {
-            pool: Mutex::new(Arc::new(Pool::new(settings, env, tokens, timeout))),
+            pool: Mutex::new(Arc::new(Pool::new(settings, env, tokens, options))),
             cache: Mutex::default(),
             last_refresh: tokio::sync::Mutex::default(),
             preferred_server: AtomicUsize::new(0),

@@ -12,17 +12,32 @@ use headrace_wire::Request;
 use tokio::sync::Semaphore;
 use tokio::time::{timeout, Instant};
 
-use super::connection::{Connection, CLOSED};
+use super::connection::{Connection, CLIENT_ID, CLOSED};
 use super::sasl::{log_in, TokenSource};
 use crate::error::{LinkError, Result};
 use crate::lock;
 
-pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 /// Below the idle timeouts of common load balancers.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long a failed connection attempt also stands for later ones.
 const RECONNECT_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_CONNECTIONS_PER_BROKER: usize = 16;
+
+/// The defaults are those of a link.
+#[derive(Clone)]
+pub struct ClientOptions {
+    pub client_id: String,
+    /// For a request. Connecting may take half as long.
+    pub timeout: Duration,
+    pub verifies_certificates: bool,
+}
+
+impl Default for ClientOptions {
+    fn default() -> Self {
+        Self { client_id: CLIENT_ID.into(), timeout: REQUEST_TIMEOUT, verifies_certificates: true }
+    }
+}
 
 struct Pooled {
     connection: Connection,
@@ -51,8 +66,7 @@ pub(super) struct Pool {
     tls: Option<std::result::Result<Connector, String>>,
     env: Env,
     tokens: TokenSource,
-    /// For a request. Connecting may take half as long.
-    timeout: Duration,
+    options: ClientOptions,
     brokers: Mutex<BTreeMap<HostPort, Arc<Broker>>>,
 }
 
@@ -61,16 +75,19 @@ impl Pool {
         settings: Arc<LinkSettings>,
         env: Env,
         tokens: TokenSource,
-        timeout: Duration,
+        options: ClientOptions,
     ) -> Pool {
         let tls = settings.security.tls.as_ref();
-        let tls = tls.map(|t| Connector::new(&t.ca_pem, &t.identity_pem.0, t.verify_hostname));
-        Pool { settings, tls, env, tokens, timeout, brokers: Mutex::default() }
+        let tls = tls.map(|t| match options.verifies_certificates {
+            true => Connector::new(&t.ca_pem, &t.identity_pem.0, t.verify_hostname),
+            false => Connector::unverified(&t.identity_pem.0),
+        });
+        Pool { settings, tls, env, tokens, options, brokers: Mutex::default() }
     }
 
     /// Returns a pool without connections for other settings.
     pub fn with_settings(&self, settings: Arc<LinkSettings>) -> Pool {
-        Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens), self.timeout)
+        Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens), self.options.clone())
     }
 
     pub async fn send<Q: Request>(&self, address: &HostPort, request: &Q) -> Result<Q::Response> {
@@ -86,13 +103,14 @@ impl Pool {
         let broker = self.broker(address);
         let _slot = broker.slots.acquire().await;
         let mut pooled = self.check_out(address, &broker).await?;
-        let response =
-            timeout(self.timeout, pooled.connection.pipeline(requests)).await.map_err(|_| {
+        let response = timeout(self.options.timeout, pooled.connection.pipeline(requests))
+            .await
+            .map_err(|_| {
                 // The other connections are probably dead too.
                 lock(&broker.idle).clear();
                 LinkError::Unknown(format!(
                     "a request to {address} failed: no response within {} s",
-                    self.timeout.as_secs_f64()
+                    self.options.timeout.as_secs_f64()
                 ))
             })?;
         if !matches!(response, Err(LinkError::Unknown(_))) {
@@ -118,7 +136,7 @@ impl Pool {
         if let Some((_, error)) = last_failure.filter(|(at, _)| at.elapsed() < RECONNECT_BACKOFF) {
             return Err(error);
         }
-        let connected = timeout(self.timeout / 2, Box::pin(self.connect(address))).await;
+        let connected = timeout(self.options.timeout / 2, Box::pin(self.connect(address))).await;
         let timed_out = || {
             format!("cannot connect to {address}: no response; check the address and the firewall")
         };
@@ -144,7 +162,8 @@ impl Pool {
                 })?
             }
         };
-        let connection = Connection::open(stream, address.to_string()).await;
+        let client_id = self.options.client_id.as_str().into();
+        let connection = Connection::open(stream, address.to_string(), client_id).await;
         let mut connection = connection.map_err(|error| match (error.to_string(), &self.tls) {
             (reason, Some(_)) => format!("{reason}; check the client certificate"),
             (reason, None) if reason.ends_with(CLOSED) => {

@@ -61,7 +61,7 @@ fn parse_acl(rule: AclText) -> Result<Acl, Failure> {
 }
 
 /// Matches the ACLs that equal all of the given fields.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Filter {
     principal: Option<String>,
@@ -106,28 +106,28 @@ impl TryFrom<Filter> for AclFilter {
     }
 }
 
-pub async fn acls(context: &Context, filter: Filter) -> Outcome {
+pub async fn acls(context: &Context, filter: Filter) -> Outcome<Vec<AclText>> {
     let filter = AclFilter::try_from(filter)?;
     let image = context.node.image();
     let matching = image.acls().iter().filter(|acl| filter.matches(acl));
     to_json(&matching.map(AclText::from).collect::<Vec<_>>())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NewAcls {
-    rules: Vec<AclText>,
+    acls: Vec<AclText>,
 }
 
 /// Creates ACLs, leaving existing ones unchanged.
 pub async fn create_acls(context: &Context, args: NewAcls) -> Outcome {
-    let rules = args.rules.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
+    let rules = args.acls.into_iter().map(parse_acl).collect::<Result<Vec<_>, _>>()?;
     check_cidr_support(context.node.image().feature_level(), &rules)?;
     alter_access(context, AccessCommand::CreateAcls(rules)).await
 }
 
 /// Deletes the matching ACLs and returns them.
-pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome {
+pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome<Vec<AclText>> {
     let filter = AclFilter::try_from(filter)?;
     let command = ControllerCommand::Access(AccessCommand::DeleteAcls(vec![filter]));
     match context.node.controller_request(command).await? {
@@ -138,7 +138,7 @@ pub async fn delete_acls(context: &Context, filter: Filter) -> Outcome {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AccessCheck {
     principal: String,
@@ -166,7 +166,7 @@ pub struct AccessDecision {
 }
 
 /// Returns what the ACLs decide and which ACL applies, whether or not they are enforced.
-pub async fn authorize(context: &Context, check: AccessCheck) -> Outcome {
+pub async fn authorize(context: &Context, check: AccessCheck) -> Outcome<AccessDecision> {
     let operation = operation(&check.operation)?;
     let kind = parse_code(RESOURCES, "resource type", &check.resource_type)?;
     let resource = resource(kind, &check.resource);
@@ -208,7 +208,7 @@ fn resource(kind: i8, name: &str) -> Resource<'_> {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BulkAccessCheck {
     principal: String,
@@ -227,7 +227,7 @@ pub struct BulkAccessCheck {
 }
 
 /// Returns whether the operation is allowed on each resource; all true unless ACLs are enforced.
-pub async fn authorize_each(context: &Context, check: BulkAccessCheck) -> Outcome {
+pub async fn authorize_each(context: &Context, check: BulkAccessCheck) -> Outcome<Vec<bool>> {
     let operation = operation(&check.operation)?;
     let kind = parse_code(RESOURCES, "resource type", &check.resource_type)?;
     let rules = context.access.authorizer();
@@ -258,7 +258,7 @@ pub struct AccessStatus {
 }
 
 /// Returns the authorization mode, the ACL count and the certificate's expiry.
-pub async fn access(context: &Context, _: NoArgs) -> Outcome {
+pub async fn access(context: &Context, _: NoArgs) -> Outcome<AccessStatus> {
     let authorization = mode_name(context.access.authorizer().mode());
     let rules = context.node.image().acls().len();
     to_json(&AccessStatus {
@@ -276,7 +276,7 @@ fn mode_name(mode: Authorization) -> &'static str {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Credentials {
     user: String,
@@ -285,16 +285,16 @@ pub struct Credentials {
     host: IpAddr,
 }
 
-pub async fn verify_password(context: &Context, credentials: Credentials) -> Outcome {
+pub async fn verify_password(context: &Context, credentials: Credentials) -> Outcome<bool> {
     let is_valid = context
         .access
         .verify_password(credentials.host, &credentials.user, credentials.password)
         .await;
     let is_valid = is_valid.map_err(|error| Failure::new(Code::Busy, error.to_string()))?;
-    to_json(&serde_json::json!({ "right": is_valid }))
+    to_json(&is_valid)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Token {
     token: String,
@@ -302,13 +302,15 @@ pub struct Token {
     host: IpAddr,
 }
 
-/// Returns the token's user and groups. The user is null if the token is invalid.
-pub async fn verify_token(context: &Context, credentials: Token) -> Outcome {
-    let (user, groups) = context.access.token_user(credentials.host, &credentials.token).unzip();
-    to_json(&serde_json::json!({ "user": user, "groups": groups.unwrap_or_default() }))
+/// Returns the token's user and groups, or null if it is invalid.
+pub async fn verify_token(
+    context: &Context,
+    credentials: Token,
+) -> Outcome<Option<(String, Vec<String>)>> {
+    to_json(&context.access.token_user(credentials.host, &credentials.token))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AuditEvent {
     principal: String,
@@ -338,7 +340,7 @@ pub async fn audit(context: &Context, event: AuditEvent) -> Outcome {
 }
 
 /// The identity provider's JWKS.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TokenKeys {
     keys: serde_json::Value,

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use headrace_cluster::controller::command::{ConfigChange, ConfigOp, ConfigOpKind, ConfigResource};
 use headrace_cluster::controller::{ControllerCommand, SizeLimits};
 use headrace_cluster::image::{NodeId, CONTROLLER_GROUP};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::controller::execute;
@@ -14,7 +15,7 @@ use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// Properties to set, and properties to reset to their defaults.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetConfig {
     #[serde(default)]
@@ -23,11 +24,11 @@ pub struct SetConfig {
     remove: Vec<String>,
     #[serde(default)]
     validate_only: bool,
-    by: Option<Actor>,
+    actor: Option<Actor>,
 }
 
 /// The caller, for the audit log.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Actor {
     principal: String,
@@ -36,7 +37,7 @@ pub struct Actor {
 }
 
 /// A leadership transfer. Without `topic`, it applies to the controller.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Transfer {
     topic: Option<String>,
@@ -47,7 +48,7 @@ pub struct Transfer {
 
 /// Changes cluster properties atomically.
 pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
-    let SetConfig { set, remove, validate_only, by } = args;
+    let SetConfig { set, remove, validate_only, actor } = args;
     let resource = ConfigResource::Cluster;
     let sets = set.into_iter().map(|(key, value)| ConfigOp {
         key,
@@ -64,14 +65,14 @@ pub async fn set_cluster_config(context: &Context, args: SetConfig) -> Outcome {
     let changes = vec![ConfigChange { resource: resource.clone(), ops: ops.clone() }];
     let command = ControllerCommand::AlterConfigs { changes, validate_only, replace: false };
     execute(context, command).await?;
-    if let Some(Actor { principal, host }) = by.filter(|_| !validate_only) {
+    if let Some(Actor { principal, host }) = actor.filter(|_| !validate_only) {
         context.access.audit_config_change(&principal, host, &image, &resource, &ops);
     }
     done()
 }
 
 /// Transfers leadership and returns the new leader.
-pub async fn transfer_leadership(context: &Context, args: Transfer) -> Outcome {
+pub async fn transfer_leadership(context: &Context, args: Transfer) -> Outcome<NodeId> {
     let image = context.node.image();
     let (group, replicas) = match &args.topic {
         None => (CONTROLLER_GROUP, context.node.controller_voters()),
@@ -88,5 +89,5 @@ pub async fn transfer_leadership(context: &Context, args: Transfer) -> Outcome {
         }
     }
     let leader_id = context.node.transfer_leadership(group, args.target).await?;
-    to_json(&serde_json::json!({ "leader_id": leader_id }))
+    to_json(&leader_id)
 }

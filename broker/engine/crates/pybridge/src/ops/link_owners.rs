@@ -7,8 +7,9 @@ use headrace_cluster::controller::links::{
 };
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::ControllerCommand;
-use serde::Deserialize;
-use serde_json::json;
+use headrace_links::GroupSyncReport;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
 
 use super::controller::execute;
 use super::{to_json, Context, Outcome};
@@ -24,7 +25,7 @@ pub(super) async fn change(context: &Context, name: &str, change: OwnershipChang
     execute(context, ControllerCommand::Link(command)).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Groups {
     name: String,
@@ -32,11 +33,14 @@ pub struct Groups {
     returning: std::collections::BTreeSet<String>,
 }
 
-pub async fn groups(context: &Context, Groups { name, sync, returning }: Groups) -> Outcome {
+pub async fn groups(
+    context: &Context,
+    Groups { name, sync, returning }: Groups,
+) -> Outcome<GroupSyncReport> {
     to_json(&context.links.groups.report(&name, sync, returning).await.unwrap_or_default())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LocalAccess {
     name: String,
@@ -47,7 +51,7 @@ pub struct LocalAccess {
 }
 
 /// Returns those of the keys that this cluster owns.
-pub async fn local_access(context: &Context, args: LocalAccess) -> Outcome {
+pub async fn local_access(context: &Context, args: LocalAccess) -> Outcome<Vec<String>> {
     let (LocalAccess { name, mut keys, is_complete }, image) = (args, context.node.image());
     let not_found = || Failure::new(Code::NotFound, format!("link {name:?} not found"));
     let link = image.links().get(&name).ok_or_else(not_found)?;
@@ -60,7 +64,7 @@ pub async fn local_access(context: &Context, args: LocalAccess) -> Outcome {
     to_json(&keys)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Omissions {
     name: String,
@@ -71,7 +75,7 @@ pub async fn set_omissions(context: &Context, Omissions { name, omissions }: Omi
     change(context, &name, OwnershipChange::SetOmissions(omissions)).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PlanRejoin {
     topics: Vec<Takeover>,
@@ -80,7 +84,7 @@ pub struct PlanRejoin {
 }
 
 /// Returns the takeovers as they apply to this cluster's topics, without those that have rejoined.
-pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome {
+pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome<Vec<(Takeover, usize)>> {
     let (image, mut planned) = (context.node.image(), Vec::new());
     for takeover in args.topics {
         let Some(topic) = image.topic(&takeover.topic) else { continue };
@@ -96,7 +100,7 @@ pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome {
     to_json(&Vec::from_iter(takeovers.into_iter().zip(counts)))
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Rejoin {
     name: String,
@@ -108,7 +112,7 @@ pub async fn rejoin(context: &Context, Rejoin { name, topics, copied }: Rejoin) 
     change(context, &name, OwnershipChange::Rejoin { topics, copied }).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Unmirrored {
     topic: String,
@@ -118,7 +122,27 @@ pub struct Unmirrored {
     offset: i64,
 }
 
-pub async fn unmirrored(context: &Context, args: Unmirrored) -> Outcome {
+/// Bytes are in base64.
+#[derive(Serialize, JsonSchema)]
+struct UnmirroredRecord {
+    topic: String,
+    partition: i32,
+    offset: i64,
+    timestamp: i64,
+    key: Option<String>,
+    value: Option<String>,
+    headers: Vec<(String, Option<String>)>,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct UnmirroredPage {
+    records: Vec<UnmirroredRecord>,
+    next_offset: i64,
+    last_stable_offset: i64,
+    high_watermark: i64,
+}
+
+pub async fn unmirrored(context: &Context, args: Unmirrored) -> Outcome<UnmirroredPage> {
     let partition = (args.topic.as_str(), args.partition);
     let page = match &args.fork {
         Some(fork) => context.links.read_unmirrored(partition, fork, args.offset).await,
@@ -133,22 +157,22 @@ pub async fn unmirrored(context: &Context, args: Unmirrored) -> Outcome {
     let encode = |bytes: &Option<bytes::Bytes>| bytes.as_ref().map(|bytes| BASE64.encode(bytes));
     let records = page.records.iter().map(|record| {
         let headers = record.headers.iter();
-        let headers =
-            headers.map(|header| (String::from_utf8_lossy(&header.key), encode(&header.value)));
-        json!({
-            "topic": args.topic,
-            "partition": args.partition,
-            "offset": record.offset,
-            "timestamp": record.timestamp_ms,
-            "key": encode(&record.key),
-            "value": encode(&record.value),
-            "headers": headers.collect::<Vec<_>>(),
-        })
+        let headers = headers
+            .map(|header| (String::from_utf8_lossy(&header.key).into(), encode(&header.value)));
+        UnmirroredRecord {
+            topic: args.topic.clone(),
+            partition: args.partition,
+            offset: record.offset,
+            timestamp: record.timestamp_ms,
+            key: encode(&record.key),
+            value: encode(&record.value),
+            headers: headers.collect(),
+        }
     });
-    to_json(&json!({
-        "records": records.collect::<Vec<_>>(),
-        "next_offset": page.next,
-        "last_stable_offset": page.last_stable,
-        "high_watermark": page.high_watermark,
-    }))
+    to_json(&UnmirroredPage {
+        records: records.collect(),
+        next_offset: page.next,
+        last_stable_offset: page.last_stable,
+        high_watermark: page.high_watermark,
+    })
 }

@@ -9,7 +9,7 @@ use headrace_cluster::controller::links::{
 use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
 use headrace_cluster::image::Topic;
 use headrace_cluster::{ControllerCommand, ControllerReply, HostPort, Image};
-use headrace_links::Target;
+use headrace_links::{LinkPartitionStatus, Target};
 use headrace_server::cluster_id;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -17,7 +17,7 @@ use uuid::Uuid;
 
 use super::controller::{execute, unexpected};
 use super::views::NoArgs;
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Json, KafkaMessage, Outcome};
 use crate::errors::{Code, Failure};
 
 /// A link to a source cluster.
@@ -143,7 +143,7 @@ fn view(image: &Image, name: &str, link: &Link) -> LinkView {
     }
 }
 
-pub async fn list(context: &Context, _: NoArgs) -> Outcome {
+pub async fn list(context: &Context, _: NoArgs) -> Outcome<Vec<LinkView>> {
     let image = context.node.image();
     to_json(&image.links().iter().map(|(name, link)| view(&image, name, link)).collect::<Vec<_>>())
 }
@@ -152,7 +152,7 @@ async fn change(context: &Context, command: LinkCommand) -> Outcome {
     execute(context, ControllerCommand::Link(command)).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Put {
     name: String,
@@ -168,8 +168,8 @@ pub struct Put {
     security: Option<LinkSecurity>,
 }
 
-/// Creates or updates a link. New addresses and credentials must work.
-pub async fn put(context: &Context, args: Put) -> Outcome {
+/// Creates or updates a link, and returns whether it changed. New addresses and credentials must work.
+pub async fn put(context: &Context, args: Put) -> Outcome<bool> {
     let Put { name, create, mode, include, exclude, sync_acls, sync_quotas, .. } = args;
     let image = context.node.image();
     let stored = image.links().get(&name).map(|link| &link.settings);
@@ -193,7 +193,7 @@ pub async fn put(context: &Context, args: Put) -> Outcome {
         sync_quotas,
     };
     if stored.is_some_and(|stored| **stored == settings) {
-        return Ok(r#"{"changed":false}"#.to_owned());
+        return to_json(&false);
     }
     if stored.is_none_or(|s| (&s.servers, &s.security) != (&settings.servers, &settings.security)) {
         let probed = context.links.probe(settings.clone()).await;
@@ -210,10 +210,11 @@ pub async fn put(context: &Context, args: Put) -> Outcome {
         }
         false => LinkCommand::Update { name, settings },
     };
-    change(context, command).await.map(|_| r#"{"changed":true}"#.to_owned())
+    change(context, command).await?;
+    to_json(&true)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Name {
     name: String,
@@ -223,7 +224,7 @@ pub async fn delete(context: &Context, Name { name }: Name) -> Outcome {
     change(context, LinkCommand::Delete { name }).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Pause {
     name: String,
@@ -234,7 +235,7 @@ pub async fn pause(context: &Context, Pause { name, paused }: Pause) -> Outcome 
     change(context, LinkCommand::SetPaused { name, paused }).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Record {
     name: String,
@@ -245,7 +246,7 @@ pub async fn record(context: &Context, Record { name, copied }: Record) -> Outco
     change(context, LinkCommand::SetCopied { name, copied }).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct StartTransition {
     name: String,
@@ -258,7 +259,7 @@ pub async fn transition(context: &Context, args: StartTransition) -> Outcome {
     change(context, LinkCommand::Transition { name, topics, action }).await
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 struct SourceTopic {
     name: String,
@@ -268,7 +269,7 @@ struct SourceTopic {
     configs: BTreeMap<String, String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AddTopics {
     name: String,
@@ -303,11 +304,14 @@ pub async fn resync(context: &Context, AddTopics { name, topics }: AddTopics) ->
         let resync = OwnershipChange::Resync { replaces, topic, source_id, avoid };
         super::link_owners::change(context, &name, resync).await?;
     }
-    to_json(&())
+    done()
 }
 
-/// Creates or expands mirror topics, and returns each one's name and error.
-pub async fn add_topics(context: &Context, AddTopics { name, topics }: AddTopics) -> Outcome {
+/// Creates or expands mirror topics, and returns the errors by topic.
+pub async fn add_topics(
+    context: &Context,
+    AddTopics { name, topics }: AddTopics,
+) -> Outcome<BTreeMap<String, String>> {
     let (node, image) = (&context.node, context.node.image());
     let topics = topics.into_iter().map(|topic| topic.into_mirror(&image)).collect();
     let command = LinkCommand::AddTopics { name, topics, avoid: dead_nodes(context) };
@@ -315,18 +319,15 @@ pub async fn add_topics(context: &Context, AddTopics { name, topics }: AddTopics
         ControllerReply::Topics(results) => results.into_iter(),
         other => return Err(unexpected(&other)),
     };
-    let results = results.map(
-        |r| serde_json::json!({ "name": r.name, "error": r.error.map(|error| error.message) }),
-    );
-    to_json(&results.collect::<Vec<_>>())
+    to_json(&results.filter_map(|result| Some((result.name, result.error?.message))).collect())
 }
 
 /// Returns the progress of the linked partitions that this node leads.
-pub async fn status(context: &Context, _: NoArgs) -> Outcome {
+pub async fn status(context: &Context, _: NoArgs) -> Outcome<Vec<LinkPartitionStatus>> {
     to_json(&context.links.status())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Call {
     name: String,
@@ -337,8 +338,11 @@ pub struct Call {
 }
 
 /// Sends a read-only Kafka request to the source.
-pub async fn call(context: &Context, Call { name, api, request, broker }: Call) -> Outcome {
+pub async fn call(
+    context: &Context,
+    Call { name, api, request, broker }: Call,
+) -> Outcome<KafkaMessage> {
     let target = broker.map(Target::Broker);
     let response = context.links.call(&name, &api, target.unwrap_or(Target::Any), request).await;
-    response.map_err(|error| Failure::new(Code::Refused, error.to_string()))
+    response.map(Json::verbatim).map_err(|error| Failure::new(Code::Refused, error.to_string()))
 }

@@ -11,7 +11,7 @@ use super::access::topic_visibility;
 use super::views::{run_blocking, NoArgs, NodeView};
 use super::{to_json, Context, Outcome};
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicsPageArgs {
     principal: String,
@@ -19,7 +19,7 @@ pub struct TopicsPageArgs {
     groups: Vec<String>,
     #[serde(deserialize_with = "super::host")]
     host: IpAddr,
-    wanted: lists::TopicQuery,
+    query: lists::TopicQuery,
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -30,14 +30,14 @@ pub struct TopicsPage {
     silent: Vec<NodeId>,
 }
 
-pub async fn topics(context: &Context, args: TopicsPageArgs) -> Outcome {
-    let TopicsPageArgs { principal, groups, host, wanted } = &args;
+pub async fn topics(context: &Context, args: TopicsPageArgs) -> Outcome<TopicsPage> {
+    let TopicsPageArgs { principal, groups, host, query } = &args;
     let sizes = context.size_cache.get(&context.node).await;
     let rules = context.access.authorizer();
     let is_visible = topic_visibility(&rules, principal, groups, *host);
     let usage_of = |group| sizes.partition_usage(group);
     let view = NodeView::of(context);
-    let page = run_blocking(|| lists::topics_page(&view, wanted, is_visible, usage_of));
+    let page = run_blocking(|| lists::topics_page(&view, query, is_visible, usage_of));
     let image = context.node.image();
     let silent = image.nodes().map(|node| node.id).filter(|id| sizes.disk(*id).is_none());
     to_json(&TopicsPage { page, silent: silent.collect() })
@@ -53,7 +53,7 @@ pub struct NodeUsage {
 }
 
 /// Returns the load and disk usage of each node.
-pub async fn node_usage(context: &Context, _: NoArgs) -> Outcome {
+pub async fn node_usage(context: &Context, _: NoArgs) -> Outcome<Vec<NodeUsage>> {
     let sizes = context.size_cache.get(&context.node).await;
     let with_disk = |load: lists::NodeLoad| {
         let (disk_bytes, free_bytes) = sizes.disk(load.node_id).unzip();
@@ -64,7 +64,7 @@ pub async fn node_usage(context: &Context, _: NoArgs) -> Outcome {
     to_json(&loads.into_iter().map(with_disk).collect::<Vec<_>>())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct PartitionMapArgs {
     principal: String,
@@ -77,7 +77,10 @@ pub struct PartitionMapArgs {
 }
 
 /// Returns the load per node for ranges of partitions.
-pub async fn partition_map(context: &Context, args: PartitionMapArgs) -> Outcome {
+pub async fn partition_map(
+    context: &Context,
+    args: PartitionMapArgs,
+) -> Outcome<partition_map::PartitionMap> {
     let PartitionMapArgs { principal, groups, host, measure, columns } = &args;
     let sizes = context.size_cache.get(&context.node).await;
     let rules = context.access.authorizer();

@@ -11,9 +11,9 @@ mod lists;
 mod quotas;
 mod reassignments;
 mod recovery;
-mod result_schema;
 mod roles;
 mod schemas;
+mod signatures;
 mod size_cache;
 mod transforms;
 mod users;
@@ -21,6 +21,7 @@ mod verify;
 mod views;
 
 use std::future::Future;
+use std::marker::PhantomData;
 use std::net::IpAddr;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -34,7 +35,6 @@ use serde::de::{DeserializeOwned, Deserializer};
 use serde::{Deserialize, Serialize};
 
 use crate::errors::{Code, Failure};
-pub use result_schema::result_schema;
 pub use size_cache::SizeCache;
 pub use verify::PausedVerifications;
 
@@ -55,22 +55,40 @@ pub struct Context {
     pub request_max_bytes: usize,
 }
 
-/// The result of an operation, as JSON.
-pub type Outcome = Result<String, Failure>;
+/// The JSON text of a `T`. It is contravariant, so a result that borrows can pass as `'static`.
+pub struct Json<T>(String, PhantomData<fn(T)>);
+
+impl Json<KafkaMessage> {
+    fn verbatim(text: String) -> Self {
+        Json(text, PhantomData)
+    }
+}
+
+/// Has the field names of Kafka's protocol.
+pub type KafkaMessage = serde_json::Map<String, serde_json::Value>;
+
+pub type Outcome<T = ()> = Result<Json<T>, Failure>;
 
 /// An operation that starts when it is first polled.
-pub type Operation = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+pub type Operation = Pin<Box<dyn Future<Output = Result<String, Failure>> + Send>>;
 
 macro_rules! operations {
     ($($name:literal => $run:path,)*) => {
         pub const NAMES: &[&str] = &[$($name,)*];
+
+        /// Returns the JSON Schema of all arguments and results.
+        pub fn schema() -> String {
+            let mut signatures = signatures::Signatures::new();
+            $(signatures.add($name, $run);)*
+            signatures.into_json()
+        }
 
         /// Parses a request, rejecting unknown arguments.
         pub fn prepare(name: &str, args: &str, context: Context) -> Result<Operation, Failure> {
             match name {
                 $($name => {
                     let args = parse_args(name, args)?;
-                    Ok(Box::pin(async move { $run(&context, args).await }))
+                    Ok(Box::pin(async move { Ok($run(&context, args).await?.0) }))
                 })*
                 _ => {
                     let message = format!("unknown operation '{name}'");
@@ -90,28 +108,28 @@ operations! {
     "replicas" => views::replicas,
     "topics" => views::topics,
     "topics_page" => lists::topics,
-    "balance" => lists::node_usage,
-    "lanes" => lists::partition_map,
+    "node_usage" => lists::node_usage,
+    "partition_map" => lists::partition_map,
     "topic" => views::topic,
     "health_overview" => views::health,
     "restart_probe" => views::restart_probe,
     "cluster_info" => views::cluster_info,
     "cluster_config" => views::cluster_config,
     "set_cluster_config" => changes::set_cluster_config,
-    "maintenance" => reassignments::maintenance,
-    "copies" => recovery::inspect_replicas,
-    "go_alone" => recovery::force_single_member,
+    "set_maintenance" => reassignments::maintenance,
+    "inspect_replicas" => recovery::inspect_replicas,
+    "force_single_member" => recovery::force_single_member,
     "acknowledge_loss" => recovery::acknowledge_loss,
     "verify_partition" => verify::verify_partition,
     "reassign" => reassignments::reassign,
-    "propose" => reassignments::propose,
+    "plan_reassignments" => reassignments::propose,
     "reassign_each" => reassignments::reassign_each,
-    "moves" => reassignments::status,
-    "cancel_moves" => reassignments::cancel_all,
+    "reassignment_status" => reassignments::status,
+    "cancel_reassignments" => reassignments::cancel_all,
     "release_partitions" => reassignments::release_partitions,
-    "decommission" => reassignments::decommission,
-    "finalize" => reassignments::finalize,
-    "permit" => reassignments::permit,
+    "set_decommissioning" => reassignments::decommission,
+    "finalize_upgrade" => reassignments::finalize,
+    "set_restart_permit" => reassignments::permit,
     "users" => users::users,
     "set_password" => users::set_password,
     "delete_user" => users::delete_user,
@@ -119,59 +137,59 @@ operations! {
     "create_role" => roles::create_role,
     "delete_role" => roles::delete_role,
     "alter_role" => roles::alter_role,
-    "log_in" => access::verify_password,
-    "user_mark" => users::credential_fingerprint,
+    "verify_password" => access::verify_password,
+    "credential_fingerprint" => users::credential_fingerprint,
     "session_keys" => users::session_keys,
-    "log_in_by_token" => access::verify_token,
+    "verify_token" => access::verify_token,
     "set_token_keys" => access::set_token_keys,
     "audit" => access::audit,
-    "access" => access::access,
-    "may" => access::authorize,
-    "may_each" => access::authorize_each,
+    "access_status" => access::access,
+    "authorize" => access::authorize,
+    "authorize_each" => access::authorize_each,
     "acls" => access::acls,
     "create_acls" => access::create_acls,
     "delete_acls" => access::delete_acls,
     "quotas" => quotas::quotas,
     "set_quotas" => quotas::set_quotas,
-    "schema_log" => schemas::read,
-    "schema_append" => schemas::append,
-    "schema_id" => schemas::allocate_id,
-    "schema_question" => schemas::next_lookup,
-    "schema_answer" => schemas::complete_lookup,
-    "schema_forget" => schemas::clear_cache,
-    "transform_log" => transforms::read,
-    "transform_append" => transforms::append,
+    "read_schema_log" => schemas::read,
+    "append_schema_log" => schemas::append,
+    "advance_schema_id" => schemas::allocate_id,
+    "next_schema_lookup" => schemas::next_lookup,
+    "complete_schema_lookup" => schemas::complete_lookup,
+    "clear_schema_cache" => schemas::clear_cache,
+    "read_transform_log" => transforms::read,
+    "append_transform_log" => transforms::append,
     "set_transforms" => transforms::set,
     "check_transform" => transforms::check,
     "transform_offsets" => transforms::offsets,
-    "forget_transform" => transforms::delete_offsets,
-    "transforms" => transforms::status,
+    "delete_transform_offsets" => transforms::delete_offsets,
+    "transform_status" => transforms::status,
     "links" => links::list,
     "link_put" => links::put,
     "link_delete" => links::delete,
     "link_pause" => links::pause,
-    "link_record" => links::record,
+    "link_set_copied" => links::record,
     "link_add_topics" => links::add_topics,
     "link_transition" => links::transition,
     "link_status" => links::status,
     "link_resync" => links::resync,
     "link_groups" => link_owners::groups,
     "link_local_access" => link_owners::local_access,
-    "link_omissions" => link_owners::set_omissions,
+    "link_set_omissions" => link_owners::set_omissions,
     "link_plan_rejoin" => link_owners::plan_rejoin,
     "link_rejoin" => link_owners::rejoin,
     "link_unmirrored" => link_owners::unmirrored,
     "link_call" => links::call,
-    "kafka" => client::call,
+    "kafka_request" => client::call,
     "produce" => client::produce,
     "fetch" => client::fetch,
     "scan" => client::scan,
-    "fitting" => client::match_records,
-    "offsets" => client::offsets,
+    "match_records" => client::match_records,
+    "list_offsets" => client::offsets,
     "group_activity" => client::group_activity,
-    "ask_node" => client::request_peer,
-    "next_question" => client::next_peer_request,
-    "answer_question" => client::respond_to_peer,
+    "request_peer" => client::request_peer,
+    "next_peer_request" => client::next_peer_request,
+    "respond_to_peer" => client::respond_to_peer,
     "transfer_leadership" => changes::transfer_leadership,
 }
 
@@ -188,10 +206,11 @@ fn host<'de, D: Deserializer<'de>>(deserializer: D) -> Result<IpAddr, D::Error> 
 
 /// The result of an operation that has nothing to report.
 fn done() -> Outcome {
-    Ok("{}".to_owned())
+    to_json(&())
 }
 
-fn to_json(value: &impl Serialize) -> Outcome {
+fn to_json<T: Serialize>(value: &T) -> Outcome<T> {
     serde_json::to_string(value)
+        .map(|text| Json(text, PhantomData))
         .map_err(|e| Failure::new(Code::Internal, format!("cannot serialize the result: {e}")))
 }

@@ -20,7 +20,7 @@ pub struct Quota {
     values: BTreeMap<String, Option<f64>>,
 }
 
-pub async fn quotas(context: &Context, _: NoArgs) -> Outcome {
+pub async fn quotas(context: &Context, _: NoArgs) -> Outcome<Vec<Quota>> {
     let image = context.node.image();
     let quotas = image.quotas().iter().map(|(entity, values)| Quota {
         entity: entity.clone(),

@@ -15,26 +15,26 @@ use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// Turns a mode of a node on or off.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NodeSwitch {
     node_id: NodeId,
-    on: bool,
+    enabled: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Permit {
     holder: String,
     node_id: Option<NodeId>,
     /// 0 releases the permit.
-    for_ms: i64,
+    duration_ms: i64,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Propose {
-    aim: BalanceGoal,
+    goal: BalanceGoal,
 }
 
 #[derive(Deserialize, Serialize, JsonSchema)]
@@ -45,7 +45,7 @@ pub struct Assignment {
     replicas: Vec<NodeId>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Assignments {
     changes: Vec<Assignment>,
@@ -111,37 +111,46 @@ async fn alter(
 }
 
 /// Enters or exits maintenance mode.
-pub async fn maintenance(context: &Context, NodeSwitch { node_id, on }: NodeSwitch) -> Outcome {
+pub async fn maintenance(
+    context: &Context,
+    NodeSwitch { node_id, enabled: on }: NodeSwitch,
+) -> Outcome {
     execute(context, ControllerCommand::SetMaintenance { node_id, on }).await
 }
 
 /// Starts or cancels a node's decommissioning.
-pub async fn decommission(context: &Context, NodeSwitch { node_id, on }: NodeSwitch) -> Outcome {
+pub async fn decommission(
+    context: &Context,
+    NodeSwitch { node_id, enabled: on }: NodeSwitch,
+) -> Outcome {
     require_node(&context.node.image(), node_id)?;
     execute(context, ControllerCommand::Decommission { node_id, on }).await
 }
 
 /// Acquires, renews or releases the restart permit.
 pub async fn permit(context: &Context, args: Permit) -> Outcome {
-    let Permit { holder, node_id, for_ms: duration_ms } = args;
+    let Permit { holder, node_id, duration_ms } = args;
     // The active controller fills in the time.
     execute(context, ControllerCommand::TakePermit { holder, node_id, now_ms: 0, duration_ms })
         .await
 }
 
 /// Raises the feature level to the highest that all nodes support.
-pub async fn finalize(context: &Context, _: NoArgs) -> Outcome {
+pub async fn finalize(context: &Context, _: NoArgs) -> Outcome<i32> {
     let image = context.node.image();
     let level = image.nodes().map(|node| node.feature_level_max).min().unwrap_or_default();
     let level = level.max(image.feature_level());
     execute(context, ControllerCommand::SetFeatureLevel { level }).await?;
-    to_json(&serde_json::json!({ "level": level }))
+    to_json(&level)
 }
 
 const MAX_PLAN_SIZE: usize = 10_000;
 
 /// Returns the reassignments that would achieve a goal, without starting them.
-pub async fn propose(context: &Context, Propose { aim: goal }: Propose) -> Outcome {
+pub async fn propose(
+    context: &Context,
+    Propose { goal }: Propose,
+) -> Outcome<Vec<PlannedReassignment>> {
     let image = context.node.image();
     match &goal {
         BalanceGoal::Rebalance => {}
@@ -186,13 +195,16 @@ pub async fn reassign(context: &Context, target: Assignment) -> Outcome {
 }
 
 /// Starts the valid reassignments and returns an error message for each rejected one.
-pub async fn reassign_each(context: &Context, Assignments { changes }: Assignments) -> Outcome {
+pub async fn reassign_each(
+    context: &Context,
+    Assignments { changes }: Assignments,
+) -> Outcome<Vec<String>> {
     let names: Vec<_> =
         changes.iter().map(|target| format!("{}/{}", target.topic, target.partition)).collect();
     let results = alter(context, changes.into_iter().map(Into::into).collect(), false).await?;
     let rejected = names.iter().zip(results);
     let rejected = rejected.filter_map(|(name, error)| Some(format!("{name}: {}", error?.message)));
-    to_json(&serde_json::json!({ "refused": rejected.collect::<Vec<_>>() }))
+    to_json(&rejected.collect::<Vec<_>>())
 }
 
 /// Allows the balancer to reassign manually placed partitions.
@@ -204,7 +216,7 @@ fn all_partitions(image: &Image) -> impl Iterator<Item = (&Topic, i32, &Partitio
     image.topics().flat_map(|t| (0..).zip(&t.partitions).map(move |(index, p)| (&**t, index, p)))
 }
 
-pub async fn cancel_all(context: &Context, _: NoArgs) -> Outcome {
+pub async fn cancel_all(context: &Context, _: NoArgs) -> Outcome<usize> {
     let image = context.node.image();
     let cancellation = |(topic, partition, _): (&Topic, i32, &Partition)| Reassignment {
         topic: topic.name.to_string(),
@@ -215,11 +227,11 @@ pub async fn cancel_all(context: &Context, _: NoArgs) -> Outcome {
         all_partitions(&image).filter(|(_, _, p)| p.is_reassigning()).map(cancellation).collect();
     let results = alter(context, changes, true).await?;
     let cancelled = results.iter().filter(|error| error.is_none()).count();
-    to_json(&serde_json::json!({ "cancelled": cancelled }))
+    to_json(&cancelled)
 }
 
 /// Returns the ongoing reassignments and decommissions, with the bytes left to copy.
-pub async fn status(context: &Context, _: NoArgs) -> Outcome {
+pub async fn status(context: &Context, _: NoArgs) -> Outcome<ReassignmentStatus<'static>> {
     let image = context.node.image();
     let is_busy = all_partitions(&image).any(|(_, _, p)| p.is_reassigning())
         || image.nodes().any(|n| n.decommissioning);

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use headrace_cluster::controller::health::LostOffsets;
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{NodeId, RecoverableLog, ReplicaGroupId};
 use schemars::JsonSchema;
@@ -12,7 +13,7 @@ use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// The replicas to inspect. Without `topic`, those of the controller.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct InspectReplicas {
     topic: Option<String>,
@@ -22,7 +23,7 @@ pub struct InspectReplicas {
 }
 
 /// The replica that becomes the only member. Without `topic`, that of the controller.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SingleMember {
     topic: Option<String>,
@@ -34,7 +35,7 @@ pub struct SingleMember {
 }
 
 /// A partition. Without `topic`, the controller.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Group {
     topic: Option<String>,
@@ -62,7 +63,10 @@ fn group(
 }
 
 /// Queries the nodes concurrently.
-pub async fn inspect_replicas(context: &Context, args: InspectReplicas) -> Outcome {
+pub async fn inspect_replicas(
+    context: &Context,
+    args: InspectReplicas,
+) -> Outcome<BTreeMap<NodeId, ReplicaLog>> {
     let group = group(context, args.topic.as_deref(), args.partition)?;
     let mut requests = tokio::task::JoinSet::new();
     for id in args.nodes {
@@ -96,7 +100,7 @@ pub async fn force_single_member(context: &Context, args: SingleMember) -> Outco
 }
 
 /// Returns the losses that are no longer reported.
-pub async fn acknowledge_loss(context: &Context, args: Group) -> Outcome {
+pub async fn acknowledge_loss(context: &Context, args: Group) -> Outcome<Vec<LostOffsets>> {
     let group = group(context, args.topic.as_deref(), args.partition)?;
     let acknowledged = context.node.acknowledge_losses(group).await;
     to_json(&acknowledged.map_err(|reason| Failure::new(Code::Refused, reason))?)

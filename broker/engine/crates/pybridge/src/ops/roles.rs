@@ -1,6 +1,7 @@
 //! Operations on roles: named sets of users and groups.
 
-use headrace_cluster::controller::access::{AccessCommand, RoleChange};
+use headrace_cluster::controller::access::{AccessCommand, RoleChange, Roles};
+use schemars::JsonSchema;
 use serde::Deserialize;
 
 use super::controller::alter_access;
@@ -8,13 +9,13 @@ use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Role {
     role: String,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AlterRole {
     role: String,
@@ -23,7 +24,7 @@ pub struct AlterRole {
 }
 
 /// Returns the members of each role.
-pub async fn roles(context: &Context, _: NoArgs) -> Outcome {
+pub async fn roles(context: &Context, _: NoArgs) -> Outcome<Roles> {
     let image = context.node.image();
     to_json(image.roles().as_ref())
 }

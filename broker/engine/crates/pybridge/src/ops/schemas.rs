@@ -5,6 +5,7 @@ use std::time::Duration;
 use headrace_cluster::controller::{ControllerCommand, ControllerReply};
 use headrace_server::{Change, SchemaLookup, SchemaVerdict, SharedLog};
 use headrace_wire::ErrorCode;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::client::Wait;
@@ -12,14 +13,14 @@ use super::views::NoArgs;
 use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ReadFrom {
     offset: i64,
 }
 
-#[derive(Serialize)]
-struct Page {
+#[derive(Serialize, JsonSchema)]
+pub struct LogPage {
     /// The topic ID; `None` until the first write creates the topic.
     topic: Option<String>,
     /// (offset, key, value); null for a missing or non-UTF-8 key or value.
@@ -28,36 +29,36 @@ struct Page {
     end: i64,
 }
 
-pub async fn read(context: &Context, from: ReadFrom) -> Outcome {
+pub async fn read(context: &Context, from: ReadFrom) -> Outcome<LogPage> {
     read_log(&context.schemas.log, from).await
 }
 
-pub(super) async fn read_log(log: &SharedLog, from: ReadFrom) -> Outcome {
+pub(super) async fn read_log(log: &SharedLog, from: ReadFrom) -> Outcome<LogPage> {
     let page = log.read(from.offset).await.map_err(failure)?;
     let text =
         |bytes: Option<bytes::Bytes>| bytes.and_then(|bytes| String::from_utf8(bytes.into()).ok());
     let records = page.records.into_iter();
     let records = records.map(|record| (record.offset, text(record.key), text(record.value)));
     let topic = page.topic.map(|id| id.to_string());
-    to_json(&Page { topic, records: records.collect(), next: page.next, end: page.end })
+    to_json(&LogPage { topic, records: records.collect(), next: page.next, end: page.end })
 }
 
 /// Changes to append, and the end offset that the writer has read up to.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Append {
     end: i64,
     changes: Vec<Change>,
 }
 
-pub async fn append(context: &Context, args: Append) -> Outcome {
+pub async fn append(context: &Context, args: Append) -> Outcome<bool> {
     append_to(&context.schemas.log, args).await
 }
 
 /// Appends unless another writer has advanced the end offset.
-pub(super) async fn append_to(log: &SharedLog, args: Append) -> Outcome {
+pub(super) async fn append_to(log: &SharedLog, args: Append) -> Outcome<bool> {
     let appended = log.append(args.end, &args.changes).await.map_err(failure)?;
-    to_json(&serde_json::json!({ "appended": appended }))
+    to_json(&appended)
 }
 
 fn failure((code, text): (ErrorCode, String)) -> Failure {
@@ -72,43 +73,43 @@ fn failure((code, text): (ErrorCode, String)) -> Failure {
 }
 
 /// The arguments of the controller's schema ID command.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct AllocateId {
     context: String,
-    known: i32,
-    take: bool,
+    highest_used: i32,
+    allocate: bool,
 }
 
 pub async fn allocate_id(
     context: &Context,
-    AllocateId { context: name, known: highest_used, take: allocate }: AllocateId,
-) -> Outcome {
+    AllocateId { context: name, highest_used, allocate }: AllocateId,
+) -> Outcome<i32> {
     let command = ControllerCommand::AdvanceSchemaId { context: name, highest_used, allocate };
     match context.node.controller_request(command).await? {
-        ControllerReply::SchemaId(id) => to_json(&serde_json::json!({ "id": id })),
+        ControllerReply::SchemaId(id) => to_json(&id),
         other => Err(super::controller::unexpected(&other)),
     }
 }
 
 /// Returns the next schema that produce validation needs looked up, or null on timeout.
-pub async fn next_lookup(context: &Context, wait: Wait) -> Outcome {
+pub async fn next_lookup(context: &Context, wait: Wait) -> Outcome<Option<SchemaLookup>> {
     let timeout = Duration::from_millis(wait.wait_ms);
     to_json(&tokio::time::timeout(timeout, context.schemas.next_lookup()).await.ok())
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct LookupResult {
-    question: SchemaLookup,
+    lookup: SchemaLookup,
     verdict: SchemaVerdict,
 }
 
 pub async fn complete_lookup(
     context: &Context,
-    LookupResult { question, verdict }: LookupResult,
+    LookupResult { lookup, verdict }: LookupResult,
 ) -> Outcome {
-    context.schemas.complete_lookup(question, verdict);
+    context.schemas.complete_lookup(lookup, verdict);
     done()
 }
 

@@ -1,26 +1,27 @@
 //! Operations on data transforms: the definitions log and this node's processors.
 
 use headrace_groups::TRANSFORMS_PREFIX;
-use headrace_server::internal_client::{Destination, OffsetQuery};
-use headrace_server::Definition;
+use headrace_server::internal_client::{Destination, ListedOffset, OffsetQuery};
+use headrace_server::{Definition, TransformStatus};
 use headrace_transforms::messages::Setup;
+use schemars::JsonSchema;
 use serde::Deserialize;
 
-use super::schemas::{append_to, read_log, Append, ReadFrom};
+use super::schemas::{append_to, read_log, Append, LogPage, ReadFrom};
 use super::views::NoArgs;
 use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-pub async fn read(context: &Context, from: ReadFrom) -> Outcome {
+pub async fn read(context: &Context, from: ReadFrom) -> Outcome<LogPage> {
     read_log(&context.transforms.definitions, from).await
 }
 
-pub async fn append(context: &Context, args: Append) -> Outcome {
+pub async fn append(context: &Context, args: Append) -> Outcome<bool> {
     append_to(&context.transforms.definitions, args).await
 }
 
 /// The transforms that this node should run, and the command that starts a worker.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Set {
     command: Vec<String>,
@@ -33,7 +34,7 @@ pub async fn set(context: &Context, args: Set) -> Outcome {
     done()
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Check {
     command: Vec<String>,
@@ -47,7 +48,7 @@ pub async fn check(context: &Context, args: Check) -> Outcome {
     done()
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Offsets {
     topic: String,
@@ -56,7 +57,10 @@ pub struct Offsets {
 }
 
 /// Returns an offset for each partition in order, bypassing ACLs.
-pub async fn offsets(context: &Context, Offsets { topic, timestamp }: Offsets) -> Outcome {
+pub async fn offsets(
+    context: &Context,
+    Offsets { topic, timestamp }: Offsets,
+) -> Outcome<Vec<ListedOffset>> {
     let partitions = context.node.image().topic(&topic).map_or(0, |topic| topic.partitions.len());
     let queries = (0..partitions).filter_map(|partition| {
         Some(OffsetQuery {
@@ -68,7 +72,7 @@ pub async fn offsets(context: &Context, Offsets { topic, timestamp }: Offsets) -
     to_json(&context.client.list_offsets(None, queries.collect(), true).await)
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DeleteOffsets {
     name: String,
@@ -82,10 +86,11 @@ pub async fn delete_offsets(context: &Context, DeleteOffsets { name }: DeleteOff
         .client
         .call(None, "DeleteGroups", Destination::GroupCoordinator(group), request)
         .await;
-    response.map_err(|(_, reason)| Failure::new(Code::NoLeader, reason))
+    response.map_err(|(_, reason)| Failure::new(Code::NoLeader, reason))?;
+    done()
 }
 
 /// Returns the progress of the transforms on this node.
-pub async fn status(context: &Context, _: NoArgs) -> Outcome {
+pub async fn status(context: &Context, _: NoArgs) -> Outcome<Vec<TransformStatus>> {
     to_json(&context.transforms.status())
 }

@@ -14,7 +14,7 @@ use super::views::NoArgs;
 use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SetPassword {
     user: String,
@@ -22,10 +22,10 @@ pub struct SetPassword {
     /// The SCRAM mechanism; `None` means all.
     mechanism: Option<String>,
     /// If true, the user must not exist yet; otherwise it must exist.
-    new: bool,
+    create: bool,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct User {
     user: String,
@@ -38,7 +38,7 @@ pub struct UserSummary {
 }
 
 /// Returns all users with their mechanisms, ordered by name.
-pub async fn users(context: &Context, _: NoArgs) -> Outcome {
+pub async fn users(context: &Context, _: NoArgs) -> Outcome<Vec<UserSummary>> {
     let image = context.node.image();
     let mut by_user: BTreeMap<&str, Vec<&'static str>> = BTreeMap::new();
     for (user, mechanism) in image.scram().keys() {
@@ -57,7 +57,7 @@ fn mechanisms_of(context: &Context, user: &str) -> Vec<i8> {
 }
 
 /// Returns a value that changes with the user's password; null for an unknown user.
-pub async fn credential_fingerprint(context: &Context, args: User) -> Outcome {
+pub async fn credential_fingerprint(context: &Context, args: User) -> Outcome<Option<String>> {
     to_json(&context.access.credential_fingerprint(&args.user))
 }
 
@@ -68,7 +68,7 @@ const KEYS_SINCE_LEVEL: i32 = 2;
 
 /// Returns the keys that sign console sessions, hex-encoded and newest first. The list is empty
 /// below the required feature level.
-pub async fn session_keys(context: &Context, _: NoArgs) -> Outcome {
+pub async fn session_keys(context: &Context, _: NoArgs) -> Outcome<Vec<String>> {
     let image = context.node.image();
     let made_ms = image.session_keys().first().map_or(0, |key| key.created_ms);
     let now_ms = context.env.clock.now_ms();
@@ -82,14 +82,14 @@ pub async fn session_keys(context: &Context, _: NoArgs) -> Outcome {
     to_json(&context.node.image().session_keys().iter().map(hex).collect::<Vec<String>>())
 }
 
-/// Creates a user or changes its password.
-pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
+/// Creates a user or changes its password, and returns whether anything changed.
+pub async fn set_password(context: &Context, args: SetPassword) -> Outcome<bool> {
     let existing = mechanisms_of(context, &args.user);
     let chosen = select_mechanisms(args.mechanism.as_deref())?;
     if existing == chosen && check_password(context, &args) {
-        return to_json(&serde_json::json!({ "changed": false }));
+        return to_json(&false);
     }
-    match (args.new, existing.is_empty()) {
+    match (args.create, existing.is_empty()) {
         (true, false) => {
             let message = format!("user {:?} already exists", args.user);
             return Err(Failure::new(Code::AlreadyExists, message));
@@ -123,7 +123,7 @@ pub async fn set_password(context: &Context, args: SetPassword) -> Outcome {
                 .await?;
         }
     }
-    to_json(&serde_json::json!({ "changed": true }))
+    to_json(&true)
 }
 
 /// Returns the code of the named mechanism, or of all mechanisms.

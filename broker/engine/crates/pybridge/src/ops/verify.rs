@@ -27,7 +27,7 @@ impl PausedVerifications {
     }
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Verify {
     topic: String,
@@ -44,7 +44,7 @@ pub struct VerificationStep {
     resume: Option<String>,
 }
 
-pub async fn verify_partition(context: &Context, args: Verify) -> Outcome {
+pub async fn verify_partition(context: &Context, args: Verify) -> Outcome<VerificationStep> {
     let group = require_partition(&context.node.image(), &args.topic, args.partition)?.group;
     let paused = args.resume.and_then(|token| context.verifications.lock().remove(&(group, token)));
     let mut verification = paused.unwrap_or_else(|| {

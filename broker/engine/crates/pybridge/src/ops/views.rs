@@ -1,5 +1,6 @@
 //! Read-only operations.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use headrace_cluster::Node;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::{to_json, Context, Outcome};
+use super::{done, to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// The default number of partitions per list.
@@ -25,25 +26,25 @@ fn default_limit() -> usize {
     DEFAULT_LIMIT
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct NoArgs {}
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct WaitReady {
     timeout_ms: u64,
 }
 
 /// The maximum number of partitions per list.
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Limit {
     #[serde(default = "default_limit")]
     limit: usize,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Probe {
     node_id: NodeId,
@@ -51,13 +52,13 @@ pub struct Probe {
     limit: usize,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Partitions {
     topic: Option<String>,
 }
 
-#[derive(Deserialize)]
+#[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct Topic {
     name: String,
@@ -116,7 +117,7 @@ pub async fn wait_ready(context: &Context, args: WaitReady) -> Outcome {
             None => Failure::new(Code::NotReady, missing.to_string()),
         });
     }
-    to_json(&serde_json::json!({ "ready": true }))
+    done()
 }
 
 #[derive(Serialize, JsonSchema)]
@@ -126,7 +127,7 @@ pub struct Broker<'a> {
     info: &'a NodeInfo,
 }
 
-pub async fn brokers(context: &Context, _: NoArgs) -> Outcome {
+pub async fn brokers(context: &Context, _: NoArgs) -> Outcome<Vec<Broker<'static>>> {
     let image = context.node.image();
     let brokers: Vec<Broker<'_>> = image
         .nodes()
@@ -135,7 +136,10 @@ pub async fn brokers(context: &Context, _: NoArgs) -> Outcome {
     to_json(&brokers)
 }
 
-pub async fn partitions(context: &Context, args: Partitions) -> Outcome {
+pub async fn partitions(
+    context: &Context,
+    args: Partitions,
+) -> Outcome<Vec<health::PartitionState>> {
     let view = NodeView::of(context);
     if let Some(name) = &args.topic {
         require_topic(&view.image, name)?;
@@ -176,7 +180,7 @@ pub struct Replica {
 }
 
 /// Returns the replicas hosted on this node.
-pub async fn replicas(context: &Context, _: NoArgs) -> Outcome {
+pub async fn replicas(context: &Context, _: NoArgs) -> Outcome<Vec<Replica>> {
     let image = context.node.image();
     let replicas: Vec<Replica> = context
         .node
@@ -219,14 +223,14 @@ fn topic_summary(topic: &TopicInfo) -> TopicSummary<'_> {
     }
 }
 
-pub async fn topics(context: &Context, _: NoArgs) -> Outcome {
+pub async fn topics(context: &Context, _: NoArgs) -> Outcome<Vec<TopicSummary<'static>>> {
     let image = context.node.image();
     let summaries: Vec<TopicSummary<'_>> = image.topics().map(|t| topic_summary(t)).collect();
     to_json(&summaries)
 }
 
 #[derive(Serialize, JsonSchema)]
-struct ConfigProperty {
+pub struct ConfigProperty {
     name: String,
     value: String,
     source: &'static str,
@@ -253,7 +257,7 @@ pub struct TopicDetail<'a> {
     configs: Vec<ConfigProperty>,
 }
 
-pub async fn topic(context: &Context, args: Topic) -> Outcome {
+pub async fn topic(context: &Context, args: Topic) -> Outcome<TopicDetail<'static>> {
     let image = context.node.image();
     let topic = require_topic(&image, &args.name)?;
     let configs = describe_topic(&topic.overrides, image.layers(context.node.node_id()));
@@ -261,7 +265,7 @@ pub async fn topic(context: &Context, args: Topic) -> Outcome {
     to_json(&TopicDetail { summary: topic_summary(topic), configs })
 }
 
-pub async fn health(context: &Context, args: Limit) -> Outcome {
+pub async fn health(context: &Context, args: Limit) -> Outcome<health::HealthOverview> {
     let mut lost_offsets = context.node.lost_offsets().await;
     lost_offsets.truncate(args.limit);
     let healing = context.node.healing().await;
@@ -276,17 +280,17 @@ pub(super) fn run_blocking<T>(scan: impl FnOnce() -> T) -> T {
 }
 
 /// Returns this node's counters in Prometheus text format, without per-topic series.
-pub async fn counters(context: &Context, _: NoArgs) -> Outcome {
+pub async fn counters(context: &Context, _: NoArgs) -> Outcome<String> {
     to_json(&(context.node.counters() + &context.metrics.text()))
 }
 
 /// Returns, per topic, the records that this node has appended as leader since it started.
-pub async fn appended_records(context: &Context, _: NoArgs) -> Outcome {
+pub async fn appended_records(context: &Context, _: NoArgs) -> Outcome<BTreeMap<String, u64>> {
     to_json(&run_blocking(|| context.node.appended_records()))
 }
 
 /// Returns the risks of stopping a node, and how many of its replicas are in sync.
-pub async fn restart_probe(context: &Context, args: Probe) -> Outcome {
+pub async fn restart_probe(context: &Context, args: Probe) -> Outcome<health::RestartProbe> {
     let view = NodeView::of(context);
     require_node(&view.image, args.node_id)?;
     to_json(&health::restart_probe(&view, args.node_id, args.limit))
@@ -308,7 +312,7 @@ pub struct ClusterInfo {
     ready: bool,
 }
 
-pub async fn cluster_info(context: &Context, _: NoArgs) -> Outcome {
+pub async fn cluster_info(context: &Context, _: NoArgs) -> Outcome<ClusterInfo> {
     let (node, image) = (&context.node, context.node.image());
     to_json(&ClusterInfo {
         cluster_uuid: image.cluster_uuid().map(|u| u.to_string()),
@@ -323,7 +327,7 @@ pub async fn cluster_info(context: &Context, _: NoArgs) -> Outcome {
 }
 
 /// Returns the effective cluster properties.
-pub async fn cluster_config(context: &Context, _: NoArgs) -> Outcome {
+pub async fn cluster_config(context: &Context, _: NoArgs) -> Outcome<Vec<ConfigProperty>> {
     let image = context.node.image();
     let properties: Vec<ConfigProperty> =
         describe_cluster(image.layers(None)).into_iter().map(config_property).collect();

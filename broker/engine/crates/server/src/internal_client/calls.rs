@@ -49,8 +49,9 @@ macro_rules! requests {
     };
 }
 
-// These versions identify topics by name.
+// These versions identify topics by name, and have the same fields as those that the CLI sends.
 requests! {
+    AlterShareGroupOffsets 0 AlterShareGroupOffsetsRequest;
     ConsumerGroupDescribe 1 ConsumerGroupDescribeRequest;
     ConsumerGroupHeartbeat 1 ConsumerGroupHeartbeatRequest;
     CreateAcls 3 CreateAclsRequest;
@@ -58,22 +59,29 @@ requests! {
     CreateTopics 7 CreateTopicsRequest;
     DeleteAcls 3 DeleteAclsRequest;
     DeleteGroups 2 DeleteGroupsRequest;
-    DeleteTopics 6 DeleteTopicsRequest;
+    DeleteRecords 2 DeleteRecordsRequest;
+    DeleteShareGroupOffsets 0 DeleteShareGroupOffsetsRequest;
+    DeleteTopics 5 DeleteTopicsRequest;
     DescribeAcls 3 DescribeAclsRequest;
     DescribeCluster 1 DescribeClusterRequest;
     DescribeConfigs 4 DescribeConfigsRequest;
     DescribeGroups 6 DescribeGroupsRequest;
     DescribeLogDirs 4 DescribeLogDirsRequest;
     DescribeProducers 0 DescribeProducersRequest;
+    DescribeShareGroupOffsets 1 DescribeShareGroupOffsetsRequest;
     DescribeTransactions 0 DescribeTransactionsRequest;
+    FindCoordinator 3 FindCoordinatorRequest;
     IncrementalAlterConfigs 1 IncrementalAlterConfigsRequest;
+    InitProducerId 4 InitProducerIdRequest;
     ListGroups 5 ListGroupsRequest;
     ListPartitionReassignments 0 ListPartitionReassignmentsRequest;
     ListTransactions 1 ListTransactionsRequest;
     Metadata 13 MetadataRequest;
     OffsetCommit 9 OffsetCommitRequest;
-    OffsetFetch 9 OffsetFetchRequest;
+    OffsetDelete 0 OffsetDeleteRequest;
+    OffsetFetch 7 OffsetFetchRequest;
     ShareGroupDescribe 1 ShareGroupDescribeRequest;
+    StreamsGroupDescribe 0 StreamsGroupDescribeRequest;
 }
 
 impl InternalClient {

@@ -15,6 +15,7 @@ use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::FetchRequest;
 use headrace_wire::records::{batches, Record, RecordIter};
 use headrace_wire::{DecodeError, ErrorCode, Records, Str};
+use schemars::JsonSchema;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use tokio::task::JoinSet;
@@ -44,7 +45,7 @@ struct Budget {
     is_untouched: bool,
 }
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FetchPosition {
     topic: String,
@@ -59,7 +60,7 @@ impl FetchPosition {
 }
 
 /// Size and wait limits for a fetch.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct FetchOptions {
     max_bytes: i32,
@@ -78,31 +79,27 @@ impl FetchOptions {
 }
 
 /// The fetch result for one partition.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct FetchedPartition {
     topic: String,
     partition: i32,
     pub(super) error: i16,
     /// The decode error, if the records at the next offset are corrupt.
-    #[serde(rename = "damage")]
     pub(super) decode_error: Option<String>,
     /// The next offset to fetch.
-    #[serde(rename = "next")]
     pub(super) next_offset: i64,
-    /// The log start offset, followed by the high watermark.
-    #[serde(rename = "start")]
     log_start_offset: i64,
-    #[serde(rename = "end")]
     high_watermark: i64,
     pub(super) records: Vec<FetchedRecord>,
 }
 
 /// Offset, timestamp, key, value, headers.
-#[derive(Debug, Deserialize, Serialize)]
+#[derive(Debug, Deserialize, Serialize, JsonSchema)]
 pub(super) struct FetchedRecord(i64, i64, Base64, Base64, Vec<(String, Base64)>);
 
-#[derive(Debug)]
-struct Base64(Option<Bytes>);
+#[derive(Debug, JsonSchema)]
+#[schemars(inline)]
+struct Base64(#[schemars(with = "Option<String>")] Option<Bytes>);
 
 impl Serialize for Base64 {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {

@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use headrace_cluster::NodeId;
 use headrace_coordinators::{GroupCoordinators, PeerError, ServiceDeps};
-use headrace_kafka::{error_code, Activity, ApiError, GroupActivity};
+use headrace_kafka::{error_code, Activity, ApiError};
 use headrace_wire::{ErrorCode, Request, Str};
 use tokio::sync::Semaphore;
 
@@ -25,7 +25,7 @@ use crate::peer_requests::PeerRequests;
 pub use calls::Destination;
 pub use fetch::{FetchOptions, FetchPosition, FetchedPartition};
 pub use filter::{Filter, ParseError};
-pub use headrace_kafka::{User, UserIdentity};
+pub use headrace_kafka::{GroupActivity, User, UserIdentity};
 pub use mask::Masks;
 pub use offsets::{ListedOffset, OffsetQuery};
 pub use produce::{ProduceResult, ProducerRecord};

@@ -7,6 +7,7 @@ use headrace_cluster::NodeId;
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use headrace_wire::messages::ListOffsetsRequest;
 use headrace_wire::{ErrorCode, Str};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -20,7 +21,7 @@ const VERSION: i16 = 9;
 const LEADER_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_BACKOFF: Duration = Duration::from_millis(50);
 
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetQuery {
     pub topic: String,
@@ -29,7 +30,7 @@ pub struct OffsetQuery {
     pub timestamp: i64,
 }
 
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct ListedOffset {
     topic: String,
     partition: i32,

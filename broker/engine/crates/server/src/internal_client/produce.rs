@@ -19,6 +19,7 @@ use headrace_wire::messages::produce::{
 use headrace_wire::messages::{MetadataRequest, ProduceRequest};
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::{partitioner, ErrorCode, Str};
+use schemars::JsonSchema;
 use serde::{Deserialize, Deserializer, Serialize};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -42,7 +43,7 @@ const STICKY_BYTES: usize = 64 << 10;
 const MAX_STICKY_TOPICS: usize = 10_000;
 
 /// A record to write: partition, key, value, headers, Unix milliseconds.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 pub struct ProducerRecord(
     Option<i32>,
     Base64Bytes,
@@ -52,8 +53,9 @@ pub struct ProducerRecord(
 );
 
 /// Bytes decoded from base64.
-#[derive(Debug)]
-struct Base64Bytes(Option<Vec<u8>>);
+#[derive(Debug, JsonSchema)]
+#[schemars(inline)]
+struct Base64Bytes(#[schemars(with = "Option<String>")] Option<Vec<u8>>);
 
 impl<'de> Deserialize<'de> for Base64Bytes {
     fn deserialize<D: Deserializer<'de>>(next: D) -> Result<Self, D::Error> {
@@ -72,7 +74,7 @@ impl ProducerRecord {
 }
 
 /// The result of producing one record.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 #[serde(untagged)]
 pub enum ProduceResult {
     /// Written with the durability that the topic is configured for.
@@ -87,7 +89,6 @@ pub enum ProduceResult {
         /// The Kafka error code.
         error: i16,
         message: String,
-        #[serde(rename = "again")]
         retriable: bool,
     },
 }

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -22,7 +23,7 @@ const WAIT_MS: u64 = 500;
 pub(super) const MAX_CONCURRENT_SEARCHES: usize = 2;
 
 /// A half-open offset range of a partition.
-#[derive(Clone, Debug, Deserialize)]
+#[derive(Clone, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct OffsetRange {
     topic: String,
@@ -32,35 +33,29 @@ pub struct OffsetRange {
 }
 
 /// Per-partition result limits, and whether to keep the newest or the oldest matches.
-#[derive(Clone, Copy, Debug, Deserialize)]
+#[derive(Clone, Copy, Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct ScanOptions {
     newest: bool,
-    #[serde(rename = "keep")]
     max_records: usize,
-    #[serde(rename = "keep_bytes")]
     max_bytes: usize,
 }
 
 /// The matching records of one partition.
-#[derive(Debug, Serialize)]
+#[derive(Debug, Serialize, JsonSchema)]
 pub struct ScanResult {
     topic: String,
     partition: i32,
     error: i16,
-    #[serde(rename = "damage")]
     decode_error: Option<String>,
-    #[serde(rename = "looked_at")]
     scanned_records: u64,
     bytes: u64,
     /// Oldest first.
     records: VecDeque<FetchedRecord>,
     /// Offsets of returned records that must be decoded with their schema to confirm the match.
-    #[serde(rename = "unsure")]
     undecided: Vec<i64>,
     /// Set if the results were truncated. A scan for the newest records continues below this
     /// offset; any other scan continues at it.
-    #[serde(rename = "cut")]
     truncated_at: Option<i64>,
 }
 
@@ -192,7 +187,7 @@ impl InternalClient {
 }
 
 /// A record whose key or value the caller has decoded with its schema.
-#[derive(Debug, Deserialize)]
+#[derive(Debug, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct DecodedRecord {
     partition: i32,

@@ -25,6 +25,7 @@ use headrace_cluster::PartitionHandle;
 use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_transforms::messages::{Counts, LogLine, SchemaQuery, Setup};
 use headrace_transforms::{Schemas, Worker};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{oneshot, watch, Notify};
@@ -41,7 +42,7 @@ use workers::Workers;
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 
 /// A transform's delivery guarantee.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum Delivery {
     /// Exactly once for `read_committed` consumers.
@@ -51,7 +52,8 @@ pub enum Delivery {
 }
 
 /// A deployed transform.
-#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize, JsonSchema)]
+#[schemars(rename = "TransformDefinition")]
 #[serde(deny_unknown_fields)]
 pub struct Definition {
     /// The worker configuration.
@@ -75,7 +77,8 @@ struct Program {
 }
 
 /// The reported status of one input partition.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+#[schemars(rename = "ProcessorStatus")]
 pub struct PartitionStatus {
     pub partition: i32,
     state: ProcessorState,
@@ -87,7 +90,7 @@ pub struct PartitionStatus {
 }
 
 /// The reported status of a transform on this node.
-#[derive(Clone, Debug, Serialize)]
+#[derive(Clone, Debug, Serialize, JsonSchema)]
 pub struct TransformStatus {
     pub name: String,
     /// The running revision.

@@ -1,9 +1,10 @@
 //! A transform processor's state and progress.
 
 use headrace_transforms::messages::{Counts, Stopped};
+use schemars::JsonSchema;
 use serde::Serialize;
 
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum ProcessorState {
     /// Looking up the offset to resume from.

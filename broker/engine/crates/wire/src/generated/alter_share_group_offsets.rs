@@ -5,9 +5,11 @@
 use crate::message::{Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct AlterShareGroupOffsetsRequest {
     pub group_id: Str,
     pub topics: Vec<AlterShareGroupOffsetsRequestTopic>,
@@ -37,7 +39,8 @@ impl AlterShareGroupOffsetsRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct AlterShareGroupOffsetsRequestTopic {
     pub topic_name: Str,
     pub partitions: Vec<AlterShareGroupOffsetsRequestPartition>,
@@ -59,7 +62,8 @@ impl AlterShareGroupOffsetsRequestTopic {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct AlterShareGroupOffsetsRequestPartition {
     pub partition_index: i32,
     pub start_offset: i64,
@@ -91,7 +95,7 @@ impl Message for AlterShareGroupOffsetsRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct AlterShareGroupOffsetsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -133,7 +137,7 @@ impl AlterShareGroupOffsetsResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct AlterShareGroupOffsetsResponseTopic {
     pub topic_name: Str,
     pub topic_id: Uuid,
@@ -158,7 +162,7 @@ impl AlterShareGroupOffsetsResponseTopic {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct AlterShareGroupOffsetsResponsePartition {
     pub partition_index: i32,
     pub error_code: i16,

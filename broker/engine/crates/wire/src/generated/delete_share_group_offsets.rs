@@ -5,9 +5,11 @@
 use crate::message::{Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct DeleteShareGroupOffsetsRequest {
     pub group_id: Str,
     pub topics: Vec<DeleteShareGroupOffsetsRequestTopic>,
@@ -43,7 +45,8 @@ impl DeleteShareGroupOffsetsRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct DeleteShareGroupOffsetsRequestTopic {
     pub topic_name: Str,
 }
@@ -72,7 +75,7 @@ impl Message for DeleteShareGroupOffsetsRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct DeleteShareGroupOffsetsResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -114,7 +117,7 @@ impl DeleteShareGroupOffsetsResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct DeleteShareGroupOffsetsResponseTopic {
     pub topic_name: Str,
     pub topic_id: Uuid,

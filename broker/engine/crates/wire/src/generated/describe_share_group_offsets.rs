@@ -5,9 +5,11 @@
 use crate::message::{Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct DescribeShareGroupOffsetsRequest {
     pub groups: Vec<DescribeShareGroupOffsetsRequestGroup>,
 }
@@ -40,7 +42,8 @@ impl DescribeShareGroupOffsetsRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct DescribeShareGroupOffsetsRequestGroup {
     pub group_id: Str,
     pub topics: Option<Vec<DescribeShareGroupOffsetsRequestTopic>>,
@@ -63,7 +66,8 @@ impl DescribeShareGroupOffsetsRequestGroup {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct DescribeShareGroupOffsetsRequestTopic {
     pub topic_name: Str,
     pub partitions: Vec<i32>,
@@ -98,7 +102,7 @@ impl Message for DescribeShareGroupOffsetsRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct DescribeShareGroupOffsetsResponse {
     pub throttle_time_ms: i32,
     pub groups: Vec<DescribeShareGroupOffsetsResponseGroup>,
@@ -134,7 +138,7 @@ impl DescribeShareGroupOffsetsResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct DescribeShareGroupOffsetsResponseGroup {
     pub group_id: Str,
     pub topics: Vec<DescribeShareGroupOffsetsResponseTopic>,
@@ -162,7 +166,7 @@ impl DescribeShareGroupOffsetsResponseGroup {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct DescribeShareGroupOffsetsResponseTopic {
     pub topic_name: Str,
     pub topic_id: Uuid,
@@ -188,7 +192,7 @@ impl DescribeShareGroupOffsetsResponseTopic {
         Ok(())
     }
 }
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct DescribeShareGroupOffsetsResponsePartition {
     pub partition_index: i32,
     pub start_offset: i64,

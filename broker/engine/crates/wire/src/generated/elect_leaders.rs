@@ -5,8 +5,10 @@
 use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct ElectLeadersRequest {
     pub election_type: i8,
     pub topic_partitions: Option<Vec<TopicPartitions>>,
@@ -55,7 +57,8 @@ impl ElectLeadersRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct TopicPartitions {
     pub topic: Str,
     pub partitions: Vec<i32>,
@@ -94,7 +97,7 @@ impl Message for ElectLeadersRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ElectLeadersResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -137,7 +140,7 @@ impl ElectLeadersResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct ReplicaElectionResult {
     pub topic: Str,
     pub partition_result: Vec<PartitionResult>,
@@ -163,7 +166,7 @@ impl ReplicaElectionResult {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct PartitionResult {
     pub partition_id: i32,
     pub error_code: i16,

@@ -5,8 +5,10 @@
 use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct FindCoordinatorRequest {
     pub key: Str,
     pub key_type: i8,
@@ -70,7 +72,7 @@ impl Message for FindCoordinatorRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct FindCoordinatorResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,
@@ -147,7 +149,7 @@ impl FindCoordinatorResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct Coordinator {
     pub key: Str,
     pub node_id: i32,

@@ -5,8 +5,10 @@
 use crate::message::{absent, Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct InitProducerIdRequest {
     pub transactional_id: Option<Str>,
     pub transaction_timeout_ms: i32,
@@ -98,7 +100,7 @@ impl Message for InitProducerIdRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, PartialEq)]
+#[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct InitProducerIdResponse {
     pub throttle_time_ms: i32,
     pub error_code: i16,

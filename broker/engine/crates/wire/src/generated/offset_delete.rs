@@ -5,8 +5,10 @@
 use crate::message::{Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct OffsetDeleteRequest {
     pub group_id: Str,
     pub topics: Vec<OffsetDeleteRequestTopic>,
@@ -33,7 +35,8 @@ impl OffsetDeleteRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct OffsetDeleteRequestTopic {
     pub name: Str,
     pub partitions: Vec<OffsetDeleteRequestPartition>,
@@ -53,7 +56,8 @@ impl OffsetDeleteRequestTopic {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct OffsetDeleteRequestPartition {
     pub partition_index: i32,
 }
@@ -80,7 +84,7 @@ impl Message for OffsetDeleteRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct OffsetDeleteResponse {
     pub error_code: i16,
     pub throttle_time_ms: i32,
@@ -110,7 +114,7 @@ impl OffsetDeleteResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct OffsetDeleteResponseTopic {
     pub name: Str,
     pub partitions: Vec<OffsetDeleteResponsePartition>,
@@ -130,7 +134,7 @@ impl OffsetDeleteResponseTopic {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct OffsetDeleteResponsePartition {
     pub partition_index: i32,
     pub error_code: i16,

@@ -5,8 +5,10 @@
 use crate::message::{Message, Request};
 use crate::writer::Writer;
 use crate::{ApiKey, DecodeError, EncodeError, Reader, Str};
+use serde::{Deserialize, Serialize};
 
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct WriteTxnMarkersRequest {
     pub markers: Vec<WritableTxnMarker>,
 }
@@ -32,7 +34,8 @@ impl WriteTxnMarkersRequest {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct WritableTxnMarker {
     pub producer_id: i64,
     pub producer_epoch: i16,
@@ -74,7 +77,8 @@ impl WritableTxnMarker {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub struct WritableTxnMarkerTopic {
     pub name: Str,
     pub partition_indexes: Vec<i32>,
@@ -109,7 +113,7 @@ impl Message for WriteTxnMarkersRequest {
         self.encode(out, version)
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct WriteTxnMarkersResponse {
     pub markers: Vec<WritableTxnMarkerResult>,
 }
@@ -135,7 +139,7 @@ impl WriteTxnMarkersResponse {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct WritableTxnMarkerResult {
     pub producer_id: i64,
     pub topics: Vec<WritableTxnMarkerTopicResult>,
@@ -157,7 +161,7 @@ impl WritableTxnMarkerResult {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct WritableTxnMarkerTopicResult {
     pub name: Str,
     pub partitions: Vec<WritableTxnMarkerPartitionResult>,
@@ -179,7 +183,7 @@ impl WritableTxnMarkerTopicResult {
         Ok(())
     }
 }
-#[derive(Clone, Debug, Default, PartialEq)]
+#[derive(Clone, Debug, Default, PartialEq, Serialize)]
 pub struct WritableTxnMarkerPartitionResult {
     pub partition_index: i32,
     pub error_code: i16,

@@ -1,0 +1,1 @@
+"""Code generated from the signatures of the engine's operations."""

@@ -1,0 +1,324 @@
+"""The admin operations of `headrace.cluster` over the Kafka port of Headrace or Apache Kafka."""
+
+import asyncio
+import concurrent.futures
+import contextlib
+import json
+import re
+import threading
+import time
+from collections.abc import Callable, Coroutine
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from headrace.bridge.client import load_engine
+from headrace.cli.clients.config import CA_HINT, LOGIN_HINT
+from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
+from headrace.cluster.api import KafkaAdmin
+from headrace.cluster.errors import NOT_REACHABLE, KafkaError, RequestError, raise_for_error
+from headrace.cluster.topics import LEADER_ERRORS, LEADER_NOT_AVAILABLE
+from headrace.cluster.transport import (
+    COORDINATOR_ERRORS,
+    TopicPartition,
+    Transport,
+    by_partition,
+    by_topic,
+)
+from headrace.readers.textfile import read_pem
+from headrace.source.client_config import (
+    VERIFICATION,
+    Address,
+    Login,
+    client_security,
+    parse_addresses,
+)
+
+if TYPE_CHECKING:
+    from headrace.bridge.generated.models import ListedOffset
+    from headrace.cluster.groups import GroupListing
+
+T = TypeVar("T")
+Query = tuple[TopicPartition, int]
+
+# How long a bootstrap server has before the next one is tried too.
+STAGGER_S = 0.25
+TOKEN_REUSE_S = 30.0
+UNKNOWN_TOPIC, COORDINATOR_NOT_AVAILABLE, UNSUPPORTED_VERSION, NOT_CONTROLLER = 3, 15, 35, 41
+ELECTION_ERRORS = LEADER_ERRORS | {"OFFSET_NOT_AVAILABLE"}
+READ_ONLY = re.compile(r"Describe|List|Metadata|FindCoordinator")
+# With ZooKeeper, Kafka accepts these only at the controller. The values name their results.
+CONTROLLER_APIS = {
+    "CreateTopics": "topics",
+    "DeleteTopics": "responses",
+    "CreatePartitions": "results",
+}
+
+
+class UnreachableError(RequestError):
+    def __init__(self, reason: str) -> None:
+        super().__init__(NOT_REACHABLE, reason)
+
+
+class RemoteKafka(Transport):
+    """Rejected credentials and certificates raise CliError, so that nothing retries them."""
+
+    def __init__(
+        self, servers: str, settings: dict[str, str], timeout_s: float, origin: Path
+    ) -> None:
+        """`settings` are librdkafka properties, and errors name their `origin`."""
+        self.retry_timeout_s = self.broadcast_timeout_s = timeout_s
+        self._servers = parse_addresses("brokers", re.sub(r"(^|,):", r"\1localhost:", servers))
+        file = Path(settings.get("https.ca.location", ""))
+        self._token_ca = read_pem(file) if file.is_file() else settings.get("https.ca.pem")
+        security = client_security(origin, settings)
+        self._login = Login(**security["sasl"]) if security["sasl"] else None
+        verifies = settings.get(VERIFICATION, "").lower() not in {"false", "f", "0"}
+        client_id = settings.get("client.id", "headrace-cli")
+        self._client = load_engine().SourceClient(
+            json.dumps(security), timeout_s, client_id, verifies
+        )
+        self._token_expiry = 0.0
+        self._nearest: Address | None = None
+        self._brokers: dict[int, Address] = {}
+        self.coordinators: dict[str, int] = {}
+
+    async def call(
+        self,
+        api: str,
+        request: dict[str, Any],
+        *,
+        node: int | None = None,
+        group: str | None = None,
+    ) -> dict[str, Any]:
+        if node is not None:
+            if node not in self._brokers and node not in await self.liveness():
+                raise UnreachableError(f"node {node} is down")
+            return await self._send(self._brokers[node], api, request)
+        if group is not None:
+            coordinator = await self.call("FindCoordinator", {"key": group})
+            raise_for_error(coordinator, group)
+            self.coordinators[group] = coordinator["node_id"]
+            try:
+                return await self._send(
+                    Address(coordinator["host"], coordinator["port"]), api, request
+                )
+            except UnreachableError as error:
+                raise KafkaError(COORDINATOR_NOT_AVAILABLE, error.message, group) from None
+        response = await self._send_to_nearest(api, request)
+        if any(
+            r["error_code"] == NOT_CONTROLLER
+            for r in response.get(CONTROLLER_APIS.get(api, ""), ())
+        ):
+            controller = (await self.cluster())["controller_id"]
+            return response if controller < 0 else await self.call(api, request, node=controller)
+        return response
+
+    async def cluster(self) -> dict[str, Any]:
+        """Return the metadata without any topics."""
+        return await self.call("Metadata", {"topics": []})
+
+    async def liveness(self) -> dict[int, bool]:
+        return {broker["node_id"]: True for broker in (await self.cluster())["brokers"]}
+
+    async def _send_to_nearest(self, api: str, request: dict[str, Any]) -> dict[str, Any]:
+        address = self._nearest = self._nearest or await self._bootstrap()
+        try:
+            return await self._send(address, api, request)
+        except UnreachableError as error:
+            self._nearest = None
+            if not (READ_ONLY.match(api) or error.message.startswith("cannot connect")):
+                raise
+        return await self._send(await self._bootstrap(), api, request)
+
+    async def _bootstrap(self) -> Address:
+        """Return the first server that responds, waiting for one to start if necessary."""
+        reason = "timed out"
+
+        async def probe(position: int, address: Address) -> Address:
+            nonlocal reason
+            await asyncio.sleep(position * min(STAGGER_S, self.retry_timeout_s / 10))
+            while True:
+                try:
+                    await self._send(address, "Metadata", {"topics": []})
+                except UnreachableError as error:
+                    reason = error.message
+                    await asyncio.sleep(STAGGER_S)
+                else:
+                    return address
+
+        addresses = dict.fromkeys([*self._servers, *self._brokers.values()])
+        probes = [asyncio.create_task(probe(*entry)) for entry in enumerate(addresses)]
+        rejections = []
+        try:
+            for result in asyncio.as_completed(probes, timeout=self.retry_timeout_s):
+                try:
+                    return await result
+                except CliError as error:
+                    rejections.append(error)
+                except TimeoutError:
+                    continue
+        finally:
+            for task in probes:
+                task.cancel()
+            await asyncio.gather(*probes, return_exceptions=True)
+        if reason.endswith("closed the connection") and not self._login:
+            reason += "; the listener may require SASL credentials"
+        servers = ",".join(map(str, self._servers))
+        raise rejections[0] if rejections else CliError(f"no response from {servers}: {reason}")
+
+    async def _send(self, address: Address, api: str, request: dict[str, Any]) -> dict[str, Any]:
+        await self._refresh_token()
+        call = _in_thread(lambda: self._client.call(address, api, json.dumps(request)))
+        try:
+            response: dict[str, Any] = json.loads(await asyncio.wrap_future(call))
+        except ValueError as error:
+            raise CliError(f"invalid argument: {error}", USAGE) from None
+        except ConnectionError as error:
+            raise _failure(address, api, str(error)) from None
+        if api == "Metadata":
+            self._brokers = {
+                b["node_id"]: Address(b["host"], b["port"]) for b in response["brokers"]
+            }
+        return response
+
+    async def _refresh_token(self) -> None:
+        if self._login and self._login.token_url and time.monotonic() >= self._token_expiry:
+            from headrace.source.oauth import fetch_token
+
+            self._client.set_token(
+                await fetch_token(self._login, self.retry_timeout_s, self._token_ca)
+            )
+            self._token_expiry = time.monotonic() + TOKEN_REUSE_S
+
+    async def list_offsets(
+        self, queries: list[Query], *, read_committed: bool = False, waits: bool = True
+    ) -> "list[ListedOffset]":
+        results: dict[Query, dict[str, Any]] = {}
+
+        async def send(node: int, timestamps: dict[TopicPartition, int]) -> None:
+            topics = by_topic({tp: {"timestamp": time_ms} for tp, time_ms in timestamps.items()})
+            request = {"replica_id": -1, "isolation_level": int(read_committed), "topics": topics}
+            with contextlib.suppress(UnreachableError):
+                response = await self.call("ListOffsets", request, node=node)
+                results.update(
+                    {(tp, timestamps[tp]): p for tp, p in by_partition(response["topics"])}
+                )
+
+        async def attempt() -> None:
+            names = [{"name": name} for name in {tp.topic for tp, _ in queries}]
+            topics = (await self.call("Metadata", {"topics": names}))["topics"]
+            errors = {topic["name"]: topic["error_code"] for topic in topics}
+            leaders = {tp: entry["leader_id"] for tp, entry in by_partition(topics)}
+            # A request may name a partition only once.
+            requests: dict[tuple[int, int], dict[TopicPartition, int]] = {}
+            rounds: dict[TopicPartition, int] = {}
+            for tp, time_ms in queries:
+                code = LEADER_NOT_AVAILABLE if tp in leaders else errors[tp.topic] or UNKNOWN_TOPIC
+                results[tp, time_ms] = {"error_code": code, "offset": -1, "timestamp": -1}
+                rounds[tp] = rounds.get(tp, 0) + 1
+                if leaders.get(tp, -1) >= 0:
+                    requests.setdefault((leaders[tp], rounds[tp]), {})[tp] = time_ms
+            await asyncio.gather(*(send(node, batch) for (node, _), batch in requests.items()))
+            for result in results.values():
+                raise_for_error(result)
+
+        try:
+            await self.retry(attempt, ELECTION_ERRORS if waits else frozenset())
+        except KafkaError:
+            if not results:
+                raise
+        return [
+            {
+                "topic": tp.topic,
+                "partition": tp.partition,
+                "error": result["error_code"],
+                "offset": result["offset"],
+                "timestamp": result["timestamp"],
+            }
+            for (tp, _), result in zip(queries, map(results.__getitem__, queries), strict=True)
+        ]
+
+
+def _failure(address: Address, api: str, reason: str) -> Exception:
+    """Classify an error of the engine's client."""
+    if (marker := f" authentication failed at {address}: ") in reason:
+        cause = reason.partition(marker)[2]
+        if not cause.startswith("a request to"):
+            return CliError(f"authentication failed: {address}: {cause}; {LOGIN_HINT}")
+    if cause := reason.partition("cannot verify the broker's certificate: ")[2].partition("; ")[0]:
+        return CliError(f"cannot verify the broker's certificate: {address}: {cause}; {CA_HINT}")
+    if "UNSUPPORTED_VERSION" in reason:
+        return KafkaError(UNSUPPORTED_VERSION, f"the broker does not support {api}")
+    if str(address) in reason:
+        return UnreachableError(reason)
+    return CliError(
+        f"a number is out of range: {reason}" if "expected i" in reason else reason, USAGE
+    )
+
+
+def _in_thread(function: Callable[[], T]) -> concurrent.futures.Future[T]:
+    """Use a daemon thread: an executor would delay the exit until a dead broker has timed out."""
+    future: concurrent.futures.Future[T] = concurrent.futures.Future()
+    future.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            future.set_result(function())
+        except Exception as error:  # noqa: BLE001 - raised by the future
+            future.set_exception(error)
+
+    threading.Thread(target=run, daemon=True).start()
+    return future
+
+
+class _Loop(asyncio.SelectorEventLoop):
+    def time(self) -> float:
+        # Users' tests may have frozen time.monotonic.
+        return time.clock_gettime(time.CLOCK_MONOTONIC)
+
+
+def wait(operation: Coroutine[Any, Any, T]) -> T:
+    """Run an operation from synchronous code, even if this thread has a running event loop."""
+
+    def run() -> T:
+        with asyncio.Runner(loop_factory=_Loop) as runner:
+            return runner.run(operation)
+
+    return _in_thread(run).result()
+
+
+def cli_error(error: RequestError, about: str = "") -> CliError:
+    """Return an error with exit status 3 if the cluster rejected the request, and 1 otherwise."""
+    name = error.name if isinstance(error, KafkaError) else ""
+    message = f"{error.message} ({name})" if name else error.message
+    prefix = f"{about}: " if about and not message.startswith(f"{about}: ") else ""
+    is_unavailable = error.code == NOT_REACHABLE or name in COORDINATOR_ERRORS | ELECTION_ERRORS
+    return CliError(prefix + message, FAILED if is_unavailable else REJECTED)
+
+
+class RemoteAdmin(KafkaAdmin):
+    kafka: RemoteKafka
+
+    def run(self, operation: Coroutine[Any, Any, T], about: str = "") -> T:
+        """Wait for one of this object's operations. Raise CliError, prefixed with `about`."""
+        try:
+            return wait(operation)
+        except RequestError as error:
+            raise cli_error(error, about) from error
+
+    def group_ids(self) -> list[str]:
+        """Return the groups that commit offsets, which excludes share groups and Connect's."""
+        groups = self.list_groups()
+        return [g["group_id"] for g in groups if g["protocol_type"] in {"", "consumer", "streams"}]
+
+    def list_groups(self) -> "list[GroupListing]":
+        """Return all groups, once each broker has listed its own."""
+
+        async def attempt() -> "list[GroupListing]":
+            groups, unreachable = await self.groups.list_all()
+            if unreachable:
+                reason = f"node {unreachable[0]} did not list its groups"
+                raise KafkaError(COORDINATOR_NOT_AVAILABLE, reason)
+            return groups
+
+        return self.run(self.kafka.retry(attempt, COORDINATOR_ERRORS))

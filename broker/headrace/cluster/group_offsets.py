@@ -1,0 +1,144 @@
+"""Read, reset and delete the offsets of a group. Those of a share group are its start offsets."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass, replace
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
+
+from headrace.cluster.errors import CONFLICT, INVALID, RequestError, raise_for_error
+from headrace.cluster.groups import GroupDescription, Groups
+from headrace.cluster.lag import ConsumerLag, PartitionLag
+from headrace.cluster.transport import by_partition, by_topic, raise_for_partitions
+from headrace.readers.units import InvalidValueError
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from headrace.cluster.transport import Positions, TopicPartition, Transport
+
+
+class Target(NamedTuple):
+    """A position in a log. A time is in Unix milliseconds; a shift is from the current offset."""
+
+    kind: Literal["start", "end", "time", "offset", "shift"]
+    value: int = 0
+
+
+@dataclass(frozen=True)
+class GroupOffsets:
+    _kafka: Transport
+
+    async def current(self, group: GroupDescription) -> Positions:
+        if group.type == "share":
+            return {tp: p["start_offset"] for tp, p in (await self._share_state(group)).items()}
+        return await Groups(self._kafka).committed_offsets(group.group_id)
+
+    async def lag(self, group: GroupDescription) -> list[PartitionLag]:
+        """Return the lag on each partition that has an offset, in order."""
+        if group.type != "share":
+            return await ConsumerLag(self._kafka).of_group(group.group_id)
+        state = await self._share_state(group)
+        starts = {tp: entry["start_offset"] for tp, entry in state.items()}
+        (lags,) = (await ConsumerLag(self._kafka).of_offsets({group.group_id: starts})).values()
+        # Only the coordinator knows which later records have been acknowledged.
+        return [
+            replace(p, lag=min(p.lag, state[p.tp]["lag"]))
+            if p.lag and state[p.tp]["lag"] >= 0
+            else p
+            for p in lags
+        ]
+
+    async def _share_state(self, group: GroupDescription) -> dict[TopicPartition, dict[str, Any]]:
+        request = {"groups": [{"group_id": group.group_id, "topics": None}]}
+        response = await self._kafka.call_coordinator(
+            "DescribeShareGroupOffsets", request, group.group_id
+        )
+        entries = by_partition(response["topics"], "topic_name")
+        return {tp: entry for tp, entry in entries if entry["start_offset"] >= 0}
+
+    async def resolve(
+        self,
+        target: Target,
+        partitions: list[TopicPartition],
+        current: Positions,
+        *,
+        clamps: bool = False,
+    ) -> Positions:
+        """Return the offset nearest to the target in each log. A shift needs a `current` offset.
+
+        Unless it `clamps`, an offset beyond all logs raises InvalidValueError: a typing error or a
+        timestamp would skip every record.
+        """
+        if target.kind == "time":
+            return await self._kafka.offsets_or_end(dict.fromkeys(partitions, max(0, target.value)))
+        starts, ends = await self._kafka.bounds(partitions)
+        offsets = starts if target.kind == "start" else ends
+        if target.kind == "shift":
+            offsets = {tp: current[tp] + target.value for tp in partitions if tp in current}
+        elif target.kind == "offset" and partitions:
+            last = max(partitions, key=ends.__getitem__)
+            if target.value > ends[last] and not clamps:
+                raise InvalidValueError(
+                    f"offset {target.value} is past the end of {last.topic} ({ends[last]})"
+                )
+            offsets = dict.fromkeys(partitions, target.value)
+        return {tp: min(max(offset, starts[tp]), ends[tp]) for tp, offset in offsets.items()}
+
+    async def reset(
+        self, group: GroupDescription, offsets: Positions, *, validate_only: bool = False
+    ) -> None:
+        """Set the offsets of a group that has no members."""
+        group.check_empty()
+        if validate_only:
+            return
+        if group.type != "share":
+            await self._kafka.commit(group.group_id, offsets)
+            return
+        starts = {tp: {"start_offset": offset} for tp, offset in offsets.items()}
+        request = {"group_id": group.group_id, "topics": by_topic(starts, "topic_name")}
+        response = await self._kafka.call_coordinator(
+            "AlterShareGroupOffsets", request, group.group_id
+        )
+        raise_for_partitions(response["responses"], "topic_name")
+
+    async def delete(
+        self,
+        group: GroupDescription,
+        topics: Collection[str],
+        only: Collection[int] = (),
+        *,
+        validate_only: bool = False,
+    ) -> Positions:
+        """Delete the offsets in topics that no member reads, or in some of their partitions.
+
+        Return the deleted offsets.
+        """
+        name, current = group.group_id, sorted((await self.current(group)).items())
+        offsets = {
+            tp: offset
+            for tp, offset in current
+            if tp.topic in topics and (not only or tp.partition in only)
+        }
+        if missing := set(topics) - {tp.topic for tp in offsets}:
+            where = f"{'these partitions of ' if only else ''}{min(missing)}"
+            raise RequestError(INVALID, f"group '{name}' has no offsets in {where}")
+        if active := {tp.topic for member in group.members for tp in member.assignment} & {*topics}:
+            raise RequestError(
+                CONFLICT, f"group '{name}' is reading {min(active)}; stop its consumers first"
+            )
+        if group.type == "share":
+            group.check_empty()
+            if only:
+                raise RequestError(INVALID, "a share group's offsets can be deleted only by topic")
+        if validate_only:
+            return offsets
+        if group.type == "share":
+            request = {"group_id": name, "topics": [{"topic_name": topic} for topic in set(topics)]}
+            response = await self._kafka.call_coordinator("DeleteShareGroupOffsets", request, name)
+            for topic in response["responses"]:
+                raise_for_error(topic, topic["topic_name"])
+        else:
+            request = {"group_id": name, "topics": by_topic({tp: {} for tp in offsets})}
+            response = await self._kafka.call_coordinator("OffsetDelete", request, name)
+            raise_for_partitions(response["topics"])
+        return offsets
