@@ -8,7 +8,7 @@ from headrace.cluster.errors import RequestError
 from headrace.codec.batch import INLINE_BYTES, SKIPPED, Call, Converter, Failure
 from headrace.codec.serde import Serialized
 from headrace.console import decode
-from headrace.proxy.formats import NO_SCHEMA, PARTS, SchemaLookup, record_size, worker_error
+from headrace.proxy.formats import NO_SCHEMA, PARTS, Column, SchemaLookup, record_size, worker_error
 from headrace.workers import BusyError
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class RecordDecoder:
     async def _parts(self, records: list[Record]) -> list[list[decode.Part]]:
         lookup, outage = SchemaLookup(self._schemas), ""
 
-        async def part(record: Record, column: int) -> decode.Part:
+        async def part(record: Record, column: Column) -> decode.Part:
             nonlocal outage
             data = record[column]
             if outage or data == MASKED:

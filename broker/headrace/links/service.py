@@ -36,7 +36,7 @@ from headrace.words import abridged
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.generated.models import LinkView, MirrorTopicView
+    from headrace.bridge.generated.models import Fork, LinkView, MirrorTopicView
     from headrace.bridge.peers import Peers
     from headrace.cluster.links import Action
     from headrace.links.models import (
@@ -299,7 +299,9 @@ class LinkService:
         return await failback.rejoin(self._engine, name, request)
 
     async def unmirrored(self, query: LinkRecordsQuery) -> LinkRecords:
-        fork = None if query.deletions else {"end": query.diverged_at, "aborted": query.aborted}
+        fork: Fork | None = (
+            None if query.deletions else {"end": query.diverged_at, "aborted": query.aborted}
+        )
         page = await self._links.unmirrored(query.topic, query.partition, fork, query.offset)
         return LinkRecords.model_validate(page)
 

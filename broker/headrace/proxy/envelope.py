@@ -17,7 +17,7 @@ from headrace.proxy.errors import SERIALIZATION_FAILED, TOO_LARGE
 from headrace.registry.formats import AVRO, JSON, PROTOBUF
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Iterator
+    from collections.abc import Callable, Iterable, Iterator, Sequence
 
 # The engine's record layout: partition, key, value, headers, timestamp. Data is base64, except that
 # a key or value that is not serialized yet is JSON text.
@@ -293,7 +293,7 @@ def split_v3_batch(text: bytes, entries_max: int, id_chars_max: int) -> dict[str
     return records
 
 
-def render(format_: str, topic: str, partition: int, record: list[Any]) -> str:
+def render(format_: str, topic: str, partition: int, record: Sequence[Any]) -> str:
     """Return a fetched record as JSON text. Raise ValueError if it is not in this format."""
     offset, timestamp, key, value, headers = record
     # Topic names and base64 need no escaping.

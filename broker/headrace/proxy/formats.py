@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 from itertools import islice
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from uuid import UUID
 
 from headrace import workers
@@ -30,7 +30,8 @@ if TYPE_CHECKING:
     from headrace.registry.state import State, Version
 
 # By their position in a record from the engine.
-PARTS = {2: "key", 3: "value"}
+Column = Literal[2, 3]
+PARTS: dict[Column, str] = {2: "key", 3: "value"}
 UNAVAILABLE = 503
 NO_REGISTRY = "this format requires the schema registry, which is disabled on this node"
 NO_SCHEMA = Failure("it has no schema ID")
@@ -206,7 +207,7 @@ class SchemaLookup:
         self._has_caught_up = False
 
     async def attach(
-        self, topic: str, record: FetchedRecord, column: int
+        self, topic: str, record: FetchedRecord, column: Column
     ) -> Serialized | Failure | None:
         """Return a record's key or value with its schema, or None if null. Raise RequestError."""
         if (data := record[column]) is None:
@@ -238,8 +239,8 @@ class Decoder:
         A response is shortened if decoding exceeds a request's budget. Raise RequestError.
         """
         if self._format == "binary":
-            return [response | {"records": await _as_base64(response)} for response in responses]
-        decoded = [response | {"records": []} for response in responses]
+            return [{**response, "records": await _as_base64(response)} for response in responses]
+        decoded: list[dict[str, Any]] = [{**response, "records": []} for response in responses]
         converter = Converter(responses[0]["topic"] if responses else "")
         lookup = SchemaLookup(self._schemas)
         pending = _interleaved(responses)
@@ -258,24 +259,24 @@ class Decoder:
                 break
         for before, after in zip(responses, decoded, strict=True):
             if (count := len(after["records"])) < len(before["records"]):
-                after.update(next=before["records"][count][0], damage=None)
+                after.update(next_offset=before["records"][count][0], decode_error=None)
         return decoded
 
     async def _call(
         self, response: FetchedPartition, record: FetchedRecord, lookup: SchemaLookup
     ) -> Call:
+        fields: list[object] = list(record)
         size, schema_chars = record_size(record), 0
         if schema_type := SCHEMA_TYPES.get(self._format):
-            record = list(record)
             for column in PARTS:
-                data = record[column] = await lookup.attach(response["topic"], record, column)
+                data = fields[column] = await lookup.attach(response["topic"], record, column)
                 if isinstance(data, Serialized):
                     schema_id, source = data.schema
                     schema_chars += source.size_chars
                     if source.type != schema_type:
                         message = f"schema {schema_id} is {source.type}, not {schema_type}"
-                        record[column] = Failure(message)
-        arguments = (self._format, response["topic"], response["partition"], record)
+                        fields[column] = Failure(message)
+        arguments = (self._format, response["topic"], response["partition"], fields)
         return Call(arguments, size, schema_chars)
 
 

@@ -124,7 +124,7 @@ class V3Producer:
                 error.code = FAILED_RETRIABLE
             return _failure(error)
         timestamp = EPOCH + timedelta(milliseconds=result["timestamp"])
-        report = {
+        report: Report = {
             "error_code": SUCCESS,
             "cluster_id": self._cluster,
             "topic_name": self._topic,

@@ -83,7 +83,7 @@ async def _form_fields(context: RequestContext, record: FetchedRecord) -> Form:
     try:
         lines = (f"{name}: {b64decode(data or '').decode()}" for name, data in record[4])
         fields["headers"] = "\n".join(lines)
-        is_preserved = _parse_headers(fields["headers"]) == record[4]
+        is_preserved = _parse_headers(fields["headers"]) == [list(header) for header in record[4]]
     except (UnicodeDecodeError, HTTPException):
         is_preserved = False
     # Browsers replace carriage returns and NUL characters in a text area.
