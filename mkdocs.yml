@@ -75,7 +75,6 @@ nav:
           - protocol/record-formats.md
           - protocol/schema-registry.md
           - protocol/semantics.md
-      - Deployment tooling compared: operate/bundle.md
       - Design decisions:
           - Overview: decisions/README.md
           - decisions/0001-one-cargo-profile.md
