@@ -157,7 +157,7 @@ lint-rust: setup-checks
 lint-python: setup-checks
 	$(call heading,Python lints and types)
 	ruff format --check -q . && ruff check -q .
-	mypy broker/headrace pulumi/headrace_infra plugins bench roles/*/files/*.py
+	mypy broker/headrace pulumi/headrace_infra plugins bench examples roles/*/files/*.py
 	PYTHONPATH=broker lint-imports --no-cache
 
 lint-infra: setup-checks

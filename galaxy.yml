@@ -20,6 +20,7 @@ build_ignore:
   - build
   - dist
   - docs
+  - examples
   - inventories
   - mkdocs.yml
   - molecule

@@ -20,6 +20,7 @@ validation:
 nav:
   - Home: README.md
   - Concepts: concepts.md
+  - Tutorial: tutorial.md
   - Plan:
       - Limits: operate/limits.md
       - Sizing: operate/sizing.md
