@@ -6,7 +6,7 @@ import pytest
 
 from headrace.cli.errors import CliError
 from headrace.dropin.properties import Properties
-from headrace.dropin.translate import translate
+from headrace.dropin.translate import InitialTopic, translate
 from headrace.settings import NodeSettings
 
 SASL = "SASL_PLAINTEXT://:9092"
@@ -30,6 +30,12 @@ def node(**variables):
         ({"LISTENERS": "plaintext://0.0.0.0:8081, CONTROLLER://:2,"}, (socket.gethostname(), 8081)),
         ({"ADVERTISED_LISTENERS": "PLAINTEXT://[::1]:29092"}, ("::1", 29092)),
         ({"CFG_LISTENERS": "PLAINTEXT://a:1", "LISTENERS": "PLAINTEXT://b:2"}, ("a", 1)),
+        ({"ENABLE_KRAFT": "yes"}, (socket.gethostname(), 9092)),
+        ({"ADVERTISED_HOST_NAME": "a", "PORT": "tcp://b:1"}, ("a", 9092)),
+        ({"ADVERTISED_HOST_NAME": "a", "PORT": "1"}, ("a", 1)),
+        ({"ADVERTISED_HOST_NAME": "a", "ADVERTISED_PORT": "2"}, ("a", 2)),
+        ({"ADVERTISED_HOST_NAME": "a", "LISTENERS": "PLAINTEXT://:3"}, ("a", 3)),
+        ({"ADVERTISED_HOST_NAME": "a", "ADVERTISED_LISTENERS": "PLAINTEXT://b:4"}, ("b", 4)),
     ],
 )
 def test_advertised_address(variables, advertised):
@@ -129,3 +135,36 @@ def test_limits_above_the_maximum_are_lowered(variables):
     with pytest.raises(ValueError, match=str(batch_max)):
         NodeSettings.model_validate(translation.settings | {"message_max_bytes": batch_max + 1})
     assert f"lowering KAFKA_MESSAGE_MAX_BYTES to its maximum, {batch_max}" in translation.warnings
+
+
+def test_absent_jaas_file_needs_other_users(tmp_path):
+    variables = {"LISTENERS": SASL, "OPTS": f"-Djava.security.auth.login.config={tmp_path}/absent"}
+    translation = translate(properties(CLIENT_USERS="ann", CLIENT_PASSWORDS="a", **variables))
+    assert translation.passwords == {"ann": "a"}
+    assert translation.warnings == [f"ignoring KAFKA_OPTS: JAAS file {tmp_path}/absent not found"]
+    with pytest.raises(CliError, match=r"KAFKA_OPTS: JAAS file .* not found; mount it"):
+        node(**variables)
+
+
+@pytest.mark.parametrize("volume", ["/bitnami", "/bitnami/kafka", "/bitnami/kafka/data"])
+def test_bitnami_volume_is_used_unless_data_exists_elsewhere(volume, tmp_path, monkeypatch):
+    mounts, default = tmp_path / "mounts", tmp_path / "headrace"
+    monkeypatch.setattr("headrace.dropin.properties.MOUNT_TABLE", mounts)
+    monkeypatch.setattr("headrace.dropin.storage.DEFAULT_DIRECTORY", default)
+    mounts.write_text("/dev/vda /bitnami/kafka/config ext4 rw 0 0\n")
+    assert node(ENABLE_KRAFT="yes").data_directory == default
+    mounts.write_text(f"overlay / overlay rw 0 0\n/dev/vda {volume} ext4 rw 0 0\n")
+    assert str(node().data_directory) == "/bitnami/kafka/data/headrace"
+    assert translate(properties(LISTENERS=SASL)).passwords == {}
+    default.mkdir()
+    assert node().data_directory == default
+
+
+def test_initial_topics():
+    translation = translate(properties(CREATE_TOPICS="a:3:2, b\nc:1:1"))
+    assert translation.topics == [InitialTopic("a", 3, {}), InitialTopic("c", 1, {})]
+    assert "'b' in KAFKA_CREATE_TOPICS: expected NAME:" in translation.warnings[0]
+    custom = properties(CREATE_TOPICS="a:1:1;b:1:1:compact,delete", CREATE_TOPICS_SEPARATOR=";")
+    assert translate(custom).topics[1].config == {"cleanup.policy": "compact,delete"}
+    for other_image in ({"CFG_NODE_ID": "1"}, {"CONTROLLER_QUORUM_VOTERS": VOTERS}):
+        assert translate(properties(CREATE_TOPICS="a:1:1", **other_image)).topics == []

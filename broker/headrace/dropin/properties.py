@@ -1,7 +1,7 @@
 """Read Kafka broker properties the way the Apache, Bitnami and Confluent images accept them."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from headrace.cli.errors import USAGE, CliError
@@ -9,7 +9,13 @@ from headrace.readers.client_properties import read_java_properties
 
 MOUNTED_FILES = (
     Path("/mnt/shared/config/server.properties"),
+    Path("/opt/bitnami/kafka/config/server.properties"),
     Path("/bitnami/kafka/config/server.properties"),
+)
+MOUNT_TABLE = Path("/proc/self/mounts")
+BITNAMI_VOLUME = re.compile(rb"(?m)^\S+ /bitnami(/kafka(/data)?)? ")
+BITNAMI_VARIABLE = re.compile(
+    r"KAFKA_(CFG_.*|ENABLE_KRAFT|KRAFT_CLUSTER_ID)|ALLOW_PLAINTEXT_LISTENER|BITNAMI_.*"
 )
 SEPARATORS = {"_": ".", "__": "_", "___": "-"}
 JAAS_OPTION = re.compile(r"""([\w.@-]+)\s*=\s*(?:"((?:\\.|[^"\\])*)"|'([^']*)'|([^\s;]+))""")
@@ -26,11 +32,15 @@ def jaas_options(text: str) -> dict[str, str]:
 class Properties:
     """Broker properties. `take` removes one, so `values` ends up with those that are unhandled."""
 
-    def __init__(self, environment: Mapping[str, str]) -> None:
+    def __init__(self, environment: Mapping[str, str], files: Sequence[Path] = ()) -> None:
         self.values: dict[str, str] = {}
         self._sources: dict[str, str] = {}
-        self.is_bitnami = any(name.startswith("KAFKA_CFG_") for name in environment)
-        for file in filter(Path.exists, MOUNTED_FILES):
+        self.has_cfg_prefix = any(name.startswith("KAFKA_CFG_") for name in environment)
+        self.has_bitnami_volume = bool(BITNAMI_VOLUME.search(MOUNT_TABLE.read_bytes()))
+        self.is_bitnami = self.has_bitnami_volume or any(
+            map(BITNAMI_VARIABLE.fullmatch, environment)
+        )
+        for file in (*filter(Path.exists, MOUNTED_FILES), *files):
             for key, value in read_java_properties(file).items():
                 self.values[key], self._sources[key] = value, f"{key} in {file}"
         # KAFKA_CFG_X takes precedence over KAFKA_X.
@@ -40,6 +50,9 @@ class Properties:
                 suffix = name.removeprefix("KAFKA_").removeprefix("CFG_").lower()
                 key = re.sub("_{1,3}", lambda match: SEPARATORS[match[0]], suffix)
                 self.values[key], self._sources[key] = value, name
+
+    def override(self, key: str, value: str) -> None:
+        self.values[key], self._sources[key] = value, f"--override {key}"
 
     def take(self, key: str, default: str = "") -> str:
         return self.values.pop(key, default)
@@ -53,7 +66,7 @@ class Properties:
 
     def source(self, key: str) -> str:
         """Return the variable or file that sets a property, or the variable that would."""
-        prefix = "KAFKA_CFG_" if self.is_bitnami else "KAFKA_"
+        prefix = "KAFKA_CFG_" if self.has_cfg_prefix else "KAFKA_"
         return self._sources.get(key, prefix + key.upper().replace(".", "_"))
 
     def error(self, key: str, problem: str) -> CliError:

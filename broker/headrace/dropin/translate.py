@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any
 
 from headrace.dropin.properties import Properties, jaas_options
+from headrace.dropin.storage import data_directory, pending_users
 from headrace.readers.textfile import read_text
 from headrace.settings.addresses import DEFAULT_RPC_PORT, is_wildcard
 from headrace.settings.table import GIB, MIB, REPLICATED_BATCH_MAX_BYTES, NodeSettings
@@ -34,20 +35,29 @@ DURATIONS_MS = {
 
 
 @dataclass(frozen=True)
+class InitialTopic:
+    name: str
+    partitions: int
+    config: dict[str, str]
+
+
+@dataclass(frozen=True)
 class Translation:
     settings: dict[str, Any]
     passwords: dict[str, str]
     # Cluster properties without which the broker must not run.
     access: dict[str, str]
+    topics: list[InitialTopic]
     warnings: list[str]
 
 
 def translate(properties: Properties) -> Translation:
     """Take the properties that configure the node, and leave the rest. Raise CliError."""
+    directory = data_directory(properties)
     settings: dict[str, Any] = {
         "node_id": 1,
         "rack": properties.take("broker.rack") or None,
-        "data_directory": str(_data_directory(properties)),
+        "data_directory": str(directory),
         "developer_mode": True,
         "shards": 1,
         "journal_bytes": 16 * MIB,
@@ -63,11 +73,16 @@ def translate(properties: Properties) -> Translation:
             if (number := properties.integer(key)) != -1:
                 settings[name] = number
             properties.take(key)
+    # Other images ignore wurstmeister's topics, and their init jobs would fail if those existed.
+    is_kraft = properties.values.keys() & {"process.roles", "controller.quorum.voters"}
+    topics = [] if is_kraft or properties.has_cfg_prefix else _topics(properties, warnings)
     settings |= _quorum(properties, settings["node_id"])
     settings |= _listeners(properties) | _topic_defaults(properties)
     listeners = settings["kafka_api"]
     has_sasl = any("sasl_mechanisms" in listener for listener in listeners)
-    passwords = _passwords(properties) if has_sasl else {}
+    passwords = pending_users(directory)
+    if has_sasl:
+        passwords = _sasl_users(properties, passwords, warnings)
     access = {
         "authorization": "on" if properties.take("authorizer.class.name") else "off",
         "super.users": properties.take("super.users"),
@@ -79,7 +94,7 @@ def translate(properties: Properties) -> Translation:
             settings[service] = {"address": "any", "port": port, "login": login}
     if "console" in settings:
         settings["console"]["anonymous"] = not login
-    return Translation(settings, passwords, access, warnings)
+    return Translation(settings, passwords, access, topics, warnings)
 
 
 def _lower_to_maximums(properties: Properties) -> list[str]:
@@ -103,11 +118,21 @@ def _lower_to_maximums(properties: Properties) -> list[str]:
     return warnings
 
 
-def _data_directory(properties: Properties) -> Path:
-    """Return a subdirectory of Kafka's, so that Kafka's files on the same volume stay intact."""
-    default = "/bitnami/kafka/data" if properties.is_bitnami else "/var/lib/kafka/data"
-    directories = split_list(properties.take("log.dirs", properties.take("log.dir"))) or [default]
-    return Path(directories[0], "headrace").absolute()
+def _topics(properties: Properties, warnings: list[str]) -> list[InitialTopic]:
+    """Parse wurstmeister's list of topics. As in that image, an invalid entry is not fatal."""
+    topics = []
+    # A separator of white space arrives as unset, so white space always separates.
+    separators = re.escape(properties.take("create.topics.separator", ","))
+    for item in re.findall(rf"[^\s{separators}]+", properties.take("create.topics").strip("\"'")):
+        if match := re.fullmatch(r"([\w.-]+):([0-9]{1,5}):[0-9]+(?::([a-z,]*))?", item):
+            config = {"cleanup.policy": match[3]} if match[3] else {}
+            topics.append(InitialTopic(match[1], int(match[2]), config))
+        else:
+            warnings.append(
+                f"ignoring {item!r} in {properties.source('create.topics')}: "
+                "expected NAME:PARTITIONS:REPLICAS[:CLEANUP_POLICY]"
+            )
+    return topics
 
 
 def _topic_defaults(properties: Properties) -> dict[str, Any]:
@@ -168,6 +193,12 @@ def _quorum(properties: Properties, node_id: int) -> dict[str, Any]:
 def _listeners(properties: Properties) -> dict[str, Any]:
     listeners = _endpoints(properties, "listeners", "://")
     advertised = _endpoints(properties, "advertised.listeners", "://")
+    if not advertised and "advertised.host.name" in properties.values:
+        # Before Kafka 3.0, these properties described the PLAINTEXT listener.
+        listeners = listeners or {"PLAINTEXT": ("", _port(properties, "port", 9092))}
+        if "PLAINTEXT" in listeners:
+            port = _port(properties, "advertised.port", listeners["PLAINTEXT"][1])
+            advertised = {"PLAINTEXT": (properties.take("advertised.host.name"), port)}
     if not listeners:
         default_host = "" if properties.is_bitnami else "localhost"
         advertised = advertised or {"PLAINTEXT": (default_host, 9092)}
@@ -200,6 +231,11 @@ def _listeners(properties: Properties) -> dict[str, Any]:
     return settings
 
 
+def _port(properties: Properties, key: str, default: int) -> int:
+    # Kubernetes sets KAFKA_PORT to a URL if a service is named kafka.
+    return int(properties.take(key)) if properties.values.get(key, "").isdecimal() else default
+
+
 def _mechanisms(properties: Properties, listener: str, default: str) -> list[str]:
     key = f"listener.name.{listener.lower()}.sasl.enabled.mechanisms"
     # Variables rarely escape the underscores in a listener's name.
@@ -212,16 +248,33 @@ def _mechanisms(properties: Properties, listener: str, default: str) -> list[str
     return names
 
 
-def _passwords(properties: Properties) -> dict[str, str]:
+def _sasl_users(
+    properties: Properties, pending: dict[str, str], warnings: list[str]
+) -> dict[str, str]:
+    """Return the passwords from all sources. The JAAS file may be absent if another has users."""
+    jaas = ""
+    problem = None
+    if match := re.search(r"auth\.login\.config=+([^\s\"']+)", properties.values.get("opts", "")):
+        properties.take("opts")
+        try:
+            jaas = read_text(Path(match[1]))
+        except (FileNotFoundError, IsADirectoryError):
+            # Bitnami's image generates the file, and Docker mounts an absent one as a directory.
+            problem = f"JAAS file {match[1]} not found"
+            warnings.append(f"ignoring {properties.source('opts')}: {problem}")
+    passwords = _passwords(properties, jaas) | pending
+    if problem and not passwords:
+        raise properties.error("opts", f"{problem}; mount it, or set KAFKA_CLIENT_USERS")
+    return passwords
+
+
+def _passwords(properties: Properties, jaas: str) -> dict[str, str]:
     """Collect the users from JAAS configurations and from Bitnami's variables."""
     keys = [key for key in properties.values if key.endswith("sasl.jaas.config")]
     configurations = [properties.take(key) for key in keys]
-    if match := re.search(r"auth\.login\.config=+([^\s\"']+)", properties.values.get("opts", "")):
-        properties.take("opts")
-        text = read_text(Path(match[1]))
-        string = r'"(?:\\.|[^"\\])*"'
-        text = re.sub(rf"(?s)({string})|/\*.*?\*/|//[^\n]*", r"\1", text)
-        configurations += re.findall(rf'KafkaServer\s*\{{((?:{string}|[^}}"])*)', text)
+    string = r'"(?:\\.|[^"\\])*"'
+    jaas = re.sub(rf"(?s)({string})|/\*.*?\*/|//[^\n]*", r"\1", jaas)
+    configurations += re.findall(rf'KafkaServer\s*\{{((?:{string}|[^}}"])*)', jaas)
     passwords = {}
     for configuration in configurations:
         options = jaas_options(configuration)
@@ -234,7 +287,7 @@ def _passwords(properties: Properties) -> dict[str, str]:
         passwords[properties.take("inter.broker.user")] = properties.take("inter.broker.password")
     # Bitnami's image has a default user.
     user, password = (
-        ("user", "bitnami") if properties.is_bitnami and not configurations else ("", "")
+        ("user", "bitnami") if properties.has_cfg_prefix and not configurations else ("", "")
     )
     users = re.findall(r"[^,;\s]+", properties.take("client.users", user))
     secrets = re.findall(r"[^,;\s]+", properties.take("client.passwords", password))
