@@ -153,6 +153,16 @@ def test_compose_file_for_bitnami_with_sasl_and_a_volume(docker):
         assert "ann-secret" not in compose("logs")
 
 
+@pytest.mark.parametrize(("service", "home"), [("bitnami", "/bitnami"), ("confluent", "/var/lib")])
+def test_compose_file_with_a_start_script(docker, service, home):
+    login = {"sasl.mechanism": "SCRAM-SHA-256", "sasl.username": "ann", "sasl.password": "a"}
+    login["security.protocol"] = "SASL_PLAINTEXT"
+    with contextlib.closing(Compose("scripted.yaml", docker)) as compose:
+        compose.up(service, service)
+        assert_round_trip(f"localhost:{compose.port}", login)
+        compose.shell(service, f"test -d {home}/kafka/data/headrace")
+
+
 def test_compose_file_with_three_brokers(docker):
     with contextlib.closing(Compose("three.yaml", docker)) as compose:
         compose.up("kafka-1")
