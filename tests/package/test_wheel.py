@@ -93,6 +93,15 @@ def test_oldest_allowed_dependencies_work(wheel, tmp_path):
     oldest = ("--resolution", "lowest-direct", "-r", ROOT / "pyproject.toml")
     run("uv", "pip", "install", "-p", "venv/bin/python", *oldest, wheel, "pytest>=8")
     assert_installation_works(tmp_path)
+    status, message = subprocess.getstatusoutput("venv/bin/headrace topic lost")  # noqa: S605
+    assert status == 2
+    assert message.endswith("(see `headrace topic --help`)")
+
+
+def test_dependencies_resolve_with_stream_processors(tmp_path):
+    """FastStream caps the version of Typer, and Flink that of protobuf."""
+    (tmp_path / "others.in").write_text("faststream[cli,confluent]==0.7.8\napache-flink==2.3.0\n")
+    run("uv", "pip", "compile", "--python-version", "3.11", ROOT / "pyproject.toml", "others.in")
 
 
 @pytest.mark.long

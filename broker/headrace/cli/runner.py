@@ -12,6 +12,10 @@ from headrace.cli.output import note
 from headrace.errors import HeadraceError
 
 TRACEBACK_VARIABLE = "HEADRACE_TRACEBACK"
+# The base class of Typer's errors. Older versions do not export it as TyperException.
+TYPER_ERROR: "type[typer.TyperException]" = next(
+    base for base in typer.BadParameter.__mro__ if Exception in base.__bases__
+)
 
 
 def root_command() -> typer.Typer:
@@ -59,7 +63,7 @@ def _report_error(error: Exception) -> int:
     if isinstance(error, HeadraceError):
         _print_error(str(error))
         return error.exit_status
-    if isinstance(error, typer.TyperException):
+    if isinstance(error, TYPER_ERROR):
         context = getattr(error, "ctx", None)
         message = error.format_message()
         if message.lstrip().startswith("Usage:"):

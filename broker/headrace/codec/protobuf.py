@@ -14,6 +14,7 @@ from google.protobuf.message_factory import GetMessageClass
 from headrace.codec.exactjson import Number, exact, excerpt, is_integral, is_number, utf8
 from headrace.codec.serde import Style
 from headrace.codec.wire import Cursor
+from headrace.registry.formats.protobuf_text import is_repeated
 
 # The message indexes [0], abbreviated.
 FIRST_MESSAGE = b"\0"
@@ -106,7 +107,7 @@ def _checked_field(value: Any, field: Any) -> Any:
     entry = field.message_type
     if entry is not None and entry.GetOptions().map_entry and isinstance(value, dict):
         return {_native(key): _checked_value(item, entry.fields[1]) for key, item in value.items()}
-    if field.is_repeated and isinstance(value, list):
+    if is_repeated(field) and isinstance(value, list):
         return [_checked_value(item, field) for item in value]
     return _checked_value(value, field)
 

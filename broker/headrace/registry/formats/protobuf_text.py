@@ -250,7 +250,7 @@ class Printer:
             if field.is_extension and not self._has_extensions:
                 continue
             name = f"({self._option_name(field)})" if field.is_extension else field.name
-            for entry in value if field.is_repeated else [value]:
+            for entry in value if is_repeated(field) else [value]:
                 yield name, _value(field, entry)
 
     def _option_name(self, field: FieldDescriptor) -> str:
@@ -262,6 +262,13 @@ class Printer:
             if name.partition(".")[0] not in self._inner_names:
                 return name
         return f".{full_name}"
+
+
+def is_repeated(field: Any) -> bool:
+    # protobuf 5 has only `label`, and protobuf 7 only `is_repeated`.
+    if hasattr(field, "is_repeated"):
+        return bool(field.is_repeated)
+    return bool(field.label == field.LABEL_REPEATED)
 
 
 def _all_messages(messages: Iterable[DescriptorProto]) -> Iterator[DescriptorProto]:
