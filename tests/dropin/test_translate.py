@@ -5,8 +5,9 @@ import socket
 import pytest
 
 from headrace.cli.errors import CliError
+from headrace.cluster.topic_spec import TopicSpec
 from headrace.dropin.properties import Properties
-from headrace.dropin.translate import InitialTopic, translate
+from headrace.dropin.translate import translate
 from headrace.settings import NodeSettings
 
 SASL = "SASL_PLAINTEXT://:9092"
@@ -162,9 +163,9 @@ def test_bitnami_volume_is_used_unless_data_exists_elsewhere(volume, tmp_path, m
 
 def test_initial_topics():
     translation = translate(properties(CREATE_TOPICS="a:3:2, b\nc:1:1"))
-    assert translation.topics == [InitialTopic("a", 3, {}), InitialTopic("c", 1, {})]
+    assert translation.topics == [TopicSpec("a", 3, 1, []), TopicSpec("c", 1, 1, [])]
     assert "'b' in KAFKA_CREATE_TOPICS: expected NAME:" in translation.warnings[0]
     custom = properties(CREATE_TOPICS="a:1:1;b:1:1:compact,delete", CREATE_TOPICS_SEPARATOR=";")
-    assert translate(custom).topics[1].config == {"cleanup.policy": "compact,delete"}
+    assert translate(custom).topics[1].configs == [("cleanup.policy", "compact,delete")]
     for other_image in ({"CFG_NODE_ID": "1"}, {"CONTROLLER_QUORUM_VOTERS": VOTERS}):
         assert translate(properties(CREATE_TOPICS="a:1:1", **other_image)).topics == []

@@ -67,6 +67,10 @@ def _run_tool(name: str, arguments: list[str]) -> None:
             readiness.cub(arguments)
         else:
             tools[name](Parser(name), arguments)
+    except CliError as error:
+        # Kafka's tools have no separate status for a rejected request.
+        error.exit_status = USAGE if error.exit_status == USAGE else FAILED
+        raise
     except KafkaException as error:
         raise CliError(f"{error.args[0].str()} ({error.args[0].name()})") from error
     except (ValueError, OverflowError) as error:

@@ -17,9 +17,10 @@ from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import split_assignment
 from headrace.cli.output import note
 from headrace.cli.security.user import USERS, user_path
+from headrace.cluster.topic_spec import TopicSpec
 from headrace.dropin.properties import Properties
 from headrace.dropin.storage import data_directory, pending_users_file
-from headrace.dropin.translate import InitialTopic, Translation, translate
+from headrace.dropin.translate import Translation, translate
 from headrace.settings import find_config
 
 log = logging.getLogger("headrace.dropin")
@@ -169,22 +170,19 @@ def _apply_properties(api: AdminApi, properties: Properties) -> None:
                 log.warning("ignoring %s: %s", properties.source(key), error)
 
 
-def _create_topics(api: AdminApi, topics: list[InitialTopic]) -> None:
+def _create_topics(api: AdminApi, topics: list[TopicSpec]) -> None:
     """Create the missing topics through the setup listener, and log those that fail."""
-    from confluent_kafka import KafkaException, admin
+    from headrace.cli.clients.remote import RemoteAdmin, RemoteKafka
 
     existing = {topic["name"] for topic in api.get("/v1/topics")}
     address = "{address}:{port}".format_map(SETUP_LISTENER)
-    client = admin.AdminClient({"bootstrap.servers": address, "log_level": 2})
+    admin = RemoteAdmin(RemoteKafka(address, {}, 60, Path()))
     for topic in topics:
         if topic.name in existing:
             continue
-        request = admin.NewTopic(  # type: ignore[attr-defined]
-            topic.name, topic.partitions, 1, config=topic.config
-        )
         try:
-            client.create_topics([request])[topic.name].result()
-        except (KafkaException, ValueError) as error:
+            admin.run(admin.topics.create(topic))
+        except CliError as error:
             log.warning("cannot create topic %s: %s", topic.name, error)
 
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
+from headrace.cluster.topic_spec import TopicSpec
 from headrace.dropin.properties import Properties, jaas_options
 from headrace.dropin.storage import data_directory, pending_users
 from headrace.readers.textfile import read_text
@@ -35,19 +36,12 @@ DURATIONS_MS = {
 
 
 @dataclass(frozen=True)
-class InitialTopic:
-    name: str
-    partitions: int
-    config: dict[str, str]
-
-
-@dataclass(frozen=True)
 class Translation:
     settings: dict[str, Any]
     passwords: dict[str, str]
     # Cluster properties without which the broker must not run.
     access: dict[str, str]
-    topics: list[InitialTopic]
+    topics: list[TopicSpec]
     warnings: list[str]
 
 
@@ -118,15 +112,15 @@ def _lower_to_maximums(properties: Properties) -> list[str]:
     return warnings
 
 
-def _topics(properties: Properties, warnings: list[str]) -> list[InitialTopic]:
+def _topics(properties: Properties, warnings: list[str]) -> list[TopicSpec]:
     """Parse wurstmeister's list of topics. As in that image, an invalid entry is not fatal."""
     topics = []
     # A separator of white space arrives as unset, so white space always separates.
     separators = re.escape(properties.take("create.topics.separator", ","))
     for item in re.findall(rf"[^\s{separators}]+", properties.take("create.topics").strip("\"'")):
         if match := re.fullmatch(r"([\w.-]+):([0-9]{1,5}):[0-9]+(?::([a-z,]*))?", item):
-            config = {"cleanup.policy": match[3]} if match[3] else {}
-            topics.append(InitialTopic(match[1], int(match[2]), config))
+            config = [("cleanup.policy", match[3])] if match[3] else []
+            topics.append(TopicSpec(match[1], int(match[2]), 1, config))
         else:
             warnings.append(
                 f"ignoring {item!r} in {properties.source('create.topics')}: "

@@ -168,7 +168,8 @@ pub struct Put {
     security: Option<LinkSecurity>,
 }
 
-/// Creates or updates a link, and returns whether it changed. New addresses and credentials must work.
+/// Creates or updates a link, and returns whether it changed.
+/// New addresses and credentials must work.
 pub async fn put(context: &Context, args: Put) -> Outcome<bool> {
     let Put { name, create, mode, include, exclude, sync_acls, sync_quotas, .. } = args;
     let image = context.node.image();
