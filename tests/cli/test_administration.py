@@ -9,8 +9,10 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException, Producer
+from devcluster import headrace
 from forkedcli import run_cli
 from members import member
+from rawkafka import RawConnection, batch
 from records import consume, eventually
 
 REJECTED = 3
@@ -154,6 +156,24 @@ def test_transaction_is_found_and_aborted(cli, brokers, topic, unique):
         producer.commit_transaction(60)
     assert "no ongoing transaction" in cli(f"transaction abort {name}", REJECTED)
     assert "NOT_FOUND" in cli(f"transaction abort {name}-typo", REJECTED)
+
+
+def test_hanging_transaction_is_aborted(start_cluster):
+    node = start_cluster(1).node(0)
+    unverified = "--set=transaction.partition.verification.enable=false"
+    headrace("cluster", "config", unverified, "--admin", node["admin"])
+
+    def run(line):
+        return headrace(*line.split(), "-b", node["kafka"])
+
+    run("topic create t")
+    with RawConnection(node["kafka"]) as connection:
+        orphan = batch([b"orphan"], producer_id=7, producer_epoch=0, sequence=0, attributes=0x10)
+        assert connection.produce("t", orphan, transactional_id="lost").error == 0
+        assert connection.produce("t", batch([b"later"])).error == 0
+    for option in ("--dry-run", ""):
+        assert "producer 7" in run(f"transaction abort-hanging t -p 0 --start-offset 0 {option}")
+    assert run("topic consume t --num 1") == "later\n"
 
 
 def test_shell_completes_names_that_need_no_quoting(cli, brokers, topic, unique):

@@ -6,7 +6,7 @@ from collections import Counter
 from dataclasses import replace
 from typing import TYPE_CHECKING
 
-from headrace.registry import compatibility, contracts, names, settings
+from headrace.registry import compatibility, contracts, legacy, names, settings
 from headrace.registry.errors import (
     CONTEXT_NOT_EMPTY,
     INCOMPATIBLE,
@@ -24,9 +24,9 @@ from headrace.registry.errors import (
     subject_not_found,
     version_not_found,
 )
-from headrace.registry.formats import AVRO, PROTOBUF, Source
+from headrace.registry.formats import PROTOBUF
 from headrace.registry.log import SchemaLog
-from headrace.registry.reading import Reader, check_references, source_of
+from headrace.registry.reading import Reader, check_references
 from headrace.registry.records import CONFIG, CONTEXT, DELETE_SUBJECT, MODE, SCHEMA, Key
 from headrace.registry.state import Version
 from headrace.registry.submission import Submission
@@ -88,7 +88,7 @@ class Registry:
             raise schema_not_found()
         submission = Submission(self.reader, state, subject, body, normalize=normalize)
         match = await submission.find(versions, lookup=True)
-        match = match or await submission.find_legacy(versions)
+        match = match or await legacy.find(submission, versions)
         if match is None:
             raise schema_not_found()
         return match
@@ -139,9 +139,7 @@ class Registry:
         live, all_versions = state.versions(subject), state.versions(subject, deleted=True)
         candidates = live[-1:] if body.version == -1 or not body.has_schema else live
         existing = await submission.find(candidates)
-        if existing is None and (legacy := await submission.find_legacy(candidates)):
-            # After the upgrade, a new version stores what release 0.2 dropped.
-            existing = None if await self.log.is_upgraded() else legacy
+        existing = existing or await legacy.registered(self.log, submission, candidates)
         if existing is not None:
             return existing, False
         contracts.check_rules(submission.own_contract.rules)
@@ -181,12 +179,8 @@ class Registry:
             for context, existing in state.by_guid(content.digest):
                 if context == names.split(subject)[0] and existing.content.type == content.type:
                     return existing.id, existing.content
-        if submission.verbatim.type == AVRO and len(contents) > 1:
-            canonical = await submission.canonical()
-            # Nodes of release 0.2 only find the text that they would print themselves.
-            if canonical.legacy_text != canonical.text and not await self.log.is_upgraded():
-                return UNASSIGNED, submission.content(canonical.legacy_text, contract)
-        return UNASSIGNED, contents[0]
+        text = await legacy.required_text(self.log, submission)
+        return UNASSIGNED, submission.content(text, contract) if text else contents[0]
 
     async def _import(self, state: State, subject: str, body: SchemaBody) -> tuple[Version, bool]:
         """Plan the import of a schema that keeps its ID from another registry."""
@@ -256,13 +250,8 @@ class Registry:
 
         for other in filter(blocks_deletion, state.referrers(version)):
             raise still_referenced(version, other)
-        for other in list(filter(blocks_deletion, state.legacy_referrers(version))):
-            try:
-                source = source_of(state, other)
-            except RegistryError:
-                continue
-            if await self.reader.run(other.subject, Source.needs_legacy_references, source):
-                raise still_referenced(version, other)
+        if dependent := await legacy.dependent(self.reader, state, version, blocks_deletion):
+            raise still_referenced(version, dependent)
 
     async def delete_subject(self, subject: str, *, permanent: bool) -> list[int]:
         """Delete all versions and return their numbers. Raise RegistryError."""

@@ -38,7 +38,7 @@ class Submission:
         """Check the body without parsing the schema."""
         self.state, self.subject, self.body = state, subject, body
         self._reader = reader
-        self._latest = state.latest(subject)
+        self.latest = state.latest(subject)
         self._normalize = body.has_schema and (
             normalize or bool(state.setting(subject, "normalize"))
         )
@@ -57,9 +57,9 @@ class Submission:
     def _verbatim(self) -> Content:
         body = self.body
         if not body.has_schema:
-            if self._latest is None or (body.metadata is None and body.ruleSet is None):
+            if self.latest is None or (body.metadata is None and body.ruleSet is None):
                 raise reading.invalid_schema("Empty schema")
-            latest = self._latest.content
+            latest = self.latest.content
             return Content.of(latest.type, latest.text, latest.references, *self.own_contract)
         text, schema_type = body.schema_ or "", (body.schemaType or AVRO).upper()
         if schema_type not in TYPES:
@@ -89,9 +89,9 @@ class Submission:
     def contract(self) -> Contract:
         """The contract of a new version. It inherits the parts that the body omits."""
         metadata, rules = self.own_contract
-        if self._latest is not None:
-            metadata = self._latest.content.metadata if self.body.metadata is None else metadata
-            rules = self._latest.content.rules if self.body.ruleSet is None else rules
+        if self.latest is not None:
+            metadata = self.latest.content.metadata if self.body.metadata is None else metadata
+            rules = self.latest.content.rules if self.body.ruleSet is None else rules
         return Contract(metadata, rules).with_settings(self.state, self.subject)
 
     def content(self, text: str, contract: Contract) -> Content:
@@ -131,13 +131,13 @@ class Submission:
         A `lookup` also accepts other references with the same content.
         """
         keys = {self.own_contract.key(), self.contract.key()}
-        candidates = [version for version in reversed(versions) if self._matches(version, keys)]
+        candidates = [version for version in reversed(versions) if self.matches(version, keys)]
         if not candidates:
             return None
         # Java clients send the stored text, which can be found without a worker.
-        if not self._normalize and (match := self._by_text(candidates, [self.verbatim.text])):
+        if not self._normalize and (match := self.by_text(candidates, [self.verbatim.text])):
             return match
-        if match := self._by_text(candidates, await self.spellings()):
+        if match := self.by_text(candidates, await self.spellings()):
             return match
         submitted = (await self.canonical()).fingerprint
         for version in candidates:
@@ -148,22 +148,7 @@ class Submission:
                 return version
         return None
 
-    async def find_legacy(self, versions: list[Version]) -> Version | None:
-        """Return the version that release 0.2 stored for this request.
-
-        That release dropped `enableAt` and the Protobuf options that a file defines itself. It
-        also treated empty metadata and rule sets as omitted.
-        """
-        metadata, rules = self.own_contract
-        if self._latest is not None:
-            metadata = metadata or self._latest.content.metadata
-            rules = rules or self._latest.content.rules
-        inherited = Contract(metadata, rules).with_settings(self.state, self.subject)
-        keys = {contract.key(ignore_enable_at=True) for contract in (self.own_contract, inherited)}
-        candidates = [v for v in reversed(versions) if v.is_legacy and self._matches(v, keys)]
-        return self._by_text(candidates, [(await self.canonical()).legacy_text])
-
-    def _matches(self, version: Version, contract_keys: set[bytes]) -> bool:
+    def matches(self, version: Version, contract_keys: set[bytes]) -> bool:
         """Compare everything except the text and the references."""
         stored = Contract(version.content.metadata, version.content.rules)
         requested = self.own_contract.version
@@ -173,7 +158,7 @@ class Submission:
             and stored.key() in contract_keys
         )
 
-    def _by_text(self, versions: list[Version], texts: list[str]) -> Version | None:
+    def by_text(self, versions: list[Version], texts: list[str]) -> Version | None:
         packed = [Content.pack(text) for text in texts]
         for version in versions:
             if version.content.packed in packed and version.content.references == self._references:
