@@ -3,6 +3,7 @@
 import json
 import os
 import shlex
+import signal
 import sys
 from contextlib import closing
 from pathlib import Path
@@ -75,6 +76,7 @@ def test_topic_is_altered_trimmed_and_deleted(cli, topic):
     assert column(cli(f"topic trim {topic} --before 1970-01-01T00:00:03"), "start_offset") == [2, 0]
     for option in ("", "--dry-run"):
         assert "OFFSET_OUT_OF_RANGE" in cli(f"topic trim {topic} --before 9 {option}", REJECTED)
+    assert "in the future" in cli(f"topic trim {topic} --before 2999-01-01", 2)
     cli(f"topic delete {topic} --dry-run")
     assert {t["name"]: t["size_bytes"] for t in cli("topic list --size")["topics"]}[topic] > 0
     cli(f"topic alter {topic} --set cleanup.policy=compact --unset retention.ms -p 3")
@@ -171,9 +173,28 @@ def test_hanging_transaction_is_aborted(start_cluster):
         orphan = batch([b"orphan"], producer_id=7, producer_epoch=0, sequence=0, attributes=0x10)
         assert connection.produce("t", orphan, transactional_id="lost").error == 0
         assert connection.produce("t", batch([b"later"])).error == 0
+    abort = "transaction abort-hanging t -p 0 --start-offset 0"
+    with pytest.raises(AssertionError, match="cannot tell whether"):
+        run(abort)
     for option in ("--dry-run", ""):
-        assert "producer 7" in run(f"transaction abort-hanging t -p 0 --start-offset 0 {option}")
+        assert "producer 7" in run(f"{abort} --force {option}")
     assert run("topic consume t --num 1") == "later\n"
+
+
+def test_commands_outlast_a_dead_node_and_report_its_partitions(start_cluster):
+    cluster = start_cluster(3)
+
+    def run(line):
+        return run_cli(*line.split(), "-b", cluster.bootstrap, "--format", "json")
+
+    for line in ("topic create single -p 3 -r 1", "topic create triple -p 3"):
+        assert run(line).returncode == 0
+    os.kill(cluster.node(0)["pid"], signal.SIGKILL)
+    assert run("topic trim triple --before end --timeout 90").returncode == 0
+    for option in ("--dry-run", ""):
+        result = run(f"topic trim single --before end --timeout 10 {option}")
+        assert (result.returncode, len(json.loads(result.stdout)["partitions"])) == (REJECTED, 2)
+    assert "exclude node 0" in run("topic list --size").stderr
 
 
 def test_shell_completes_names_that_need_no_quoting(cli, brokers, topic, unique):

@@ -124,3 +124,23 @@ def test_subject_is_created_and_gets_a_compatibility_level(page, dev_cluster, un
     page.get_by_label("Compatibility level").select_option("")
     submit(page, "Save level", "set to the default")
     assert httpx.get(config).status_code == 404
+
+
+@pytest.mark.parametrize(
+    ("form", "message"),
+    [
+        ({"key": "retention.ms", "value": "0"}, "enter unlimited"),
+        ({"key": "retention.bytes", "value": "0"}, "enter unlimited"),
+        ({"key": "retention.ms", "value": "6m"}, "6min"),
+        ({"key": "segment.ms", "value": "7"}, "add a unit"),
+        ({"key": "retention.ms", "default": "1"}, "(7 d) would delete records"),
+        ({"key": "cleanup.policy", "default": "1"}, "(delete) would delete records"),
+    ],
+)
+def test_setting_does_not_delete_by_surprise(dev_cluster, make_topic, form, message):
+    topic = make_topic(**{"retention.ms": "-1", "cleanup.policy": "compact"})
+    console = dev_cluster.node(0)["console"]
+    url = f"{console}/topics/{topic}/settings"
+    response = httpx.post(url, data=form, headers={"origin": console}, timeout=60)
+    assert response.is_client_error
+    assert message in response.text

@@ -17,6 +17,8 @@ def parse_target(option: str, text: str) -> Target:
     if match := re.fullmatch(r"([+-]?)([\d,_ ]+)", text):
         number = parse_count(option, match[2])
         return Target("shift" if match[1] else "offset", -number if match[1] == "-" else number)
+    if re.fullmatch(r"@[0-9]{1,8}", text):
+        return Target("time", int(text[1:]))
     try:
         return Target("time", parse_time_ms(text.removeprefix("@")))
     except InvalidValueError as error:

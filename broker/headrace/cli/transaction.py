@@ -158,6 +158,9 @@ def abort_hanging(
         int,
         typer.Option(min=0, metavar="OFFSET", help="As shown by `headrace transaction producers`."),
     ],
+    force: Annotated[
+        bool, typer.Option("--force", help="Abort even if no coordinator lists the producer.")
+    ] = False,
     dry_run: DryRunOption = False,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
@@ -170,7 +173,9 @@ def abort_hanging(
     from headrace.cluster.transport import TopicPartition
 
     admin, tp = Session(brokers, timeout).admin(), TopicPartition(topic, partition)
-    state = admin.run(admin.transactions.abort_hanging(tp, start_offset, validate_only=dry_run))
+    state = admin.run(
+        admin.transactions.abort_hanging(tp, start_offset, force=force, validate_only=dry_run)
+    )
     data = {**tp._asdict(), "start_offset": start_offset, "producer_id": state["producer_id"]}
     text = f"the transaction of producer {state['producer_id']} in {topic}/{partition}"
     emit(fmt, data | {"dry_run": dry_run}, f"{'would abort' if dry_run else 'aborted'} {text}")

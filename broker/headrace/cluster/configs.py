@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import TYPE_CHECKING, NamedTuple, TypedDict
 
-from headrace.cluster.errors import raise_for_error
+from headrace.cluster.errors import INVALID, RequestError, raise_for_error
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -20,6 +20,9 @@ if TYPE_CHECKING:
 # same rule to Kafka requests (`properties::PROTECTED`).
 SECURITY_PROPERTIES = frozenset(
     {"allow.everyone.if.no.acl.found", "audit.log.enable", "authorization", "super.users"}
+)
+STATE_TOPICS = frozenset(
+    {"_schemas", "_headrace_transforms", "__consumer_offsets", "__transaction_state"}
 )
 _SET, _DELETE = 0, 1
 
@@ -63,6 +66,14 @@ class ConfigChange(NamedTuple):
     name: str
     value: str | None = None
     delete: bool = False
+
+
+def check_stays_compacted(topic: str, values: Mapping[str, str | None]) -> None:
+    """Raise RequestError if retention would delete the state in one of the cluster's own topics."""
+    if topic in STATE_TOPICS and values.get("cleanup.policy", "compact") != "compact":
+        raise RequestError(
+            INVALID, f"{topic} holds the cluster's own state, and must stay compacted"
+        )
 
 
 def set_or_delete(values: Mapping[str, str | None]) -> list[ConfigChange]:

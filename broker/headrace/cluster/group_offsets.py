@@ -122,6 +122,8 @@ class GroupOffsets:
         if missing := set(topics) - {tp.topic for tp in offsets}:
             where = f"{'these partitions of ' if only else ''}{min(missing)}"
             raise RequestError(INVALID, f"group '{name}' has no offsets in {where}")
+        if unknown := set(only) - {tp.partition for tp in offsets}:
+            raise RequestError(INVALID, f"group '{name}' has no offset in partition {min(unknown)}")
         if active := {tp.topic for member in group.members for tp in member.assignment} & {*topics}:
             raise RequestError(
                 CONFLICT, f"group '{name}' is reading {min(active)}; stop its consumers first"

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+import time
 from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, NamedTuple
 
 from headrace.cluster.configs import Configs
-from headrace.cluster.errors import NO_TOPIC, KafkaError, RequestError, raise_for_error
+from headrace.cluster.errors import INVALID, NO_TOPIC, KafkaError, RequestError, raise_for_error
+from headrace.cluster.group_offsets import GroupOffsets, Target
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.cluster.transport import TopicPartition, by_partition, by_topic, partitions_in
+from headrace.readers.units import InvalidValueError
 
 if TYPE_CHECKING:
     from collections.abc import Collection
@@ -18,7 +21,9 @@ if TYPE_CHECKING:
 TIMEOUT_MS = 30_000
 OFFSET_OUT_OF_RANGE, LEADER_NOT_AVAILABLE, POLICY_VIOLATION, ELECTION_NOT_NEEDED = 1, 5, 44, 84
 CLUSTER_AUTHORIZATION_FAILED = 31
-LEADER_ERRORS = frozenset({"LEADER_NOT_AVAILABLE", "NOT_LEADER_OR_FOLLOWER"})
+LEADER_ERRORS = frozenset(
+    {"BROKER_NOT_AVAILABLE", "LEADER_NOT_AVAILABLE", "NOT_LEADER_OR_FOLLOWER"}
+)
 
 
 class OngoingReassignment(NamedTuple):
@@ -55,7 +60,13 @@ class Topics:
             replication_factor=created["replication_factor"],
         )
 
-    async def delete(self, name: str, *, timeout_ms: int = TIMEOUT_MS) -> None:
+    async def delete(
+        self, name: str, *, validate_only: bool = False, timeout_ms: int = TIMEOUT_MS
+    ) -> None:
+        if validate_only:
+            if (await self._kafka.topic(name))["is_internal"]:
+                raise RequestError(INVALID, f"{name} is an internal topic")
+            return
         request = {"topic_names": [name], "timeout_ms": timeout_ms}
         raise_for_error((await self._kafka.call("DeleteTopics", request))["responses"][0], name)
 
@@ -76,6 +87,18 @@ class Topics:
     async def leaders(self, name: str) -> dict[TopicPartition, int]:
         """Return each partition's leader, or -1."""
         return {tp: p["leader_id"] for tp, p in by_partition([await self._kafka.topic(name)])}
+
+    async def trim_offsets(
+        self, name: str, only: Collection[int], target: Target
+    ) -> dict[int, int]:
+        """Return the offsets for `delete_records`. A position past the end never means all."""
+        partitions = await self.partitions(name, only)
+        if target.kind == "time" and target.value > time.time() * 1000:
+            raise InvalidValueError("that time is in the future; check its year and time zone")
+        if target.kind in {"offset", "end"}:
+            return {tp.partition: -1 if target.kind == "end" else target.value for tp in partitions}
+        offsets = await GroupOffsets(self._kafka).resolve(target, partitions, {})
+        return {tp.partition: offset for tp, offset in offsets.items()}
 
     async def delete_records(
         self, name: str, before: dict[int, int], *, validate_only: bool = False
@@ -110,13 +133,14 @@ class Topics:
         values = await Configs(self._kafka).topic_values([name], ["cleanup.policy"])
         if "delete" not in values.get(name, {}).get("cleanup.policy", "delete"):
             return {tp.partition: _deletion_error(POLICY_VIOLATION) for tp in before}
-        starts, ends = await self._kafka.bounds(list(before))
-        return {
-            tp.partition: _deletion_error(OFFSET_OUT_OF_RANGE)
-            if offset > ends[tp]
-            else max(starts[tp], ends[tp] if offset < 0 else offset)
-            for tp, offset in sorted(before.items())
-        }
+        starts, ends = await self._kafka.available_bounds(before)
+
+        def predict(tp: TopicPartition) -> int | RequestError:
+            if tp not in ends or before[tp] > ends[tp]:
+                return _deletion_error(OFFSET_OUT_OF_RANGE if tp in ends else LEADER_NOT_AVAILABLE)
+            return ends[tp] if before[tp] < 0 else max(starts[tp], before[tp])
+
+        return {tp.partition: predict(tp) for tp in sorted(before)}
 
     async def _delete_records_on(
         self, node: int, before: Positions
@@ -192,7 +216,10 @@ class Topics:
             for log_dir in response["results"]:
                 for topic in log_dir["topics"]:
                     sizes[topic["name"]] += sum(p["partition_size"] for p in topic["partitions"])
-        return sizes, unreachable
+        # Over the Kafka port, a dead broker appears only as a replica.
+        metadata = by_partition(await self._kafka.topics(names))
+        hosts = {node for _, entry in metadata for node in entry["replica_nodes"]}
+        return sizes, sorted(hosts.union(unreachable) - responses.keys())
 
     async def _partition_indexes(self, names: list[str]) -> dict[str, list[int]]:
         return {

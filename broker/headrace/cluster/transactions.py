@@ -96,7 +96,9 @@ class Transactions:
             raise_for_error(entry, transactional_id)
             return entry
 
-        return await self._kafka.retry(attempt, COORDINATOR_ERRORS | {"CONCURRENT_TRANSACTIONS"})
+        return await self._kafka.retry(
+            attempt, COORDINATOR_ERRORS | LEADER_ERRORS | {"CONCURRENT_TRANSACTIONS"}
+        )
 
     async def producers(self, topic: str, indexes: list[int]) -> dict[int, list[ProducerState]]:
         """Return the idempotent and transactional producers that partitions remember."""
@@ -113,22 +115,32 @@ class Transactions:
         return await self._kafka.retry(attempt, LEADER_ERRORS)
 
     async def abort_hanging(
-        self, tp: TopicPartition, start_offset: int, *, validate_only: bool = False
+        self,
+        tp: TopicPartition,
+        start_offset: int,
+        *,
+        force: bool = False,
+        validate_only: bool = False,
     ) -> ProducerState:
         """Write an abort marker for a transaction that no coordinator will end."""
         topic, indexes = tp.topic, [tp.partition]
         # A transaction is hanging only if it is open both before and after this listing.
         producer = await self._producer_at(tp, start_offset)
-        transactions, unreachable = await self.describe_all()
-        if unreachable:
-            message = f"node {unreachable[0]} did not respond, and may coordinate the transaction"
-            raise RequestError(CONFLICT, message)
-        for known in transactions:
+        listed, _ = await self.describe_all()
+        own = [known for known in listed if known["producer_id"] == producer["producer_id"]]
+        if not own and not force:
+            raise RequestError(
+                CONFLICT,
+                "cannot tell whether the transaction is hanging: its ID may have expired, you may "
+                "lack permission to describe it, or its coordinator may be down; use --force only "
+                "if it is older than transaction.max.timeout.ms and the cluster is healthy",
+            )
+        for known in own:
             has_partition = any(
                 t["topic"] == topic and tp.partition in t["partitions"] for t in known["topics"]
             )
             is_open = known["transaction_state"] in OPEN_STATES
-            if known["producer_id"] == producer["producer_id"] and is_open and has_partition:
+            if is_open and has_partition:
                 # A marker in one partition would break its atomicity.
                 name = known["transactional_id"]
                 message = f"the transaction is not hanging; abort it by its ID '{name}'"

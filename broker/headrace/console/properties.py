@@ -15,6 +15,9 @@ if TYPE_CHECKING:
 OVERRIDES = "Overrides"
 # A property belongs to the first section whose pattern matches its name.
 SECTIONS = {
+    "Consumer groups": r"^consumer\.",
+    "Share groups": r"^share\.(?!coordinator)",
+    "Streams groups": r"^streams\.",
     "Retention and compaction": r"^(log\.)?(retention|delete\.ret)|clean|compaction",
     "Replication and durability": r"replica|leader|flush|caching|balancer|partition\.move",
     "Records and compression": r"message|compression",
@@ -68,12 +71,18 @@ class Property:
 def form_value(key: str, text: str) -> str:
     """Convert a typed value to the form that the cluster stores. Raises InvalidValueError."""
     value = config_value(key, text)
-    match = re.search(r"retention\.(ms|bytes)$", key)
+    match = re.search(r"(?:retention|segment|roll|compaction\.lag)\.(ms|bytes)$", key)
     if match and re.fullmatch(r"[0-9]{1,9}", value) and not re.search(r"[A-Za-z]", text):
         minimum, base_unit, large_unit = UNITLESS_RETENTION_MIN[match[1]]
+        if int(value) == 0 and key.removeprefix("log.") in RETENTION_KEYS:
+            raise InvalidValueError(
+                f"{key}: enter unlimited for no limit, or 0{base_unit} to keep no records"
+            )
         if 0 < int(value) < minimum:
             examples = f"{value}{large_unit} or {value}{base_unit}"
             raise InvalidValueError(f"{key}: add a unit to {text}, such as {examples}")
+    if key.endswith("retention.ms") and re.fullmatch(r"[0-9.]+ ?m", text):
+        raise InvalidValueError(f"{key}: write minutes as {text}in, and months in days")
     return value
 
 

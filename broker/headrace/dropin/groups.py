@@ -28,6 +28,8 @@ def groups(parser: Parser, arguments: list[str]) -> None:
         parser.error("use --reset-offsets together with a position such as --to-earliest")
     if options.dry_run and (options.execute or not options.reset_offsets):
         parser.error("--dry-run requires --reset-offsets, without --execute")
+    if options.topic and options.all_topics:
+        parser.error("use either --topic or --all-topics")
     if options.topic and options.delete:
         parser.error("--delete deletes the whole group; for one topic, use --delete-offsets")
     client = remote_admin(options)
@@ -40,6 +42,8 @@ def groups(parser: Parser, arguments: list[str]) -> None:
 
 def _apply(client: RemoteAdmin, name: str, options: Namespace) -> None:
     group = client.run(client.groups.find(name))
+    if group and group.type == "share":
+        raise CliError(f"'{name}' is a share group; see `headrace group --help`")
     if options.reset_offsets:
         client.run(
             _reset(client, group or GroupDescription(name, "Dead", "classic", "", []), options)
@@ -73,6 +77,8 @@ async def _reset(client: RemoteAdmin, group: GroupDescription, options: Namespac
     for topic, partitions in () if options.all_topics else _selection(options):
         selected += await client.topics.partitions(topic, partitions)
     offsets = await client.offsets.resolve(options.target, selected, current, clamps=True)
+    if len(offsets) < len(set(selected)) or not (offsets or options.all_groups):
+        raise CliError(f"Consumer group '{group.group_id}' has no committed offset to reset")
     await client.offsets.reset(group, offsets, validate_only=not options.execute)
     if not (options.execute or options.dry_run):
         note("WARN: No action will be performed as the --execute option is missing.")

@@ -78,6 +78,7 @@ class _Properties:
     def __init__(self, file: Path, values: dict[str, str] | None = None) -> None:
         """`values` are librdkafka properties to take literally, instead of reading the file."""
         self.file = file
+        self.is_for_link = values is None
         self.values, self._lines = read_entries(file)[:2] if values is None else (values, {})
         if jaas := self.get(JAAS):
             for name, value in parse_jaas(file, jaas, self._lines[JAAS]).items():
@@ -88,7 +89,7 @@ class _Properties:
         """Return the value of the first key that has one, or an empty string."""
         for key in keys:
             if value := self.values.get(key):
-                if key in self._lines and PLACEHOLDER.fullmatch(value):
+                if self.is_for_link and PLACEHOLDER.fullmatch(value):
                     name = key.removeprefix("jaas.")
                     raise self.error(f"{name}: replace the placeholder with its value", key)
                 return value
@@ -176,7 +177,9 @@ def _oauth_login(properties: _Properties) -> Login:
         )
         for name in ("id", "secret")
     )
-    if not (url.startswith(("https://", "http://")) and client_id and secret):
+    if properties.is_for_link and not (
+        url.startswith(("https://", "http://")) and client_id and secret
+    ):
         reason = f"OAUTHBEARER needs an HTTP URL in {OAUTH}.token.endpoint.url, a client ID and a "
         raise properties.error(f"{reason}client secret; other token sources are not supported")
     pairs = (pair.partition("=") for pair in properties.get(f"{OAUTH}.extensions").split(","))

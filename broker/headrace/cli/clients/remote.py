@@ -15,7 +15,7 @@ from headrace.bridge.client import load_engine
 from headrace.cli.clients.config import CA_HINT, LOGIN_HINT
 from headrace.cli.errors import FAILED, REJECTED, USAGE, CliError
 from headrace.cluster.api import KafkaAdmin
-from headrace.cluster.errors import NOT_REACHABLE, KafkaError, RequestError, raise_for_error
+from headrace.cluster.errors import KafkaError, RequestError, raise_for_error
 from headrace.cluster.topics import LEADER_ERRORS, LEADER_NOT_AVAILABLE
 from headrace.cluster.transport import (
     COORDINATOR_ERRORS,
@@ -24,7 +24,6 @@ from headrace.cluster.transport import (
     by_partition,
     by_topic,
 )
-from headrace.readers.textfile import read_pem
 from headrace.source.client_config import (
     VERIFICATION,
     Address,
@@ -44,6 +43,7 @@ Query = tuple[TopicPartition, int]
 STAGGER_S = 0.25
 TOKEN_REUSE_S = 30.0
 UNKNOWN_TOPIC, COORDINATOR_NOT_AVAILABLE, UNSUPPORTED_VERSION, NOT_CONTROLLER = 3, 15, 35, 41
+BROKER_NOT_AVAILABLE = 8
 ELECTION_ERRORS = LEADER_ERRORS | {"OFFSET_NOT_AVAILABLE"}
 READ_ONLY = re.compile(r"Describe|List|Metadata|FindCoordinator")
 # With ZooKeeper, Kafka accepts these only at the controller. The values name their results.
@@ -54,9 +54,9 @@ CONTROLLER_APIS = {
 }
 
 
-class UnreachableError(RequestError):
+class UnreachableError(KafkaError):
     def __init__(self, reason: str) -> None:
-        super().__init__(NOT_REACHABLE, reason)
+        super().__init__(BROKER_NOT_AVAILABLE, reason)
 
 
 class RemoteKafka(Transport):
@@ -67,9 +67,10 @@ class RemoteKafka(Transport):
     ) -> None:
         """`settings` are librdkafka properties, and errors name their `origin`."""
         self.retry_timeout_s = self.broadcast_timeout_s = timeout_s
+        # As librdkafka does, ignore the path of a URL and default to the local host.
+        servers = re.sub(r"(\w+://[^/,]*)/[^,]*", r"\1", servers)
         self._servers = parse_addresses("brokers", re.sub(r"(^|,):", r"\1localhost:", servers))
-        file = Path(settings.get("https.ca.location", ""))
-        self._token_ca = read_pem(file) if file.is_file() else settings.get("https.ca.pem")
+        self._settings = settings
         security = client_security(origin, settings)
         self._login = Login(**security["sasl"]) if security["sasl"] else None
         verifies = settings.get(VERIFICATION, "").lower() not in {"false", "f", "0"}
@@ -182,12 +183,11 @@ class RemoteKafka(Transport):
         return response
 
     async def _refresh_token(self) -> None:
-        if self._login and self._login.token_url and time.monotonic() >= self._token_expiry:
-            from headrace.source.oauth import fetch_token
+        login, is_due = self._login, time.monotonic() >= self._token_expiry
+        if login and login.mechanism == "OAUTHBEARER" and is_due:
+            from headrace.cli.clients.tokens import token
 
-            self._client.set_token(
-                await fetch_token(self._login, self.retry_timeout_s, self._token_ca)
-            )
+            self._client.set_token(await token(self._settings, login, self.retry_timeout_s))
             self._token_expiry = time.monotonic() + TOKEN_REUSE_S
 
     async def list_offsets(
@@ -292,7 +292,7 @@ def cli_error(error: RequestError, about: str = "") -> CliError:
     name = error.name if isinstance(error, KafkaError) else ""
     message = f"{error.message} ({name})" if name else error.message
     prefix = f"{about}: " if about and not message.startswith(f"{about}: ") else ""
-    is_unavailable = error.code == NOT_REACHABLE or name in COORDINATOR_ERRORS | ELECTION_ERRORS
+    is_unavailable = name in COORDINATOR_ERRORS | ELECTION_ERRORS
     return CliError(prefix + message, FAILED if is_unavailable else REJECTED)
 
 

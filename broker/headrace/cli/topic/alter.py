@@ -30,7 +30,7 @@ def alter(
 
     Adding partitions changes which partition a key maps to, and cannot be undone.
     """
-    from headrace.cluster.configs import ResourceType, set_or_delete
+    from headrace.cluster.configs import ResourceType, check_stays_compacted, set_or_delete
 
     values = overrides.parse(assignments, unset)
     if not values and partitions is None:
@@ -43,6 +43,7 @@ def alter(
         changes.append({"name": "partitions", "old": count, "new": partitions})
 
     async def send(*, validate_only: bool) -> None:
+        check_stays_compacted(topic, values)
         if values:
             await admin.configs.alter(
                 ResourceType.TOPIC, topic, set_or_delete(values), validate_only=validate_only

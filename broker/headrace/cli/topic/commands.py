@@ -186,9 +186,9 @@ def delete(
     admin = Session(brokers, timeout).admin()
 
     async def delete_topic(name: str) -> None:
-        await admin.topics.delete(name, timeout_ms=int(timeout * 1000))
+        await admin.topics.delete(name, validate_only=dry_run, timeout_ms=int(timeout * 1000))
 
-    deleted, failed = admin.run(_for_each(topics, admin.kafka.topic if dry_run else delete_topic))
+    deleted, failed = admin.run(_for_each(topics, delete_topic))
     if deleted:
         lines = (f"{'would delete' if dry_run else 'deleted'} {name}" for name in deleted)
         emit(fmt, {"deleted": deleted} | dry_run_field(dry_run), "\n".join(lines))

@@ -17,8 +17,6 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import dict_table, dry_run_field, emit
 
-END = -1
-
 
 def trim(
     topic: TopicArgument,
@@ -38,25 +36,29 @@ def trim(
     """Permanently delete the records before an offset or a time."""
     from headrace.cli.clients.remote import cli_error
     from headrace.cli.positions import parse_target
+    from headrace.cluster.transport import TopicPartition
 
     target = parse_target("--before", "end" if before.strip() == "-1" else before.removeprefix("+"))
     if target.kind == "shift":
         raise CliError(f"--before {before}: expected an offset, a time or end", USAGE)
     admin = Session(brokers, timeout).admin()
-    selected = admin.run(admin.topics.partitions(topic, partitions or ()))
-    if target.kind in {"offset", "end"}:
-        offsets = dict.fromkeys(selected, END if target.kind == "end" else target.value)
-    else:
-        offsets = admin.run(admin.offsets.resolve(target, selected, {}))
-    requested = {tp.partition: offset for tp, offset in offsets.items()}
+    requested = admin.run(admin.topics.trim_offsets(topic, partitions or (), target))
     results = admin.run(admin.topics.delete_records(topic, requested, validate_only=dry_run))
     trimmed = [
         {"partition": n, "start_offset": r} for n, r in results.items() if isinstance(r, int)
     ]
     failed = [cli_error(r, f"{topic}/{n}") for n, r in results.items() if not isinstance(r, int)]
+    headers = ["PARTITION", "START"]
+    if dry_run:
+        selected = [TopicPartition(topic, row["partition"]) for row in trimmed]
+        starts, ends = admin.run(admin.kafka.bounds(selected))
+        for tp, row in zip(selected, trimmed, strict=True):
+            row.update(
+                deleted=row["start_offset"] - starts[tp], kept=ends[tp] - row["start_offset"]
+            )
+        headers += ["WOULD DELETE", "WOULD KEEP"]
     if trimmed or not failed:
-        heading = f"would trim {topic}\n" if dry_run else ""
         data = {"name": topic, "partitions": trimmed} | dry_run_field(dry_run)
-        emit(fmt, data, heading + dict_table(("PARTITION", "START"), trimmed))
+        emit(fmt, data, dict_table(headers, trimmed))
     if failed:
         raise CliError("\n".join(map(str, failed)), REJECTED)

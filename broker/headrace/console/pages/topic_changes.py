@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from starlette.exceptions import HTTPException
 
 from headrace.cluster.group_offsets import Target
+from headrace.cluster.transport import Positions, TopicPartition
 from headrace.console.context import Form, RequestContext, Routes, confirm_name, parse_int
 from headrace.console.pages.topics import topic_url
 from headrace.console.templating import zone
@@ -68,12 +69,9 @@ async def _trim(context: RequestContext, form: Form) -> Response:
             f"Deleted records in {counted(len(before), 'partition')}.",
         )
     only = [parse_int(text, "partition")] if (text := form.get("partition", "").strip()) else []
-    partitions = await context.admin.topics.partitions(name, only)
-    targets = await context.admin.offsets.resolve(_target(form), partitions, {})
-    await _delete_records(
-        context, {tp.partition: targets[tp] for tp in targets}, validate_only=True
-    )
-    starts, ends = await context.kafka.bounds(partitions)
+    before = await context.admin.topics.trim_offsets(name, only, _target(form))
+    targets = await _delete_records(context, before, validate_only=True)
+    starts, ends = await context.kafka.bounds(list(targets))
     changes = [
         {
             "partition": tp.partition,
@@ -102,7 +100,7 @@ def _target(form: Form) -> Target:
 
 async def _delete_records(
     context: RequestContext, before: dict[int, int], *, validate_only: bool
-) -> None:
+) -> Positions:
     results = await context.admin.topics.delete_records(
         context.params["topic"], before, validate_only=validate_only
     )
@@ -119,3 +117,5 @@ async def _delete_records(
             first.http_status,
             f"cannot delete records in partition {abridged(list(failed))}: {first}{others}",
         )
+    name = context.params["topic"]
+    return {TopicPartition(name, n): r for n, r in results.items() if isinstance(r, int)}
