@@ -57,7 +57,7 @@ def test_route_requires_credentials_and_permission(method, path, secured, send):
     response = send(method, path_of(path), auth=ANN)
     assert response.status_code == 403
     assert f"needs {operation_of(method, path).upper()} on" in response.json()["message"]
-    assert ("log_in", {"user": ANN[0], "password": ANN[1], "host": "127.0.0.1"}) in (
+    assert ("verify_password", {"user": ANN[0], "password": ANN[1], "host": "127.0.0.1"}) in (
         secured.engine.calls
     )
     secured.engine.results["authorize"] = {**denied, "authorization": "report"}

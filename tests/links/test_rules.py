@@ -24,9 +24,11 @@ from headrace.source.inventory import Acl, Config
 IDLE_NODE = """
 import asyncio, sys
 from headrace.admin import AdminState
+from headrace.bridge.generated.operations import Operations
 
-class Engine:
-    async def links(self):
+class Engine(Operations):
+    async def call(self, op, *_):
+        assert op == "links"
         return []
 
 async def main():

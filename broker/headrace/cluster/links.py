@@ -50,7 +50,8 @@ class Links:
 
     async def put(self, name: str, settings: Mapping[str, Any], *, create: bool) -> bool:
         """Connect to the source, then create or update a link. Return whether it changed."""
-        return await self._engine.link_put(**settings, name=name, create=create)
+        arguments = {**settings, "name": name}
+        return await self._engine.link_put(**arguments, create=create)
 
     async def delete(self, name: str) -> None:
         await self._engine.link_delete(name=name)

@@ -37,6 +37,14 @@ LEADERLESS = {
     "UNKNOWN_TOPIC_OR_PART",
 }
 LEADER_RETRY_S = 0.2
+# Such a client contacts neither a broker nor an identity provider.
+OFFLINE = {
+    "bootstrap.servers": "",
+    "security.protocol": "plaintext",
+    "sasl.mechanism": "PLAIN",
+    "sasl.mechanisms": "PLAIN",
+    "sasl.oauthbearer.method": "default",
+}
 
 
 def broker_list(brokers: str | None) -> str:
@@ -134,6 +142,9 @@ class Session:
 
         if self._admin is None:
             settings = client_settings(self.brokers.split(","))
+            if settings:
+                # Only librdkafka can tell a misspelled property from one of its own.
+                self._clients.remove(self.producer(**OFFLINE))
             origin = Path(os.environ.get(CLIENT_CONFIG_VARIABLE, "client configuration"))
             self._admin = RemoteAdmin(RemoteKafka(self.brokers, settings, self.timeout_s, origin))
         return self._admin
