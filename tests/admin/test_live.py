@@ -182,6 +182,7 @@ SAMPLE = re.compile(r"^([a-zA-Z_:][a-zA-Z0-9_:]*)(\{[^}]*\})? ([-+0-9.eE]+|NaN|[
 METRICS_PAGE = Path(__file__).parents[2] / "docs" / "operate" / "metrics.md"
 # Zero unless there is a fault or a telemetry subscription. The engine's tests cover these.
 ZERO_WITHOUT_FAULTS = {
+    "headrace_task_failures_total",
     "headrace_consumer_group_lag_unknown_partitions",
     "headrace_damage_actions_total",
     "headrace_failed_journals",

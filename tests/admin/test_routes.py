@@ -170,7 +170,7 @@ def test_leadership_transfer_calls_the_engine(state, send):
     send("POST", "/v1/partitions/headrace/controller/0/transfer_leadership")
     assert state.engine.calls == [
         ("transfer_leadership", {"target": 1, "topic": "flights", "partition": 0}),
-        ("transfer_leadership", {"target": None, "topic": None, "partition": 0}),
+        ("transfer_leadership", {"partition": 0}),
     ]
 
 
@@ -189,7 +189,7 @@ def test_cluster_properties_are_read_and_changed(state, send):
         "set": {"auto.create.topics.enable": "false"},
         "remove": ["num.partitions"],
         "validate_only": False,
-        "by": {"principal": "User:ANONYMOUS", "host": "127.0.0.1"},
+        "actor": {"principal": "User:ANONYMOUS", "host": "127.0.0.1"},
     }
 
 

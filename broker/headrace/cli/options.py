@@ -93,7 +93,7 @@ DryRunOption = Annotated[
 ]
 PartitionsOption = Annotated[
     list[int] | None,
-    typer.Option("--partition", "-p", help="Only this partition. Can be repeated."),
+    typer.Option("--partition", "-p", max=2**31 - 1, help="Only this partition. Can be repeated."),
 ]
 
 
