@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import os
+import queue
 import signal
 import socket
 import subprocess
 import sys
+import threading
 import time
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -43,6 +45,19 @@ class Node:
         self.systemd = socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM)
         self.systemd.bind(str(directory / "notify"))
         self.process: subprocess.Popen[bytes] | None = None
+        # A node blocks once the socket's queue is full, so read continuously, as systemd does.
+        self.notifications: queue.Queue[bytes] = queue.Queue()
+        self.receiver = threading.Thread(target=self._receive, daemon=True)
+        self.receiver.start()
+
+    def _receive(self) -> None:
+        while message := self.systemd.recv(4096):
+            self.notifications.put(message)
+
+    def close(self) -> None:
+        self.systemd.shutdown(socket.SHUT_RDWR)
+        self.receiver.join()
+        self.systemd.close()
 
     def start(self, *, journal: bool = False) -> None:
         """Start the process. `journal` makes its log file appear to be journald."""
@@ -68,10 +83,10 @@ class Node:
         messages = []
         deadline = time.monotonic() + seconds
         while True:
-            self.systemd.settimeout(max(0.1, deadline - time.monotonic()))
+            remaining = max(0.1, deadline - time.monotonic())
             try:
-                messages.append(self.systemd.recv(4096).decode())
-            except TimeoutError:
+                messages.append(self.notifications.get(timeout=remaining).decode())
+            except queue.Empty:
                 pytest.fail(f"no {marker} in {messages}; log:\n{self.log.read_text()}")
             if marker in messages[-1]:
                 return messages
@@ -88,7 +103,7 @@ class Node:
 def node(tmp_path) -> Iterator[Node]:
     node = Node(tmp_path)
     yield node
-    node.systemd.close()
+    node.close()
     if node.process is not None and node.process.poll() is None:
         node.process.kill()
         node.process.wait(STOP_SECONDS)
