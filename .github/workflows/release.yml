@@ -55,7 +55,7 @@ jobs:
           packaging/release check "$VERSION"
       - run: .ci/run
       - name: Repeat the Python tests on the engine that is released
-        run: make build && make --assume-old=build-dev test-python
+        run: make build && make test-python --assume-old=build-dev
       - name: Download earlier packages, so that the repositories keep them
         env:
           GH_TOKEN: ${{ github.token }}

@@ -37,6 +37,7 @@ def populate(cluster: DevCluster) -> None:
         eventually(lambda c=consumer, o=offsets: c.committed(o, 60), "the coordinator is ready")
         consumer.commit(offsets=offsets, asynchronous=False)
         consumer.close()
+    Producer({**conf, "transactional.id": "example"}).init_transactions(60)
     node = cluster.node(0)
     audit = {"upsert": {"audit.log.enable": "true"}}
     httpx.put(
@@ -93,6 +94,7 @@ def test_every_page_renders(cluster):
             topic="example.orders" if route.path.startswith("/links") else name,
             group=name,
             node=node,
+            id="example",
             action=action,
             **common,
         )
