@@ -100,3 +100,4 @@ nav:
           - decisions/0020-one-placement-model.md
           - decisions/0021-one-owner-for-linked-state.md
           - decisions/0022-listed-node-certificates.md
+          - decisions/0023-one-admin-layer.md
