@@ -8,6 +8,7 @@ import pytest
 from confluent_kafka import KafkaError
 from members import member
 from records import WAIT_SECONDS, consume, eventually
+from steadyload import SteadyLoad
 
 
 def read(side, group, topic, count, **config):
@@ -64,12 +65,11 @@ def test_switch_way_back_and_end_of_reverse(link):
 def test_switch_names_writers_at_the_source(link):
     topic = link.topic()
     link.create()
-
-    def refusal():
-        link.source.send(topic, 1, enable_idempotence=True)
-        return "Producers that write directly" in link.run("status") and link.refusal("switch")
-
-    message = eventually(refusal, "the status lists the producer")
+    # A switch may wait for the whole quiet period, so the producer must keep writing.
+    with SteadyLoad(link.source.bootstrap, topic, rate=10):
+        heading = "Producers that write directly"
+        eventually(lambda: heading in link.run("status"), "the status lists the producer")
+        message = link.refusal("switch")
     assert f"{topic}: written directly at the source" in message
     assert "producer ID" in message
     assert "ready to switch" in link.run("switch", "--force", "--dry-run")
