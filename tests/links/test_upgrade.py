@@ -129,9 +129,7 @@ class Topic:
         else:
             self.commit(link.target, "local" if self.is_standby else "moved", 5)
 
-        if self.history == "paused":
-            change_with_release(link, "pause")
-        elif self.history == "recreated":
+        if self.history == "recreated":
             link.source.delete(self.name)
             link.source.create(self.name)
         elif self.history == "transactional":
@@ -196,6 +194,9 @@ def create_links(source: DevCluster, target: DevCluster) -> dict[str, list[Topic
         topic.enact_history()
     for topic in topics:
         topic.wait_for_offsets()
+        if topic.history == "paused":
+            # The release's sync can overwrite a concurrent commit until the next sync.
+            change_with_release(topic.link, "pause")
         if topic.history in STOPPED:
             eventually(lambda topic=topic: topic.status()["error"], f"{topic.name} stops")
     return links
