@@ -57,9 +57,19 @@ def test_argument_specs_mirror_the_defaults(role):
     for entry, spec in specs(role).items():
         options = spec["options"]
         declared = {k: normalize(v["default"]) for k, v in options.items() if "default" in v}
-        assert declared == {k: normalize(v) for k, v in defaults.items()}, entry
-        assert all(v.get("required") for v in options.values() if "default" not in v), entry
+        secrets = {k for k, v in options.items() if v.get("no_log") and k not in declared}
+        assert declared == {k: normalize(v) for k, v in defaults.items() if k not in secrets}, entry
+        assert all(options[k].get("required") for k in options.keys() - {*declared, *secrets}), (
+            entry
+        )
         assert all(v["description"] and v["type"] for v in options.values()), entry
+
+
+@pytest.mark.parametrize("role", ROLES, ids=lambda p: p.name)
+def test_no_secret_is_a_default_in_an_argument_spec(role):
+    """If any variable is invalid, Ansible prints every rendered default, despite no_log."""
+    for spec in specs(role).values():
+        assert not [k for k, v in spec["options"].items() if v.get("no_log") and v.get("default")]
 
 
 @pytest.mark.parametrize("role", ROLES, ids=lambda p: p.name)

@@ -13,9 +13,8 @@ argument_specs:
       headrace_access_password:
         type: str
         no_log: true
-        default: "{{ headrace_superuser_password | default('') }}"
         description: >-
-          Superuser password. If empty, one is generated and stored in headrace_access_directory.
+          Defaults to headrace_superuser_password. If empty, one is generated in headrace_access_directory.
       headrace_access_superusers:
         type: list
         elements: str
@@ -24,10 +23,9 @@ argument_specs:
       headrace_access_users:
         type: dict
         no_log: true
-        default: "{{ headrace_users | default({}) }}"
         description: >-
           Users by name, each with a `password` and `rules` (ACLs such as `read topic:orders`). A
-          listed user's other ACLs are removed.
+          listed user's other ACLs are removed. Defaults to headrace_users.
       headrace_access_roles:
         type: dict
         default: "{{ headrace_roles | default({}) }}"

@@ -21,8 +21,8 @@ argument_specs:
       headrace_cluster_links:
         type: dict
         no_log: true
-        default: "{{ headrace_links | default({}) }}"
         description: >-
+          Defaults to headrace_links.
           Cluster links by name, each with `from` (the source's bootstrap servers), `topics` and
           `exclude` (lists of patterns), `standby`, `acls`, `quotas` and `client_config` (the
           content of a client properties file for the source).
