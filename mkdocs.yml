@@ -46,6 +46,7 @@ nav:
       - Schema registry: operate/schema-registry.md
       - HTTP proxy: operate/http-proxy.md
       - Data transforms: operate/transforms.md
+      - Kafka Connect: operate/connect.md
   - Operate:
       - Topics and consumer groups: operate/topics-and-groups.md
       - Web console: operate/console.md

@@ -172,3 +172,6 @@
   roles:
     - role: headrace_verify
       tags: [verify]
+
+- name: Deploy Kafka Connect
+  ansible.builtin.import_playbook: connect.yml

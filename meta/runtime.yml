@@ -6,5 +6,6 @@ plugin_routing:
   # The names that the roles use; see plugins/README.md.
   modules:
     headrace_acl: {redirect: headrace.cluster.acl}
+    headrace_connector: {redirect: headrace.cluster.connector}
     headrace_topic: {redirect: headrace.cluster.topic}
     headrace_user: {redirect: headrace.cluster.user}

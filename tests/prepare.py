@@ -8,6 +8,7 @@ TESTS = Path(__file__).resolve().parent
 SOURCES = ("tests/fixtures", "bench", "broker/engine/crates/wire")
 sys.path[:0] = [str(TESTS.parent / directory) for directory in SOURCES]
 
+import connectworker  # noqa: E402
 import generate  # noqa: E402
 import kubeschema  # noqa: E402
 import rustclient  # noqa: E402
@@ -29,6 +30,7 @@ def download() -> None:
     for project in ("clients/kafkajs", "console/openid-provider"):
         node_modules(TESTS / project)
     axe_source()
+    connectworker.download()
     for version in (kubeschema.OLDEST, kubeschema.NEWEST):
         kubeschema.definitions(f"v{version}")
 

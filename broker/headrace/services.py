@@ -9,6 +9,7 @@ if TYPE_CHECKING:
     from headrace.bridge.peers import Peers
     from headrace.cluster.api import Cluster
     from headrace.cluster.lag_monitor import GroupLags
+    from headrace.connect.monitor import ConnectMonitor
     from headrace.registry.service import Registry
     from headrace.settings.table import NodeSettings
     from headrace.transforms.manager import Transforms
@@ -22,3 +23,4 @@ class NodeServices(Protocol):
     transforms: Transforms
     registry: Registry | None
     lags: GroupLags | None
+    connect: ConnectMonitor | None

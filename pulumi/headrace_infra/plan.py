@@ -86,6 +86,7 @@ class Firewall:
         yield "monitor", "connect", exporter
         yield "connect", "broker", {**kafka, **registry}
         yield "connect", "connect", connect
+        yield "broker", "connect", connect
         for remote in _remotes(self.client_cidrs):
             yield remote, "broker", client
         for remote in _remotes(self.operator_cidrs):

@@ -90,6 +90,7 @@ CASES = {
     "link create:client_config": KERBEROS._replace(arguments="a --client-config f"),
     "link update:client_config": KERBEROS._replace(arguments="a --client-config f"),
     "link failback:client_config": KERBEROS._replace(arguments="a --client-config f"),
+    "connect apply:file": Case("f", "connectors:\n  zoë: {a: b}\n", "zoë.connector.class", 2),
     "link replay:file": Case("f", SAVED_RECORD * 2, "2 records"),
     "link apply:file": Case(
         "f --dry-run", "# zoë\nlinks:\n- {name: a, from: b}\n", "create link a"
@@ -107,7 +108,7 @@ IN_POD = {f"kube {command}:password_file" for command in ("prepare", "apply", "s
 # Paths of output files and of directories that Headrace manages.
 NOT_READ = re.compile(
     r"config init:config|tune:(report|output_script)|cluster backup:file|debug bundle:output"
-    r"|dev \w+:directory|link failback:save"
+    r"|dev \w+:directory|link failback:save|connect prepare:directory"
 )
 
 

@@ -95,6 +95,7 @@ def test_every_page_renders(cluster):
             group=name,
             node=node,
             id="example",
+            connector="example",
             action=action,
             **common,
         )
@@ -109,7 +110,7 @@ def test_every_page_renders(cluster):
         statuses = {path: console.get(path).status_code for path in paths}
     record = "/topics/offline/records/0/0"
     failures = {path: status for path, status in statuses.items() if status != 200}
-    assert failures == {record: 503, f"{record}/value": 503}
+    assert failures == {record: 503, f"{record}/value": 503, "/connectors/example": 404}
 
 
 def test_overview_counts_each_partition_once(page):

@@ -130,6 +130,10 @@ TESTED_ELSEWHERE = {
         HOSTS,
         "faults/test_node_leave.py::test_one_node_at_a_time_may_stop",
     ),
+    "connect.md: ": (
+        "needs Kafka Connect",
+        "console/test_connectors.py::test_a_task_that_fails_to_start_is_reported_and_then_repaired",
+    ),
     "migrate.md: ": ("needs Apache Kafka", "links/test_kafka.py::test_migration_and_way_back"),
     "disaster-recovery.md: ": (
         "needs two clusters",
@@ -189,7 +193,7 @@ def blocks(page: Path) -> list[Block]:
         if language == "text":
             parsed[-1] = parsed[-1]._replace(output=text)
             continue
-        if language in {"yaml", "js", "python", "properties"}:
+        if language in {"yaml", "js", "python", "properties", "sql"}:
             continue
         assert language in {"sh", "console"}, f"{page.name}: unknown code block language\n{text}"
         lines = text.splitlines(keepends=True)
@@ -207,6 +211,8 @@ def test_yaml_examples_are_valid(tmp_path):
         for _, language, text in FENCE.findall(page.read_text(encoding="utf-8"))
         # The tests of the collection run that page's examples.
         if language == "yaml" and page.name != "collection.md"
+        # A group of hosts, and the connection file, which tests/connect reads.
+        if not text.lstrip().startswith(("headrace_connect:", "urls:"))
     ]
     schema = json.loads((ROOT / "packaging/chart/headrace/values.schema.json").read_text())
     for page, text in examples.copy():
@@ -220,6 +226,7 @@ def test_yaml_examples_are_valid(tmp_path):
         if text not in inventories:
             check(parse(text, tmp_path / page.name))
     specs = [file.read_text() for file in (ROOT / "roles").glob("*/meta/argument_specs.yml")]
+    specs += [file.read_text() for file in (ROOT / "roles").glob("*/defaults/main.yml")]
     for text in inventories:
         # CLI manifests use the same keys without the prefix.
         access = {}

@@ -238,3 +238,32 @@ tests:
         exp_samples:
           - labels: '{}'
             value: 1
+  - name: a failed connector alerts once, and a worker only if no node reaches it
+    interval: 1m
+    input_series:
+      - series: headrace_connect_failed_tasks{host="a",connector="shop"}
+        values: 1x10
+      - series: headrace_connect_failed_tasks{host="b",connector="shop"}
+        values: 1x10
+      - series: headrace_connect_failed_tasks{host="a",connector="idle"}
+        values: 0x10
+      - series: headrace_connect_running_tasks{host="a",connector="idle"}
+        values: 0x10
+      - series: headrace_connect_worker_up{host="a",worker="down"}
+        values: 0x10
+      - series: headrace_connect_worker_up{host="a",worker="up"}
+        values: 0x10
+      - series: headrace_connect_worker_up{host="b",worker="up"}
+        values: 1x10
+    promql_expr_test:
+      - expr: >-
+          count by (alertname, connector, worker)
+          (ALERTS{alertname=~"HeadraceConnect.*", alertstate="firing"})
+        eval_time: 7m
+        exp_samples:
+          - labels: '{alertname="HeadraceConnectorFailed", connector="shop"}'
+            value: 1
+          - labels: '{alertname="HeadraceConnectUnavailable", worker="down"}'
+            value: 1
+          - labels: '{alertname="HeadraceConnectorIdle", connector="idle"}'
+            value: 1

@@ -454,6 +454,7 @@ def test_each_role_reaches_only_its_ports(all_roles):
     for source, destination, ports in (
         (monitor, broker, [9100, 9644]),
         (connect, broker, [8081, 9093]),
+        (broker, connect, [8083]),
         (broker, monitor, []),
     ):
         assert allowed(all_roles, EGRESS, source, destination) == ports

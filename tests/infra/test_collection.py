@@ -63,12 +63,13 @@ def test_every_playbook_loads_by_its_collection_name(installed):
 def test_modules_are_documented(installed):
     modules = sorted(path.stem for path in ROOT.glob("plugins/modules/*.py"))
     runtime = yaml.safe_load((ROOT / "meta/runtime.yml").read_text())
-    assert runtime["action_groups"]["headrace"] == modules
+    # The group shares the options for reaching brokers, which `connector` does not have.
+    assert sorted([*runtime["action_groups"]["headrace"], "connector"]) == modules
     names = [f"headrace.cluster.{name}" for name in modules]
     pages = json.loads(ansible(installed, "doc", "--json", *names))
     for name in names:
         options = pages[name]["doc"]["options"]
-        assert {"state", "admin"} < options.keys()
+        assert {"state", "urls" if name.endswith("connector") else "admin"} < options.keys()
         for task in yaml.safe_load(pages[name]["examples"]):
             assert task[name].keys() <= options.keys()
 

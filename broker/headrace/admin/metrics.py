@@ -23,6 +23,7 @@ if TYPE_CHECKING:
 
     from headrace.admin.state import AdminState
     from headrace.cluster.lag_monitor import GroupLags
+    from headrace.connect.monitor import ConnectMonitor
     from headrace.proxy.service import Proxy
 
 OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
@@ -70,6 +71,7 @@ class _NodeCollector:
             yield from _proxy(state.proxy)
         if state.lags is not None:
             yield from _consumer_lag(state.lags)
+        yield from _connect(state.connect)
         if by_link := state.links.sync_errors():
             description = "Topics, ACLs, roles and quotas that a link cannot copy."
             errors = Gauge("headrace_link_sync_errors", description, labels=["link", "code"])
@@ -98,6 +100,26 @@ def _proxy(proxy: Proxy) -> Iterator[Metric]:
     description = "Records rejected, including those in responses with status 200."
     yield Counter(f"{prefix}_failed_records", description, counts["failed_records"])
     yield _responses(f"{prefix}_answers", proxy.responses)
+
+
+def _connect(monitor: ConnectMonitor | None) -> Iterator[Metric]:
+    if monitor is None or monitor.is_up is None:
+        return
+    yield Gauge("headrace_connect_up", "1 if the node can list the connectors.", monitor.is_up)
+    workers = Gauge("headrace_connect_worker_up", "1 if the worker is healthy.", labels=["worker"])
+    for url, problem in monitor.workers.items():
+        workers.add_metric([url], problem is None)
+    labels = ["connector"]
+    running = Gauge(
+        "headrace_connect_running_tasks", "Running tasks, unless paused.", labels=labels
+    )
+    description = "Failed tasks, plus 1 if the connector itself has failed."
+    failed = Gauge("headrace_connect_failed_tasks", description, labels=labels)
+    for connector in monitor.connectors:
+        if connector.instance.state != "paused":
+            running.add_metric([connector.name], connector.running_tasks)
+        failed.add_metric([connector.name], len(connector.failures))
+    yield from (workers, running, failed)
 
 
 def _consumer_lag(lags: GroupLags) -> tuple[Metric, ...]:

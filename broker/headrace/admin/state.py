@@ -17,6 +17,7 @@ from headrace.transforms.manager import Transforms
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
     from headrace.cluster.lag_monitor import GroupLags
+    from headrace.connect.monitor import ConnectMonitor
     from headrace.proxy.service import Proxy
     from headrace.registry.service import Registry
 
@@ -35,6 +36,7 @@ class AdminState:
     registry: Registry | None = None
     proxy: Proxy | None = None
     lags: GroupLags | None = None
+    connect: ConnectMonitor | None = None
     cluster: Cluster = field(init=False)
     peers: Peers = field(init=False)
     transforms: Transforms = field(init=False)

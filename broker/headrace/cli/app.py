@@ -4,6 +4,7 @@ from headrace import __version__
 from headrace.cli import group, transaction
 from headrace.cli.cluster import commands as cluster
 from headrace.cli.cluster import partition
+from headrace.cli.connect import commands as connect
 from headrace.cli.dev import commands as dev
 from headrace.cli.kube import commands as kube
 from headrace.cli.link import commands as link
@@ -27,6 +28,7 @@ app.command("start")(start.start)
 app.add_typer(topic.app, name="topic")
 app.add_typer(registry.app, name="registry")
 app.add_typer(transform.app, name="transform")
+app.add_typer(connect.app, name="connect")
 app.add_typer(partition.app, name="partition")
 app.add_typer(group.app, name="group")
 app.add_typer(transaction.app, name="transaction")

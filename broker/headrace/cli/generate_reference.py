@@ -46,6 +46,8 @@ ENVIRONMENT = {
     "HEADRACE_REGISTRY": "Default for `--registry`.",
     "HEADRACE_CLIENT_CONFIG": "File of librdkafka or Java client properties with credentials "
     "and TLS settings. Its `bootstrap.servers` applies if no brokers are specified.",
+    "HEADRACE_CONNECT": "Default for `--url` of the `connect` commands.",
+    "HEADRACE_CONNECT_CONFIG": "File with the addresses and credentials of Kafka Connect workers.",
     "HEADRACE_TRACEBACK": "Set to 1 to print a traceback with each error.",
     "HEADRACE_NEXT_CONFIG": "Node configuration (YAML text) for `kube prepare` to validate. Set by "
     "the Helm chart.",

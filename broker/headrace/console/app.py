@@ -16,6 +16,7 @@ from headrace.console.documentation import MANUAL, Manual
 from headrace.console.pages import (
     access,
     audit_log,
+    connectors,
     groups,
     links,
     nodes,
@@ -68,6 +69,7 @@ def create_app(console: Console) -> ASGIApp:
 
 PAGES = (
     audit_log,
+    connectors,
     overview,
     topic_changes,
     topics,

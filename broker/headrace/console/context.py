@@ -45,6 +45,7 @@ MENU = {
         "/groups": "Consumer groups",
         "/schemas": "Schemas",
         "/transforms": "Transforms",
+        "/connectors": "Connectors",
         "/transactions": "Transactions",
     },
     "Cluster": {

@@ -18,6 +18,8 @@ import uvloop
 from headrace import __version__
 from headrace.bridge.client import Engine, load_engine, stall_reason
 from headrace.cluster.lag_monitor import GroupLags
+from headrace.connect.endpoint import find_file
+from headrace.connect.monitor import ConnectMonitor
 from headrace.errors import EngineError, Failure, HeadraceError, UnavailableError, engine_error
 from headrace.node import logs
 from headrace.node.engine_config import engine_config_json
@@ -66,7 +68,7 @@ def run(
     try:
         load_engine()
         with asyncio.Runner(loop_factory=uvloop.new_event_loop) as runner:
-            runner.run(_Node(settings, lazy_http, on_ready).run())
+            runner.run(_Node(settings, config_path, lazy_http, on_ready).run())
     except HeadraceError as error:
         sys.stderr.write(f"error: {explain(error, settings, config_path)}\n")
         return error.exit_status
@@ -106,9 +108,14 @@ def _data_directory_hint(directory: Path) -> str:
 
 class _Node:
     def __init__(
-        self, settings: Settings, lazy_http: bool, on_ready: Callable[[], None] | None
+        self,
+        settings: Settings,
+        config_path: Path,
+        lazy_http: bool,
+        on_ready: Callable[[], None] | None,
     ) -> None:
         self.settings = settings
+        self.connect = ConnectMonitor(find_file(config_path))
         self.lazy_http = lazy_http
         self.on_ready = on_ready
         self.notifier = Notifier()
@@ -143,7 +150,7 @@ class _Node:
             await asyncio.sleep(0)
             from headrace.admin import AdminServer, AdminState  # noqa: PLC0415
 
-            state = AdminState(engine, settings=node)
+            state = AdminState(engine, settings=node, connect=self.connect)
             admin = AdminServer(
                 state, listener, certificate if node.admin.tls else None, lazy=self.lazy_http
             )
@@ -196,6 +203,7 @@ class _Node:
         self._start(supervise("restart_permit", state.leaving.release_when_caught_up))
         self._start(supervise("transforms", state.transforms.follow))
         self._start(supervise("links", state.links.run))
+        self._start(supervise("connect", self.connect.run))
         for server in (self.registry, self.proxy, self.console):
             if server is not None:
                 self._start(server.serve(), type(server).__name__)

@@ -44,6 +44,9 @@ topics: {}
 # Example: {old: {from: "kafka-1:9093", clientConfigSecret: {name: old-kafka}}}
 links: {}
 
+# A Secret whose key connect.yaml names your Kafka Connect workers (docs/operate/connect.md).
+connectSecret: ""
+
 # Also accepts roles, quotas, absent, superusers, authorization and audit, as in
 # `headrace security apply` (docs/operate/security.md).
 security:

@@ -153,6 +153,37 @@ groups:
           description: >-
             Their records are not copied, and writes that are forwarded to the source fail. Run
             `headrace link status {{ $labels.link }}` for the error.
+      - alert: HeadraceConnectorFailed
+        expr: >-
+          max by (cluster, namespace, kafka_cluster, connector) (headrace_connect_failed_tasks) > 0
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          summary: Connector {{ $labels.connector }} has failed
+          description: >-
+            Kafka Connect does not restart it. Run `headrace connect status {{ $labels.connector }}`
+            for the cause.
+      - alert: HeadraceConnectorIdle
+        expr: >-
+          max by (cluster, namespace, kafka_cluster, connector)
+          (headrace_connect_running_tasks + headrace_connect_failed_tasks) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Connector {{ $labels.connector }} is not paused, but runs no task
+          description: Run `headrace connect status {{ $labels.connector }}`, and resume it if it is stopped.
+      - alert: HeadraceConnectUnavailable
+        expr: >-
+          max by (cluster, namespace, kafka_cluster, worker) (headrace_connect_worker_up) == 0
+          or max by (cluster, namespace, kafka_cluster) (headrace_connect_up) == 0
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: '{{ or $labels.worker "Kafka Connect" }} is unavailable'
+          description: Run `headrace connect workers` on a node for the cause.
       - alert: HeadraceLinkSyncFailing
         # A new controller or coordinator reports only after its first sync.
         expr: >-

@@ -65,7 +65,8 @@ def create_ca(directory: Path, cluster: str) -> None:
 def sign(params: dict[str, Any]) -> dict[str, Any]:
     """Return the node's current certificate, or a new one if it needs renewal.
 
-    Only the public key is taken from the signing request. The names come from the inventory.
+    Only the public key is taken from the signing request. The names come from the inventory. With
+    "server", the certificate identifies neither a node nor a client.
     """
     ca_chain = x509.load_pem_x509_certificates(params["ca"].encode())
     key: Any = serialization.load_pem_private_key(params["ca_key"].encode(), password=None)
@@ -76,7 +77,9 @@ def sign(params: dict[str, Any]) -> dict[str, Any]:
             "certificate": params["present"].rstrip() + "\n",
             "ca": params["ca"].rstrip() + "\n",
         }
-    purposes = [ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH]
+    purposes = [ExtendedKeyUsageOID.SERVER_AUTH]
+    if not params.get("server"):
+        purposes.append(ExtendedKeyUsageOID.CLIENT_AUTH)
     builder = _builder(_name(params["names"][0]), signer.subject, public_key, params["days"])
     chain = _issue(builder.add_extension(names, critical=False), purposes, ca_chain, key)
     return {"certificate": chain, "ca": params["ca"].rstrip() + "\n"}
@@ -136,11 +139,13 @@ def renewal_reason(params: dict[str, Any]) -> str:
 
 
 def _alt_names(params: dict[str, Any]) -> x509.SubjectAlternativeName:
+    names = map(_alt_name, dict.fromkeys(params["names"]))
+    if params.get("server"):
+        return x509.SubjectAlternativeName(list(names))
     uris = [
         f"urn:headrace:cluster:{params['cluster']}",
         *([NODE_URI] if params.get("node") else []),
     ]
-    names = map(_alt_name, dict.fromkeys(params["names"]))
     return x509.SubjectAlternativeName([*names, *map(x509.UniformResourceIdentifier, uris)])
 
 

@@ -95,6 +95,9 @@ spec:
         {{- if $superuser }}
         - {name: HEADRACE_CLIENT_CONFIG, value: /run/headrace/client.properties}
         {{- end }}
+        {{- if .Values.connectSecret }}
+        - {name: HEADRACE_CONNECT_CONFIG, value: /etc/headrace-connect/connect.yaml}
+        {{- end }}
         - {name: POD_NAME, valueFrom: {fieldRef: {fieldPath: metadata.name}}}
         - {name: NODE_NAME, valueFrom: {fieldRef: {fieldPath: spec.nodeName}}}
         - {name: HOST_IP, valueFrom: {fieldRef: {fieldPath: status.hostIP}}}
@@ -133,6 +136,9 @@ spec:
         - {name: config, mountPath: /etc/headrace-config}
         - {name: tmp, mountPath: /tmp}
         - {name: run, mountPath: /run/headrace}
+        {{- if .Values.connectSecret }}
+        - {name: connect, mountPath: /etc/headrace-connect}
+        {{- end }}
         {{- if $tls }}
         - {name: tls, mountPath: /etc/headrace-tls}
         {{- end }}
@@ -149,6 +155,11 @@ spec:
           # Optional CLI credentials: client.properties and password.
           - secret: {name: {{ .Release.Name }}-admin, optional: true}
           {{- end }}
+    {{- with .Values.connectSecret }}
+    - name: connect
+      # Brokers must start without it.
+      secret: {secretName: {{ . | quote }}, defaultMode: 0440, optional: true}
+    {{- end }}
     - name: run
       emptyDir: {medium: Memory, sizeLimit: 1Mi}
     - name: tmp

@@ -1,0 +1,282 @@
+"""`headrace connect`: operate the connectors of a Kafka Connect cluster."""
+
+import os
+import signal
+from dataclasses import asdict, replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, TypeVar
+
+import typer
+
+from headrace.cli.errors import REJECTED, USAGE, CliError
+from headrace.cli.options import (
+    DryRunOption,
+    Format,
+    FormatOption,
+    TimeoutOption,
+    command_group,
+    file_argument,
+)
+from headrace.cli.output import emit, emit_changes, emit_deletion, escape, note, pairs, table
+
+if TYPE_CHECKING:
+    from collections.abc import Awaitable, Callable
+
+    from headrace.connect.client import Connect
+    from headrace.connect.endpoint import Endpoint
+    from headrace.connect.status import Connector
+
+T = TypeVar("T")
+app = command_group("Manage the connectors of a Kafka Connect cluster.")
+
+NameArgument = Annotated[str, typer.Argument(metavar="NAME", help="Connector name.")]
+UrlOption = Annotated[
+    str | None,
+    typer.Option(
+        "--url",
+        "-u",
+        envvar="HEADRACE_CONNECT",
+        metavar="URL,...",
+        help="REST addresses of the workers, tried in order. Default: those in "
+        "$HEADRACE_CONNECT_CONFIG or /etc/headrace/connect.yaml.",
+    ),
+]
+
+
+def _endpoint(url: str | None) -> "Endpoint":
+    """Send the local file's login only to its own workers, unless the user has named the file."""
+    from headrace.connect import endpoint
+    from headrace.settings import find_config
+
+    file, is_named = endpoint.find_file(find_config()), bool(os.environ.get(endpoint.VARIABLE))
+    urls = endpoint.parse_urls(url) if url else ()
+    if is_named or os.access(file, os.R_OK):
+        stored = endpoint.read(file)
+        if is_named or set(urls) <= set(stored.urls):
+            return replace(stored, urls=urls or stored.urls)
+    if not urls:
+        advice = f"pass --url or set {endpoint.VARIABLE} (cannot read {file}; on a node, try sudo)"
+        raise CliError(f"no Connect cluster specified: {advice}", USAGE)
+    return endpoint.Endpoint(urls)
+
+
+def _run(url: str | None, timeout: float, operation: "Callable[[Connect], Awaitable[T]]") -> T:
+    import asyncio
+
+    from headrace.connect.client import Connect
+
+    async def run() -> T:
+        # As on Ctrl+C, let an update resume the connector that it has stopped.
+        if task := asyncio.current_task():
+            for number in (signal.SIGTERM, signal.SIGHUP):
+                if signal.getsignal(number) != signal.SIG_IGN:
+                    asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+        async with Connect(_endpoint(url), timeout) as connect:
+            return await operation(connect)
+
+    try:
+        return asyncio.run(run())
+    except asyncio.CancelledError:
+        raise typer.Abort from None
+
+
+def _describe(connector: "Connector") -> dict[str, Any]:
+    return {
+        "name": connector.name,
+        "type": connector.type,
+        "plugin": connector.plugin,
+        "state": connector.state,
+        "connector": asdict(connector.instance),
+        "tasks": [asdict(task) for task in connector.tasks],
+    }
+
+
+@app.command("list")
+def list_connectors(
+    url: UrlOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
+) -> None:
+    """List the connectors. One failed task makes a connector's state `failed`."""
+    connectors = _run(url, timeout, lambda connect: connect.connectors())
+    rows = [
+        (c.name, c.type, c.plugin, c.state, f"{c.running_tasks}/{len(c.tasks)}") for c in connectors
+    ]
+    text = table(("NAME", "TYPE", "PLUGIN", "STATE", "TASKS"), rows) if rows else "no connectors"
+    emit(fmt, [_describe(connector) for connector in connectors], text)
+
+
+@app.command("status")
+def status(
+    name: NameArgument,
+    trace: Annotated[bool, typer.Option("--trace", help="Print whole stack traces.")] = False,
+    url: UrlOption = None,
+    timeout: TimeoutOption = 30,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Show a connector's tasks and the root cause of each failure.
+
+    Exits with status 3 if anything has failed. The JSON output includes the masked configuration.
+    """
+
+    async def show(connect: "Connect") -> bool:
+        connector = await connect.connector(name)
+        data = _describe(connector)
+        data["topics"] = await connect.topics(name)
+        data["config"] = await connect.masked(connector.config)
+        rows = [(i.label, i.state, i.worker or None, i.error) for i in connector.instances]
+        sections = [
+            pairs([(key, data[key]) for key in ("name", "type", "plugin", "state", "topics")]),
+            table(("INSTANCE", "STATE", "WORKER", "ERROR"), rows),
+            *(f"{i.label}:\n{i.trace}" for i in connector.failures if trace),
+        ]
+        emit(fmt, data, "\n\n".join(sections))
+        return bool(connector.failures)
+
+    if _run(url, timeout, show):
+        raise typer.Exit(REJECTED)
+
+
+@app.command("workers")
+def workers(
+    url: UrlOption = None, timeout: TimeoutOption = 30, fmt: FormatOption = Format.TEXT
+) -> None:
+    """Check each worker, and exit with status 3 unless all are healthy."""
+    problems = _run(url, timeout, lambda connect: connect.workers())
+    rows = [(worker, problem or "healthy") for worker, problem in problems.items()]
+    data = [{"url": worker, "error": problem} for worker, problem in problems.items()]
+    emit(fmt, data, table(("WORKER", "STATE"), rows))
+    if any(problems.values()):
+        raise typer.Exit(REJECTED)
+
+
+@app.command("apply")
+def apply(
+    file: Annotated[Path, file_argument("A manifest, Connect's JSON, or a .properties file.")],
+    dry_run: DryRunOption = False,
+    compare: Annotated[
+        bool, typer.Option("--compare", help="Like --dry-run, but without validation.")
+    ] = False,
+    allow_secrets: Annotated[
+        bool,
+        typer.Option(
+            "--allow-plaintext-secrets",
+            help="Accept literal passwords, which Connect stores in its config topic.",
+        ),
+    ] = False,
+    url: UrlOption = None,
+    timeout: TimeoutOption = 120,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Create and update connectors, and wait until they run.
+
+    Validates all of them before it changes any. Restarts those that have failed, and leaves
+    connectors that the file does not name unchanged.
+    """
+    from headrace.cli.connect import manifest
+    from headrace.connect import reconcile
+
+    connectors, dry_run = manifest.read(file), dry_run or compare
+
+    async def converge(connect: "Connect") -> None:
+        plans = [change for c in connectors if (change := await reconcile.plan(connect, c))]
+        for change in () if compare else plans:
+            await reconcile.validate(connect, change, allow_secrets=allow_secrets)
+        changes: list[str] = []
+        before, after = {}, {}
+        for change in plans:
+            if old := change.current:
+                before[change.name] = {"state": old.state, **await connect.masked(old.config)}
+            if change.config:
+                after[change.name] = {"state": change.state, **await connect.masked(change.config)}
+            try:
+                if not dry_run:
+                    await reconcile.apply(connect, change)
+            except BaseException:
+                for completed in changes:
+                    note(f"done: {completed}")
+                raise
+            changes.append(f"{change.action} connector {change.name}")
+        if fmt is Format.JSON:
+            emit(fmt, {"changes": changes, "before": before, "after": after}, "")
+        else:
+            emit_changes(fmt, changes, dry_run=dry_run)
+
+    _run(url, timeout, converge)
+
+
+def _transition(url: str | None, timeout: float, name: str, state: str) -> None:
+    from headrace.connect.reconcile import wait_for
+
+    async def change(connect: "Connect") -> None:
+        await connect.connector(name)
+        await (connect.pause if state == "paused" else connect.resume)(name)
+        await wait_for(connect, name, state)
+
+    _run(url, timeout, change)
+
+
+@app.command("pause")
+def pause(
+    name: NameArgument,
+    url: UrlOption = None,
+    timeout: TimeoutOption = 120,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Pause a connector, and wait until its tasks have paused."""
+    _transition(url, timeout, name, "paused")
+    emit(fmt, {"paused": name}, f"paused {escape(name)}")
+
+
+@app.command("resume")
+def resume(
+    name: NameArgument,
+    url: UrlOption = None,
+    timeout: TimeoutOption = 120,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Resume a connector, and wait until its tasks run."""
+    _transition(url, timeout, name, "running")
+    emit(fmt, {"resumed": name}, f"resumed {escape(name)}")
+
+
+@app.command("restart")
+def restart(
+    name: NameArgument,
+    failed: Annotated[bool, typer.Option("--failed", help="Restart only what has failed.")] = False,
+    url: UrlOption = None,
+    timeout: TimeoutOption = 120,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Request a restart of a connector and its tasks. Check the result with `status`."""
+    _run(url, timeout, lambda connect: connect.restart(name, only_failed=failed))
+    emit(fmt, {"restarting": name}, f"restarting {escape(name)}")
+
+
+@app.command("delete")
+def delete(
+    name: NameArgument,
+    dry_run: DryRunOption = False,
+    url: UrlOption = None,
+    timeout: TimeoutOption = 120,
+    fmt: FormatOption = Format.TEXT,
+) -> None:
+    """Delete a connector. Its topics, offsets and replication slot remain."""
+
+    async def remove(connect: "Connect") -> None:
+        await connect.connector(name)
+        if not dry_run:
+            await connect.delete(name)
+
+    _run(url, timeout, remove)
+    emit_deletion(fmt, {"deleted": name}, escape(name), dry_run=dry_run)
+
+
+@app.command("prepare", hidden=True)
+def prepare(
+    directory: Annotated[Path, typer.Argument(help="Directory of the config provider.")],
+    prune: Annotated[bool, typer.Option("--prune", help="Delete replaced secrets.")] = False,
+    dry_run: DryRunOption = False,
+) -> None:
+    """Store the secrets of the connectors on standard input, for the headrace_connect role."""
+    from headrace.cli.connect import prepare
+
+    emit(Format.JSON, prepare.prepare(Path("-"), directory, prune=prune, dry_run=dry_run), "")

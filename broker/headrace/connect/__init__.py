@@ -1,0 +1,1 @@
+"""Operates Apache Kafka Connect through its REST API, whoever has deployed the workers."""

@@ -1,0 +1,3 @@
+---
+- name: Import connect.yml
+  ansible.builtin.import_playbook: ../ansible/connect.yml

@@ -1,0 +1,11 @@
+---
+- name: Start the worker with its staged configuration and wait until it is healthy
+  ansible.builtin.script: worker.sh activate {{ headrace_connect_timeout_seconds | int }}
+  changed_when: true
+  when: not ansible_check_mode
+
+- name: Report the restart (check mode)
+  ansible.builtin.debug:
+    msg: restart the worker on {{ inventory_hostname }}
+  changed_when: true
+  when: ansible_check_mode

@@ -1,0 +1,120 @@
+---
+- name: Require the worker's address
+  ansible.builtin.assert:
+    that: headrace_advertised_address is defined
+    fail_msg: set headrace_advertised_address to the address at which the other hosts reach this one
+    quiet: true
+
+- name: Require a user and a group that belong to the workers alone
+  ansible.builtin.assert:
+    that:
+      - headrace_connect_username != __headrace_connect_cluster.headrace_superuser | default('admin')
+      - headrace_connect_username not in __headrace_connect_cluster.headrace_users | default({}, true)
+      - "'group.id' not in headrace_connect_properties"
+    fail_msg: >-
+      headrace_connect_username must be neither the superuser nor in headrace_users, and group.id is
+      set with headrace_connect_group_id
+    quiet: true
+  run_once: true
+
+- name: Download and verify the runtime and the plugins on the control node
+  ansible.builtin.command:
+    argv: ["{{ ansible_playbook_python }}", "{{ role_path }}/files/artifacts.py"]
+    stdin: >-
+      {{ {'repository': headrace_connect_repository, 'cache': headrace_connect_cache,
+          'base': inventory_dir, 'plugins': [headrace_connect_plugins] | flatten} | to_json }}
+  register: __headrace_connect_artifacts
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  delegate_to: localhost
+  become: false
+  run_once: true
+  # A URL may contain credentials.
+  no_log: true
+
+- name: Report a failed download
+  ansible.builtin.fail:
+    msg: "{{ __headrace_connect_artifacts.stderr }}"
+  when: __headrace_connect_artifacts.rc != 0
+  run_once: true
+
+- name: Find a broker that responds
+  ansible.builtin.shell:
+    cmd: |
+      headrace user list --format=json || exit
+      test ! -e /etc/headrace/connect.yaml || echo deployed
+  register: __headrace_connect_brokers
+  loop: "{{ groups['headrace'] }}"
+  loop_control:
+    break_when:
+      - __headrace_connect_brokers.rc | default(1) == 0
+  delegate_to: "{{ item }}"
+  changed_when: false
+  failed_when: false
+  check_mode: false
+  ignore_unreachable: true
+  # With run_once or any_errors_fatal, even an ignored unreachable host would end the play.
+  any_errors_fatal: false
+  when: inventory_hostname == ansible_play_batch | first
+
+- name: Record the broker and locate the secrets on the control node
+  # A relative path starts at the working directory, unless it exists next to the playbook.
+  ansible.builtin.set_fact:
+    __headrace_connect_broker: "{{ __headrace_connect_brokers.results[-1] }}"
+    __headrace_connect_private_path: >-
+      {{ [playbook_dir if [playbook_dir, __headrace_connect_private] | path_join is exists
+          else '.' | realpath, __headrace_connect_private | expanduser] | path_join }}
+    __headrace_connect_ca_path: >-
+      {{ [playbook_dir if [playbook_dir, __headrace_connect_authority] | path_join is exists
+          else '.' | realpath, __headrace_connect_authority | expanduser] | path_join }}
+    __headrace_connect_down: "{{ ansible_play_hosts_all | reject('in', ansible_play_hosts) }}"
+  run_once: true
+
+- name: Fail if no broker responds
+  ansible.builtin.fail:
+    msg: "`headrace user list` failed on every broker host; run site.yml for the brokers first"
+  when: __headrace_connect_broker.rc | default(1) != 0 and not ansible_check_mode
+  run_once: true
+
+- name: Fail if a generated password would replace an existing one
+  ansible.builtin.fail:
+    msg: >-
+      {{ __headrace_connect_private_path }}/{{ item }}.password does not exist, but the cluster already
+      has workers or a user {{ headrace_connect_username }}. Get the file from the control node that
+      set them up, or write a new password to it.
+  loop: "{{ __headrace_connect_passwords | list }}"
+  when:
+    - __headrace_connect_broker.rc | default(1) == 0
+    - not __headrace_connect_passwords[item]
+    - (__headrace_connect_private_path ~ '/' ~ item ~ '.password') is not file
+    - "'deployed' in __headrace_connect_broker.stdout_lines
+       or (item == 'connect'
+       and headrace_connect_username in __headrace_connect_broker.stdout_lines[0] | from_json)"
+  run_once: true
+
+- name: Create the private directory and keep it out of Git
+  ansible.builtin.shell:
+    cmd: umask 077 && mkdir -p "$directory" && echo '*' >"$directory/.gitignore"
+  environment:
+    directory: "{{ __headrace_connect_private_path }}"
+  changed_when: true
+  delegate_to: localhost
+  become: false
+  run_once: true
+  when: __headrace_connect_private_path is not directory
+
+- name: Read or generate the passwords
+  # The password lookup cannot decrypt a vault file, and would write a new file in check mode.
+  ansible.builtin.set_fact:
+    __headrace_connect_logins: >-
+      {%- set logins = {} -%}
+      {%- for name, given in __headrace_connect_passwords.items() -%}
+      {%- set file = __headrace_connect_private_path ~ '/' ~ name ~ '.password' -%}
+      {%- set _ = logins.update({name: (given or (file is file and lookup('ansible.builtin.file', file))
+      or lookup('ansible.builtin.password', '/dev/null' if ansible_check_mode else file,
+      length=32, chars=['ascii_letters', 'digits'])) | string | trim}) -%}
+      {%- endfor -%}
+      {{ logins }}
+  run_once: true
+  no_log: true

@@ -1,0 +1,36 @@
+---
+- name: Stage the settings and the unit
+  ansible.builtin.template:
+    src: "{{ item }}.j2"
+    dest: "{{ __headrace_connect_staged }}/{{ item }}"
+    group: headrace-connect
+    mode: "0640"
+  loop: [worker.properties, headrace-connect.service, jaas.conf, log4j2.properties]
+  register: __headrace_connect_settings
+  diff: >-
+    {{ ansible_diff_mode and not headrace_connect_properties
+       | select('search', '(?i)passw|secret|jaas|token|credential|(info|key)$') }}
+
+- name: Stage the credentials
+  ansible.builtin.copy:
+    content: "{{ __headrace_connect_contents[item] }}\n"
+    dest: "{{ __headrace_connect_staged }}/{{ item }}"
+    group: headrace-connect
+    mode: "0640"
+  loop: >-
+    {{ ['users.properties', 'connect.yaml']
+       + (['login/jaas', 'ca.crt', 'worker.crt'] if __headrace_connect_secured else []) }}
+  register: __headrace_connect_credentials
+  diff: false
+  vars:
+    __headrace_connect_contents:
+      # A REST client sends UTF-8, and Java's properties accept JSON's escapes.
+      users.properties: "admin={{ (__headrace_connect_login.password | to_json)[1:-1] }}"
+      # For the health check, which must match the running worker.
+      connect.yaml: >-
+        {{ __headrace_connect_login
+           | combine({'urls': __headrace_connect_url, 'ca': 'ca.crt' if __headrace_connect_secured else ''})
+           | to_json }}
+      login/jaas: "{{ __headrace_connect_jaas }}"
+      ca.crt: "{{ __headrace_connect_ca.content | b64decode | trim }}"
+      worker.crt: "{{ __headrace_connect_signed.stdout | default('') }}"

@@ -1,0 +1,49 @@
+---
+# Only stages changes. start.yml and restart.yml activate them, on one host at a time.
+
+- name: Check the settings and download the plugins
+  ansible.builtin.import_tasks: check.yml
+
+- name: Look for an installed worker
+  ansible.builtin.stat:
+    path: "{{ __headrace_connect_active }}"
+  register: __headrace_connect_installed
+
+- name: Report a new worker (check mode)
+  ansible.builtin.debug:
+    msg: >-
+      install Java and {{ __headrace_connect_directories | map('basename') | join(', ') }}, and start a
+      worker at {{ __headrace_connect_url }}
+  changed_when: true
+  when: ansible_check_mode and not __headrace_connect_installed.stat.exists
+
+- name: Set up the worker
+  when: __headrace_connect_installed.stat.exists or not ansible_check_mode
+  block:
+    - name: Install the software
+      ansible.builtin.import_tasks: install.yml
+
+    - name: Store the secrets of the connectors
+      ansible.builtin.import_tasks: secrets.yml
+
+    - name: Stage the certificate
+      ansible.builtin.include_tasks: certificate.yml
+      when: __headrace_connect_secured
+
+    - name: Stage the configuration
+      ansible.builtin.import_tasks: configure.yml
+
+    - name: Check the worker
+      ansible.builtin.script: worker.sh state
+      register: __headrace_connect_state
+      changed_when: false
+      check_mode: false
+
+    - name: Create the workers' Kafka user
+      ansible.builtin.import_tasks: access.yml
+      vars:
+        __headrace_connect_access:
+          users: "{{ {headrace_connect_username: {'password': __headrace_connect_logins.connect}} }}"
+          roles: >-
+            {{ {headrace_connect_group_id:
+                {'members': [headrace_connect_username], 'rules': __headrace_connect_rules}} }}

@@ -1,0 +1,110 @@
+---
+# Read cluster settings from a broker's variables, because the workers are in another group.
+__headrace_connect_cluster: "{{ hostvars[groups['headrace'] | first] }}"
+__headrace_connect_secured: "{{ __headrace_connect_cluster.headrace_security | default(false) | bool }}"
+__headrace_connect_can_sign: "{{ (__headrace_connect_ca_path ~ '/ca.key') is file }}"
+__headrace_connect_external: >-
+  {{ __headrace_connect_cluster.headrace_certificate_directory | default('', true) }}
+__headrace_connect_private: >-
+  {{ __headrace_connect_cluster.headrace_private_directory
+     | default(__headrace_connect_cluster.inventory_dir ~ '/private') }}
+__headrace_connect_authority: >-
+  {{ __headrace_connect_external
+     or __headrace_connect_cluster.headrace_tls_authority_directory | default(__headrace_connect_private) }}
+__headrace_connect_passwords:
+  connect: "{{ headrace_connect_password }}"
+  connect-rest: "{{ headrace_connect_rest_password }}"
+
+__headrace_connect_staged: /etc/headrace-connect/staged
+__headrace_connect_active: /etc/headrace-connect/active
+__headrace_connect_secrets: /etc/headrace-connect/secrets
+__headrace_connect_files: "{{ __headrace_connect_artifacts.stdout | from_json }}"
+# The runtime comes first.
+__headrace_connect_directories: >-
+  {{ __headrace_connect_files | map('regex_replace', '^.*/(.*).{52}[.]tar$', '/opt/headrace-connect/\1') }}
+__headrace_connect_scheme: "{{ 'https' if __headrace_connect_secured else 'http' }}"
+__headrace_connect_host: "{{ headrace_advertised_address | regex_replace('^(.*:.*)$', '[\\1]') }}"
+__headrace_connect_url: >-
+  {{ __headrace_connect_scheme }}://{{ __headrace_connect_host }}:{{ headrace_connect_port }}
+__headrace_connect_urls: >-
+  {%- for worker in groups['headrace_connect'] | map('extract', hostvars) -%}
+  {{ __headrace_connect_scheme }}://{{ worker.headrace_advertised_address
+     | regex_replace('^(.*:.*)$', '[\1]') }}:
+  {{- worker.headrace_connect_port
+  | default(8083 if 'headrace_connect_port' in hostvars[inventory_hostname] else headrace_connect_port) }}
+  {{- '' if loop.last else ',' }}
+  {%- endfor -%}
+# The seeds change less often than the brokers, and each change restarts the workers.
+__headrace_connect_bootstrap: >-
+  {%- for broker in __headrace_connect_cluster.headrace_seeds | map('extract', hostvars) -%}
+  {{- broker.headrace_advertised_address | regex_replace('^(.*:.*)$', '[\1]')
+  ~ ':' ~ (broker.headrace_secure_port | default(9093) if __headrace_connect_secured
+  else broker.headrace_kafka_port | default(9092)) ~ ('' if loop.last else ',') }}{%- endfor -%}
+__headrace_connect_login:
+  username: admin
+  password: "{{ __headrace_connect_logins['connect-rest'] }}"
+
+__headrace_connect_tls:
+  security.protocol: SASL_SSL
+  sasl.mechanism: SCRAM-SHA-512
+  ssl.truststore.type: PEM
+  ssl.truststore.location: "{{ __headrace_connect_active }}/ca.crt"
+__headrace_connect_jaas: >-
+  org.apache.kafka.common.security.scram.ScramLoginModule required
+  username={{ headrace_connect_username | to_json(ensure_ascii=false) }}
+  password={{ __headrace_connect_logins.connect | to_json(ensure_ascii=false) }};
+__headrace_connect_https:
+  listeners.https.ssl.keystore.type: PKCS12
+  listeners.https.ssl.keystore.location: "{{ __headrace_connect_active }}/keystore.p12"
+  listeners.https.ssl.keystore.password: headrace
+  listeners.https.ssl.truststore.type: PKCS12
+  listeners.https.ssl.truststore.location: "{{ __headrace_connect_active }}/truststore.p12"
+  listeners.https.ssl.truststore.password: headrace
+__headrace_connect_worker: >-
+  {{ __headrace_connect_common | combine(__headrace_connect_https if __headrace_connect_secured else {}) }}
+__headrace_connect_replicas: "{{ [groups['headrace'] | length, 3] | min }}"
+__headrace_connect_common:
+  bootstrap.servers: "{{ __headrace_connect_bootstrap }}"
+  group.id: "{{ headrace_connect_group_id }}"
+  config.storage.topic: "{{ headrace_connect_group_id }}-configs"
+  offset.storage.topic: "{{ headrace_connect_group_id }}-offsets"
+  status.storage.topic: "{{ headrace_connect_group_id }}-status"
+  config.storage.replication.factor: "{{ __headrace_connect_replicas }}"
+  offset.storage.replication.factor: "{{ __headrace_connect_replicas }}"
+  status.storage.replication.factor: "{{ __headrace_connect_replicas }}"
+  key.converter: org.apache.kafka.connect.json.JsonConverter
+  value.converter: org.apache.kafka.connect.json.JsonConverter
+  exactly.once.source.support: enabled
+  consumer.isolation.level: read_committed
+  consumer.allow.auto.create.topics: false
+  # Connect's defaults for these three are between one and five minutes.
+  consumer.metadata.max.age.ms: 30000
+  offset.flush.interval.ms: 10000
+  scheduled.rebalance.max.delay.ms: 30000
+  plugin.path: "{{ __headrace_connect_directories[1:] }}"
+  config.providers: secrets
+  config.providers.secrets.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
+  config.providers.secrets.param.allowed.paths: >-
+    {{ __headrace_connect_secrets }},{{ __headrace_connect_active }}/login
+  listeners: "{{ __headrace_connect_url }}"
+  rest.advertised.listener: "{{ __headrace_connect_scheme }}"
+  rest.extension.classes: org.apache.kafka.connect.rest.basic.auth.extension.BasicAuthSecurityRestExtension
+
+__headrace_connect_rules: >-
+  {{ ['create', 'read', 'write', 'describe_configs']
+     | product(['config.storage.topic', 'offset.storage.topic', 'status.storage.topic']
+               | map('extract', __headrace_connect_common | combine(headrace_connect_properties)))
+     | map('join', ' topic:')
+     + ['read group:' ~ headrace_connect_group_id,
+        'write transactional_id:connect-cluster-' ~ headrace_connect_group_id] }}
+# The input of `headrace connect prepare`.
+__headrace_connect_request:
+  group: "{{ headrace_connect_group_id }}"
+  salt: "{{ __headrace_connect_login.password }}"
+  user: "{{ headrace_connect_username if __headrace_connect_secured else '' }}"
+  client: >-
+    {{ {'bootstrap.servers': __headrace_connect_bootstrap}
+       | combine(__headrace_connect_tls | combine({'sasl.jaas.config': __headrace_connect_jaas})
+                 if __headrace_connect_secured else {}) }}
+  connectors: "{{ headrace_connectors | default({}, true) }}"
+__headrace_connect_plan: "{{ __headrace_connect_prepared.stdout | from_json }}"
