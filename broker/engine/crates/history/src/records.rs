@@ -199,13 +199,18 @@ impl<'a> Partition<'a> {
         read: &Read,
         report: &mut Report,
     ) {
-        let key_and_offset =
-            |(offset, id): &(i64, u64)| Some((&self.produced.get(id)?.record.key, *offset));
+        let key_and_offset = |(offset, id): &(i64, u64)| {
+            let record = self.produced.get(id)?.record;
+            Some((&record.key, (*offset, record.tombstone)))
+        };
         let last_read: BTreeMap<_, _> = read.records.iter().filter_map(key_and_offset).collect();
         for (name, key) in keys {
             let Some((latest, record)) = key.latest else { continue };
             let (anomaly, seen) = match last_read.get(name) {
-                Some(&offset) if offset < latest => {
+                // The key is deleted either way. A mirror that lagged can keep an earlier tombstone
+                // after its source has removed every trace of the key.
+                Some((_, true)) if record.tombstone => continue,
+                Some(&(offset, _)) if offset < latest => {
                     (Anomaly::ResurrectedKey, format!("offset {offset}"))
                 }
                 None if !record.tombstone && !key.may_be_deleted => {

@@ -147,6 +147,17 @@ fn compaction_keeps_the_latest_value_of_each_key() {
 }
 
 #[test]
+fn an_earlier_tombstone_is_correct_only_for_a_deleted_key() {
+    let tombstone = |id, offset| with(produce(id, offset), json!({"tombstone": true}));
+    let history =
+        |latest, read| [json!({"type": "compacted"}), tombstone(1, 0), produce(2, 1), latest, read];
+    let outdated = [Anomaly::ResurrectedKey];
+    expect(&[], &history(tombstone(3, 2), final_read(&[(0, 1)])));
+    expect(&outdated, &history(tombstone(3, 2), final_read(&[(0, 1), (1, 2)])));
+    expect(&outdated, &history(produce(3, 2), final_read(&[(0, 1)])));
+}
+
+#[test]
 fn committed_offsets_never_go_back() {
     let lost = [Anomaly::LostOffset];
     expect(&lost, &[commit("1"), fetch(None)]);
