@@ -286,8 +286,10 @@ impl Store {
                     && body.next_offset > segment.header.base_offset;
                 (within, dirty)
             });
-            let past_min_lag =
-                || segment.newest_ms(now_ms) < now_ms.saturating_sub(config.min_lag_ms);
+            let past_min_lag = || {
+                segment.newest_ms(now_ms, config.min_lag_ms)
+                    < now_ms.saturating_sub(config.min_lag_ms)
+            };
             if !within || (config.min_lag_ms > 0 && !past_min_lag()) {
                 break;
             }

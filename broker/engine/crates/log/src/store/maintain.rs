@@ -67,11 +67,18 @@ fn is_plausible(timestamp_ms: i64, now_ms: i64) -> bool {
 /// Age is based on record timestamps, falling back to file times. If neither is available, the
 /// segment is treated as new.
 impl Segment {
-    pub(crate) fn newest_ms(&self, now_ms: i64) -> i64 {
-        match self.with(|body| body.max_timestamp_ms) {
-            newest if is_plausible(newest, now_ms) => newest,
-            _ => self.file.times().map_or(i64::MAX, |times| times.modified_ms),
+    /// Returns the time from which an age limit counts.
+    ///
+    /// File times come from one unconfirmed clock, so a timestamp is preferred even if it is up to
+    /// `limit_ms` further ahead. Otherwise, slow clocks could expire recent records.
+    pub(crate) fn newest_ms(&self, now_ms: i64, limit_ms: i64) -> i64 {
+        let is_usable = |ms: &i64| is_plausible(*ms, now_ms.saturating_add(limit_ms));
+        let (first, newest) = self.with(|body| (body.first_timestamp_ms, body.max_timestamp_ms));
+        if is_usable(&newest) {
+            return newest;
         }
+        let modified_ms = self.file.times().map_or(i64::MAX, |times| times.modified_ms);
+        Some(first).filter(is_usable).map_or(modified_ms, |first| first.max(modified_ms))
     }
 
     pub(crate) fn first_timestamp_ms(&self, now_ms: i64) -> i64 {
@@ -87,7 +94,7 @@ impl Segment {
         let first_ms = self.first_timestamp_ms(now_ms);
         let is_new = |created_ms: i64| now_ms.abs_diff(created_ms) < age_ms.unsigned_abs();
         now_ms.saturating_sub(first_ms) >= age_ms
-            && (self.newest_ms(now_ms).saturating_sub(first_ms) >= age_ms
+            && (self.newest_ms(now_ms, 0).saturating_sub(first_ms) >= age_ms
                 || !self.file.times().is_ok_and(|times| is_new(times.created_ms)))
     }
 }
@@ -119,8 +126,11 @@ impl Log {
             }
             let closed = position + 1 < segments.len();
             let too_large = closed && keep_bytes.is_some_and(|keep| size_bytes - len >= keep);
-            let too_old =
-                || now_ms.is_some_and(|now| now.saturating_sub(segment.newest_ms(now)) > keep_ms);
+            let too_old = || {
+                now_ms.is_some_and(|now| {
+                    now.saturating_sub(segment.newest_ms(now, keep_ms)) > keep_ms
+                })
+            };
             if next_offset > check.upto_offset || !(too_large || too_old()) {
                 break;
             }

@@ -359,6 +359,30 @@ fn distant_timestamps_change_neither_rolling_nor_retention() {
     }
 }
 
+#[test]
+fn a_file_time_from_a_slow_clock_does_not_expire_recent_records() {
+    const DAY_MS: i64 = 86_400_000;
+    // How far the confirmed time is behind, and how far one record's timestamp is ahead.
+    for (behind_ms, outlier_ms) in [(DAY_MS / 12, 0), (6 * DAY_MS, 0), (0, 365 * DAY_MS)] {
+        let Fixture { sim, mut store, .. } = fixture(&[], 0, 1 << 20);
+        store.set_config(LOG, LogConfig { retention_ms: 7 * DAY_MS, ..LogConfig::default() });
+        let true_ms = sim.env.clock.now_ms() + 30 * DAY_MS;
+        for (index, timestamp_ms) in [(1, true_ms), (2, true_ms + outlier_ms)] {
+            let batch = data(index as i64 - 1, 1, 1, timestamp_ms);
+            store.stage(LOG, vec![LogEntry { index, term: 1, batch }], None).unwrap();
+        }
+        let round = store.take_round().unwrap().unwrap();
+        round.write_and_sync().unwrap();
+        store.round_done(round.seq());
+        let start_at = |now_ms| {
+            let check = RetentionCheck { now_ms, by_age: true, upto_offset: 2, deleted_before: 0 };
+            store.log(LOG).unwrap().retention_start(&check)
+        };
+        assert_eq!(start_at(Some(true_ms - behind_ms)), 0, "{behind_ms} {outlier_ms}");
+        assert_eq!(start_at(Some(true_ms + 8 * DAY_MS)), 2, "{behind_ms} {outlier_ms}");
+    }
+}
+
 /// File times replace missing record timestamps, as in Apache Kafka.
 #[test]
 fn records_without_timestamps_are_as_old_as_their_file() {
