@@ -156,7 +156,7 @@ def test_unsafe_storage_configuration_is_rejected(host, disks, inventory):
 
 
 def test_site_installs_a_node_with_its_data_on_the_disk(host, disks, inventory):
-    play("site.yml", inventory).must_pass()
+    assert "restart of" not in play("site.yml", inventory).must_pass().one_line
     mounted = host.run("findmnt", "--noheadings", "--output", "SOURCE,FSTYPE,OPTIONS",
                        "--mountpoint", MOUNT).split()  # fmt: skip
     assert mounted[:2] == [disks[0], "xfs"]
@@ -186,6 +186,20 @@ def test_tuner_reports_applied_and_unsupported_settings(host):
 
 def test_a_second_run_changes_nothing(inventory):
     assert play("site.yml", inventory).must_pass().changed == {NAME: 0}
+
+
+def test_a_restart_of_the_only_node_is_refused_with_advice_that_works(host, inventory):
+    started = host.run("systemctl", "show", "-p", "ActiveEnterTimestamp", "headrace.service")
+    run = play("roll-restart.yml", inventory, "--extra-vars=headrace_roll_samples=1").must_fail()
+    assert f'run "systemctl stop headrace" on {NAME}, then run site.yml' in run.one_line
+    assert "Wait until the node is safe to restart (" not in run.one_line
+    assert host.run("systemctl", "show", "-p", "ActiveEnterTimestamp", "headrace") == started
+    host.run("systemctl", "stop", "headrace")
+    # The same package counts as new without its record.
+    host.run("rm", "/var/cache/headrace-install/installed")
+    run = play("site.yml", inventory).must_pass()
+    assert "Install the package]" in run.text
+    assert "restart of" not in run.one_line
 
 
 def test_tune_playbook_repairs_drift_without_a_restart(host, inventory):

@@ -41,3 +41,8 @@
     owner: root
     group: root
     mode: "0644"
+
+- name: Record that the installation is complete
+  # Otherwise the rolling restart would install the package again.
+  ansible.builtin.set_fact:
+    __headrace_install_needed: false

@@ -19,10 +19,17 @@
     use_proxy: false
     timeout: 30
   register: __headrace_roll_probe
-  until: __headrace_roll_at_risk | length == 0
+  until: __headrace_roll_at_risk | length == 0 or __headrace_roll_is_indispensable
   retries: "{{ (headrace_roll_health_timeout_seconds | int / 2) | int }}"
   delay: 2
   failed_when: false
+
+- name: Fail if the cluster is too small for a rolling restart
+  ansible.builtin.fail:
+    msg: >-
+      a cluster with fewer than three nodes is unavailable while this node restarts. To accept the
+      downtime, run "systemctl stop headrace" on {{ inventory_hostname }}, then run site.yml
+  when: __headrace_roll_is_indispensable
 
 - name: Fail if the restart would make partitions unavailable
   ansible.builtin.assert:

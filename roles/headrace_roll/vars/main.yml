@@ -22,6 +22,9 @@ __headrace_roll_at_risk: >-
       | reject('match', '^kafka/(' ~ (headrace_roll_accept_unavailable_topics
                                 | map('regex_escape') | join('|')) ~ ')/[0-9]+$') | list)
      if __headrace_roll_probe.status | default(0) == 200 else ['unknown: no response'] }}
+# Waiting cannot help: the controller has no quorum without this node.
+__headrace_roll_is_indispensable: >-
+  {{ __headrace_roll_brokers.json | length < 3 and 'headrace/controller/0' in __headrace_roll_at_risk }}
 # Partitions of accepted topics, which may have no other replica to take over leadership.
 __headrace_roll_accepted_count: >-
   {{ (__headrace_roll_probe.json.risks.values() | flatten | unique
