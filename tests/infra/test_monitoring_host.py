@@ -21,7 +21,9 @@ DASHBOARD = "/etc/grafana/provisioning/dashboards/headrace.json"
 DROPIN = "/etc/systemd/system/grafana-server.service.d/headrace.conf"
 BROKER = r"""
 mkdir -p /etc/headrace/tls && cp /etc/ssl/certs/ca-certificates.crt /etc/headrace/tls/ca.crt
-printf '#!/bin/sh\necho %s\n' "'{\"changes\": []}'" >/usr/bin/headrace && chmod +x /usr/bin/headrace
+# Like the CLI, it reads its input. Otherwise Ansible could write to a closed pipe.
+printf '#!/bin/sh\ncat >/dev/null\necho %s\n' "'{\"changes\": []}'" >/usr/bin/headrace
+chmod +x /usr/bin/headrace
 """
 REPOSITORY = r"""
 umask 022
