@@ -1,5 +1,7 @@
 //! The history format. In a file, each line is one [`Operation`] as JSON.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 /// A reading of a monotonic clock that all clients share, in any unit.
@@ -93,6 +95,9 @@ pub struct Read {
     pub records: Vec<(i64, u64)>,
     /// This is a `read_committed` read of the whole partition, after all producers have stopped.
     pub is_final: bool,
+    /// If the partition is a mirror, the offsets that its source compacted before they were copied.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub mirror_gaps: BTreeSet<i64>,
 }
 
 /// A consumer group's offset commit for one partition.

@@ -169,7 +169,7 @@ impl<'a> Partition<'a> {
                 }
             }
             if read.is_final {
-                self.check_latest_values(&keys, op, read, report);
+                self.check_latest_values(&keys, transactions, op, read, report);
                 // An acknowledgment of a duplicate may lack the offset.
                 let unplaced = self.produced.values().filter(|Produced { op, record }| {
                     op.is_ok()
@@ -195,6 +195,7 @@ impl<'a> Partition<'a> {
     fn check_latest_values(
         &self,
         keys: &BTreeMap<&Option<String>, Key<'_>>,
+        transactions: &Transactions,
         op: &Operation,
         read: &Read,
         report: &mut Report,
@@ -204,12 +205,21 @@ impl<'a> Partition<'a> {
             Some((&record.key, (*offset, record.tombstone)))
         };
         let last_read: BTreeMap<_, _> = read.records.iter().filter_map(key_and_offset).collect();
+        let was_mirrored_after = |key: &Option<String>, offset: i64| {
+            self.log.range(offset + 1..).any(|(later, Produced { record, .. })| {
+                record.key == *key
+                    && transactions.is_committed(record.transaction)
+                    && !read.mirror_gaps.contains(later)
+            })
+        };
         for (name, key) in keys {
             let Some((latest, record)) = key.latest else { continue };
             let (anomaly, seen) = match last_read.get(name) {
-                // The key is deleted either way. A mirror that lagged can keep an earlier tombstone
-                // after its source has removed every trace of the key.
-                Some((_, true)) if record.tombstone => continue,
+                // The key is deleted in both clusters, and the mirror had nothing to replace its
+                // tombstone with.
+                Some(&(offset, true)) if record.tombstone && !was_mirrored_after(name, offset) => {
+                    continue
+                }
                 Some(&(offset, _)) if offset < latest => {
                     (Anomaly::ResurrectedKey, format!("offset {offset}"))
                 }

@@ -147,14 +147,19 @@ fn compaction_keeps_the_latest_value_of_each_key() {
 }
 
 #[test]
-fn an_earlier_tombstone_is_correct_only_for_a_deleted_key() {
+fn an_earlier_tombstone_is_correct_only_on_a_mirror_that_missed_all_later_records() {
     let tombstone = |id, offset| with(produce(id, offset), json!({"tombstone": true}));
-    let history =
-        |latest, read| [json!({"type": "compacted"}), tombstone(1, 0), produce(2, 1), latest, read];
-    let outdated = [Anomaly::ResurrectedKey];
-    expect(&[], &history(tombstone(3, 2), final_read(&[(0, 1)])));
-    expect(&outdated, &history(tombstone(3, 2), final_read(&[(0, 1), (1, 2)])));
-    expect(&outdated, &history(produce(3, 2), final_read(&[(0, 1)])));
+    let history = |latest, records: &[(i64, u64)], gaps: &[i64]| {
+        let read = with(final_read(records), json!({"mirror_gaps": gaps}));
+        [json!({"type": "compacted"}), tombstone(1, 0), produce(2, 1), latest, read]
+    };
+    let (lost, outdated) = (Anomaly::LostRecord, Anomaly::ResurrectedKey);
+    expect(&[], &history(tombstone(3, 2), &[(0, 1)], &[1, 2]));
+    for gaps in [&[][..], &[1], &[2]] {
+        expect(&[outdated], &history(tombstone(3, 2), &[(0, 1)], gaps));
+    }
+    expect(&[outdated], &history(tombstone(3, 2), &[(0, 1), (1, 2)], &[2]));
+    expect(&[lost, outdated], &history(produce(3, 2), &[(0, 1)], &[1, 2]));
 }
 
 #[test]

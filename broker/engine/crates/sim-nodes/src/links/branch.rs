@@ -9,7 +9,6 @@ use headrace_sim_runtime::system::sleep_between;
 
 use super::operator::SOURCE;
 use crate::clients::{self, TABLE};
-use crate::witness::Witness;
 use crate::world::World;
 
 /// What the failback has saved of one partition.
@@ -18,6 +17,8 @@ pub struct Branch {
     fork: Fork,
     /// The offsets that the primary had compacted before the standby fetched them.
     gaps: BTreeSet<i64>,
+    /// By record ID, the offsets that the primary's log has had since the start of the fork.
+    witnessed: BTreeMap<u64, i64>,
     /// Offsets and record IDs.
     pub saved: Vec<(i64, u64)>,
     /// The keys for which the failback has made tombstones.
@@ -36,11 +37,14 @@ impl Branch {
         }
         // A standby that reports no doubt must be able to do without those records.
         let witness = world.witnesses.iter().find(|w| w.partition == (topic.as_str(), index));
-        let gaps = witness.filter(|_| takeover.doubt.is_some()).map(Witness::compaction_gaps);
+        let witness = witness.ok_or("the partition has no witness")?;
+        let gaps = takeover.doubt.is_some().then(|| witness.compaction_gaps());
+        let witnessed = witness.source.records.range(fork.start()..).map(|(at, id)| (*id, *at));
         let mut branch = Branch {
             partition: format!("{topic}-{index}"),
             fork: fork.clone(),
             gaps: gaps.unwrap_or_default(),
+            witnessed: witnessed.collect(),
             saved: Vec::new(),
             deleted: BTreeSet::new(),
         };
@@ -105,17 +109,21 @@ impl Branch {
     /// undoes no mirrored record.
     pub fn check_replay(&self, history: &[Operation]) -> Result<(), String> {
         let (produced, replaced) = (self.produced(history), self.replaced(history));
-        let is_committed = |id| {
-            history.iter().filter(|op| op.outcome == Outcome::Ok).any(|op| {
+        let commits = |id| {
+            let commits = history.iter().filter(move |op| {
                 matches!(op.action, Action::CommitTransaction { transaction: t, .. } if t == id)
-            })
+            });
+            commits.map(|op| op.outcome)
         };
+        let is_committed = |id| commits(id).any(|outcome| outcome == Outcome::Ok);
+        let may_be_committed = |id| commits(id).any(|outcome| outcome != Outcome::Rejected);
         let keyed = |(offset, id)| {
             let (_, record) = produced.get(&id)?;
             Some((record.key.as_ref()?, (offset, record.tombstone)))
         };
-        for (op, record) in
-            produced.values().filter(|(op, r)| is_primary(op) && r.transaction.is_none())
+        for (op, record) in produced
+            .values()
+            .filter(|(op, record)| is_primary(op) && record.transaction.is_none_or(is_committed))
         {
             let replayed = record.key.as_ref().and_then(|key| replaced.get(key));
             if op.outcome == Outcome::Ok && replayed.is_some_and(|at| record.offset > Some(*at)) {
@@ -130,6 +138,7 @@ impl Branch {
                 if record.key.as_ref() == Some(key)
                     && is_mirrored_value
                     && op.outcome != Outcome::Rejected
+                    && record.transaction.is_none_or(may_be_committed)
                 {
                     may_be_deleted |= record.offset.is_none_or(|later| later > offset);
                     is_deleted |=
@@ -172,6 +181,22 @@ impl Branch {
         produced.into_keys().collect()
     }
 
+    /// Returns what a record that is not known to be unmirrored contributes to the branch.
+    ///
+    /// Beyond the fork, it is a reverse copy or a write with an unknown outcome. Before the fork,
+    /// it is not saved, but removes the earlier records of its key from a compacted branch.
+    fn witnessed_copy(&self, record: &Record, partition: &str) -> Option<Record> {
+        let offset = self.witnessed.get(&record.id).copied();
+        let is_mirrored = !self.is_beyond_fork(record, Some(offset?));
+        (!is_mirrored || self.partition.starts_with(TABLE)).then(|| Record {
+            partition: partition.to_owned(),
+            sequence: Some(record.id.to_string()),
+            tombstone: record.tombstone || is_mirrored,
+            offset,
+            ..record.clone()
+        })
+    }
+
     /// Makes the branch a partition of its own in the history, with the saved records as its final
     /// read. The checker then finds any record that is missing from its partition, or in the other.
     pub fn split_off(&self, history: &mut Vec<Operation>, now: u64) {
@@ -183,15 +208,10 @@ impl Branch {
                 Action::Produce(record) if record.partition == self.partition => {
                     if unmirrored.contains(&record.id) {
                         record.partition.clone_from(&name);
-                    } else if record.offset.is_none_or(|offset| offset >= self.fork.start()) {
-                        // The primary may have had it, if only from the reverse copy. A mirrored
-                        // value removes an earlier one of its key from the branch.
-                        let tombstone = record.tombstone || (is_primary && record.offset.is_some());
-                        added.push(possible_copy(
-                            &template,
-                            Record { tombstone, ..record.clone() },
-                            &name,
-                        ));
+                    } else if let Some(copy) = self.witnessed_copy(record, &name) {
+                        // It does not have to fit the order in which clients sent their records.
+                        let (action, outcome) = (Action::Produce(copy), Outcome::Ok);
+                        added.push(Operation { action, outcome, start: 0, end: now, ..template });
                     }
                 }
                 Action::Read(read) if is_primary && read.partition == self.partition => {
@@ -208,19 +228,11 @@ impl Branch {
         }
         let (partition, records) = (name, self.saved.clone());
         let read =
-            Read { partition, records, read_committed: true, is_final: true, from: 0, to: 0 };
+            Read { partition, records, read_committed: true, is_final: true, ..Read::default() };
         let (client, action) = ("failback".to_owned(), Action::Read(read));
         added.push(Operation { client, start: now, end: now, outcome: Outcome::Ok, action });
         history.append(&mut added);
     }
-}
-
-/// Returns an operation that permits a record once in another partition, unless it was rejected.
-fn possible_copy(op: &Operation, record: Record, partition: &str) -> Operation {
-    let (partition, sequence) = (partition.to_owned(), Some(record.id.to_string()));
-    let action = Action::Produce(Record { partition, sequence, offset: None, ..record });
-    let outcome = if op.outcome == Outcome::Ok { Outcome::Unknown } else { op.outcome };
-    Operation { outcome, action, start: 0, ..op.clone() }
 }
 
 /// Moves the records from offset `end` on, and those selected by ID, to a read of `partition`.

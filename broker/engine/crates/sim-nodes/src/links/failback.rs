@@ -60,6 +60,8 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let audits = [SOURCE, TARGET]
         .map(|cluster| world.spawn("audit", cluster, clients::consumer::read_all_replicas));
     world.wait_for_clients(&audits)?;
+    // The old primary's logs are now copies of the standby's.
+    super::declare_gaps(world, "audit");
 
     let saved: usize = branches.iter().map(|branch| branch.saved.len()).sum();
     let deleted: usize = branches.iter().map(|branch| branch.deleted.len()).sum();

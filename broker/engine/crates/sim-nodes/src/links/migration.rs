@@ -106,6 +106,7 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
         world.spawn("moving", TARGET, moving_group::audit),
     ];
     world.wait_for_clients(&audits)?;
+    super::declare_gaps(world, "audit");
     for topic in &stopped {
         let mirror = operator.mirror(world, topic).ok_or("no node is running")?;
         for witness in world.witnesses.iter().filter(|witness| witness.partition.0 == *topic) {

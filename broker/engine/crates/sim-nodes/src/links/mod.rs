@@ -5,6 +5,7 @@ mod failback;
 mod migration;
 mod operator;
 
+use headrace_history::Action;
 use headrace_sim_runtime::system::one_in;
 
 use crate::clients;
@@ -25,5 +26,23 @@ pub fn run(world: &mut World) -> Result<String, String> {
     match one_in(3) {
         true => failback::run(world),
         false => migration::run(world),
+    }
+}
+
+/// Adds the gaps that the witnesses have confirmed to a client's final reads of the target's logs.
+fn declare_gaps(world: &World, client: &str) {
+    for witness in &world.witnesses {
+        let (partition, gaps) = (witness.partition, witness.compaction_gaps());
+        let partition = format!("{}-{}", partition.0, partition.1);
+        world.recorder.edit(|history| {
+            for op in history.iter_mut().filter(|op| op.client.starts_with(client)) {
+                match &mut op.action {
+                    Action::Read(read) if read.is_final && read.partition == partition => {
+                        read.mirror_gaps.clone_from(&gaps)
+                    }
+                    _ => {}
+                }
+            }
+        });
     }
 }
