@@ -91,7 +91,7 @@ CASES = {
     "link update:client_config": KERBEROS._replace(arguments="a --client-config f"),
     "link failback:client_config": KERBEROS._replace(arguments="a --client-config f"),
     "connect apply:file": Case("f", "connectors:\n  zoë: {a: b}\n", "zoë.connector.class", 2),
-    "link replay:file": Case("f", SAVED_RECORD * 2, "2 records"),
+    "link replay:file": Case("f --again", SAVED_RECORD * 2, "2 records"),
     "link apply:file": Case(
         "f --dry-run", "# zoë\nlinks:\n- {name: a, from: b}\n", "create link a"
     ),

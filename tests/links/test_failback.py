@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import resource
 import signal
 import subprocess
 import sys
-from base64 import b64decode
+from base64 import b64decode, b64encode
+from random import Random
 
 import httpx
 import pytest
@@ -32,6 +34,26 @@ def write(side, topic, **values):
 
 def state(side, topic):
     return {key: value for value, key, *_ in side.records(topic).values()}
+
+
+def saved_line(topic, key, value):
+    key, value = (data and b64encode(data).decode() for data in (key, value))
+    record = {"partition": 0, "timestamp": 1, "key": key, "value": value, "headers": []}
+    return json.dumps({"topic": topic, **record}) + "\n"
+
+
+def snapshot(cluster, directory):
+    """Return a function that restores a cluster as it is now."""
+    cluster.down()
+    subprocess.run(["cp", "-a", "--sparse=always", cluster.folder, directory / "copy"], check=True)
+    cluster.restart_stopped()
+
+    def restore():
+        cluster.folder.rename(directory / "lost")
+        (directory / "copy").rename(cluster.folder)
+        cluster.restart_stopped()
+
+    return restore
 
 
 def saved_values(file):
@@ -122,14 +144,25 @@ def test_failback_keeps_a_topic_that_only_the_promoted_cluster_has_written(link,
     assert (result["topics"], result["recopied"], result["saved"]) == (topics, [], 0)
 
 
-def test_replay_that_fails_leaves_the_remaining_records(link, tmp_path):
-    open_topic, strict = link.topic(), link.topic("strict", cleanup_policy="compact")
-    record = {"partition": 0, "timestamp": 1, "key": None, "value": "YQ==", "headers": []}
-    lines = [json.dumps({"topic": name, **record}) for name in (open_topic, strict)]
-    (tmp_path / "f").write_text("\n".join(lines))
-    status, output = run("replay", tmp_path / "f", "--brokers", link.source.bootstrap)
-    assert (status, "line 2 failed after 1 record" in output) == (3, True)
-    assert (tmp_path / "f.remaining").read_text().splitlines() == lines[1:]
+@pytest.mark.parametrize("earlier", [1, 3000])
+def test_a_replay_that_fails_continues_in_order(link, tmp_path, earlier):
+    topic, file = link.topic(cleanup_policy="compact", max_message_bytes="2000"), tmp_path / "f"
+    lines = [saved_line(topic, b"other", b"a")] * earlier
+    lines += [saved_line(topic, b"k", Random(0).randbytes(4000)), saved_line(topic, b"k", None)]
+    lines += [saved_line(topic, b"other", b"b")] * 3000
+    file.write_text("".join(lines))
+    (tmp_path / "f.remaining").write_text("of another topic")
+    brokers, remaining = ("--brokers", link.source.bootstrap), tmp_path / "f.remaining.2"
+    status, output = run("replay", file, *brokers)
+    assert (status, f"line {earlier + 1} failed after {earlier} record" in output) == (3, True)
+    assert f"headrace link replay {remaining}" in output
+    assert "were replayed before" in run("replay", file, *brokers)[1]
+    # A run that produces nothing can be repeated.
+    assert run("replay", remaining, *brokers)[0] == 3
+    link.source.alter(topic, {"max.message.bytes": "10000"})
+    eventually(lambda: run("replay", remaining, *brokers)[0] == 0, "the limit has been raised")
+    assert link.source.bounds(topic) == (0, len(lines))
+    assert state(link.source, topic) == {b"k": None, b"other": b"b"}
 
 
 @pytest.mark.parametrize("has_stopped", [False, True])
@@ -162,7 +195,7 @@ def test_failback_restores_deletions_whose_tombstones_expired(link, back, tmp_pa
     write(link.target, topic, rewritten="new")
 
     file = tmp_path / "saved.jsonl"
-    back.run("failback", "--from", link.target.bootstrap, "--save", file, "--yes")
+    back.run("failback", "--from", link.target.bootstrap, "--save", file, "--yes", "--intact")
     assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0
     live = {key: value for key, value in state(link.target, topic).items() if value}
     assert live == {b"kept": b"old", b"changed": b"new", b"rewritten": b"new"}
@@ -177,25 +210,142 @@ def test_failback_finds_offsets_that_the_primary_has_lost_and_reused(
     strays = {link.topic(keys, cleanup_policy="compact"): keys for keys in ("x", "xy", "xyz")}
     for topic in strays:
         write(link.source, topic, a="shared")
-    primary.down()
-    subprocess.run(["cp", "-a", "--sparse=always", primary.folder, tmp_path / "copy"], check=True)
-    primary.restart_stopped()
+    # It ends with another marker at the same offset, or has other records at that of the marker.
+    marker, shifted = link.topic("marker"), link.topic("shifted")
+    producers = [link.source.transaction(topic, "payment") for topic in (marker, shifted)]
+    restore = snapshot(primary, tmp_path)
     link.create("--standby")
+    for producer, topic in zip(producers, (marker, shifted), strict=True):
+        producer.commit_transaction(WAIT_SECONDS)
+        link.wait_for_end(topic, 2)
     for topic in strays:
         write(link.source, topic, b="lost", c="lost")
         link.wait_for_end(topic, 3)
     primary.down()
     link.run("failover", "--yes")
-    primary.folder.rename(tmp_path / "lost")
-    (tmp_path / "copy").rename(primary.folder)
-    primary.restart_stopped()
+    restore()
     for topic, keys in strays.items():
         write(link.source, topic, **dict.fromkeys(keys, "stray"))
+    write(link.source, shifted, x="stray")
+    for topic in (marker, shifted):
+        successor = Producer(link.source.config | {"transactional.id": f"{topic}-payment"})
+        successor.init_transactions(WAIT_SECONDS)
 
     options = ("--from", standby.bootstrap, "--save", tmp_path / "f", "--yes")
     result = Link(link_name, link.target, primary).json("failback", *options)
-    assert result["recopied"] == sorted(strays)
-    assert saved_values(tmp_path / "f") == [b"stray"] * 6
+    assert sorted(result["recopied"]) == sorted([*strays, marker, shifted])
+    assert saved_values(tmp_path / "f") == [b"stray"] * 7
+
+
+def test_failback_saves_a_transaction_that_only_the_restored_primary_has_committed(
+    start_cluster, link_name, tmp_path
+):
+    primary, standby = start_cluster(1), start_cluster(1)
+    link = Link(link_name, Side(primary.bootstrap), standby)
+    topic = link.topic()
+    producer = link.source.transaction(topic, "payment")
+    restore = snapshot(primary, tmp_path)
+    link.create("--standby")
+    successor = Producer(link.source.config | {"transactional.id": f"{topic}-payment"})
+    successor.init_transactions(WAIT_SECONDS)
+    link.wait_for_end(topic, 2)
+    primary.down()
+    link.run("failover", "--yes")
+    restore()
+    producer.commit_transaction(WAIT_SECONDS)
+    back = Link(link_name, link.target, primary)
+    back.run("failback", "--from", standby.bootstrap, "--save", tmp_path / "f", "--yes")
+    assert saved_values(tmp_path / "f") == [b"payment"]
+
+
+def test_failback_asks_whether_offsets_that_it_cannot_compare_were_lost(
+    start_cluster, link_name, tmp_path
+):
+    primary, standby = start_cluster(1), start_cluster(1)
+    link, file = Link(link_name, Side(primary.bootstrap), standby), tmp_path / "f"
+    compact = {"cleanup_policy": "compact", "segment_ms": "100", "min_cleanable_dirty_ratio": "0"}
+    here, there = link.topic("here", **compact), link.topic("there", **compact)
+    stamped = link.topic("stamped", message_timestamp_type="LogAppendTime")
+    topics = sorted([here, there, stamped, trimmed := link.topic("trimmed")])
+    for topic in topics:
+        write(link.source, topic, a="shared")
+    restore = snapshot(primary, tmp_path)
+    link.create("--standby")
+    for topic in topics:
+        write(link.source, topic, b="lost", c="lost")
+        link.wait_for_end(topic, 3)
+    primary.down()
+    link.run("failover", "--yes")
+    restore()
+    for topic in (here, there, trimmed):
+        write(link.source, topic, x="stray", y="stray")
+    write(link.source, stamped, b="lost", c="lost")
+    headrace("topic", "trim", trimmed, "--before", "3", "--brokers", standby.bootstrap)
+
+    def is_compacted():
+        write(link.source, here, x="stray", y="stray")
+        write(link.target, there, b="new", c="new")
+        return not {(0, 1), (0, 2)} & {*link.source.records(here), *link.target.records(there)}
+
+    eventually(is_compacted, "compaction has hidden the reused offsets")
+    back = Link(link_name, link.target, primary)
+    options = ("--from", standby.bootstrap, "--save", file, "--yes")
+    assert back.json("failback", *options, "--dry-run")["uncompared"] == [f"{t}-0" for t in topics]
+    assert "pass --restored" in back.run("failback", *options, status=2)
+    body = {"servers": [standby.bootstrap]}
+    url = f"http://{back.admin}/v1/links/{back.name}/failback"
+    assert "pass --restored" in httpx.post(url, json=body, timeout=60).text
+    assert link.source.send(trimmed, 1) == [3]
+
+    assert sorted(back.json("failback", *options, "--restored")["recopied"]) == topics
+    saved = [json.loads(line) for line in file.read_text().splitlines()]
+    assert not [record for record in saved if record.get("inferred")]
+    for topic, offsets in ((there, [1, 2]), (stamped, [1, 2]), (trimmed, [0, 1, 2, 3])):
+        assert [record["offset"] for record in saved if record["topic"] == topic] == offsets
+
+
+def test_failback_of_some_topics_leaves_the_others_mirrored(link, back, tmp_path):
+    moved, kept = link.topic("moved"), link.topic("kept")
+    link.create("--standby")
+    link.run("failover", "--topic", moved, "--yes")
+    assert "already failed over" in link.refusal("failover", "--topic", moved, "--yes")
+    options = ("--from", link.target.bootstrap, "--save", tmp_path / "f", "--yes")
+    assert kept not in back.run("failback", *options)
+    # The sync that finds this topic has also seen the other.
+    link.target.create(late := f"{link.name}.late")
+    eventually(lambda: late in back.states(), "the link has synced")
+    assert "topic_conflict" not in back.problems()
+    link.source.delete(kept)
+    link.target.create(later := f"{link.name}.later")
+    eventually(lambda: later in back.states(), "the link has synced again")
+    assert kept not in link.source.partitions()
+
+
+def test_a_repeated_failover_pauses_the_link_if_the_first_did_not(link):
+    link.topic()
+    link.create("--standby")
+    link.run("failover", "--yes")
+    assert "headrace link status" in link.refusal("failover", "--yes")
+    link.run("resume")
+    assert link.json("failover", "--yes")["paused"]
+
+
+def test_a_full_disk_leaves_only_whole_records_in_the_file(link, back, tmp_path):
+    topic, file = link.topic(), tmp_path / "f"
+    link.create("--standby")
+    link.run("failover", "--yes")
+    for _ in range(3):
+        write(link.source, topic, key="v" * 200_000)
+    options = ("--from", link.target.bootstrap, "--save", file, "--yes", "--admin", back.admin)
+    process = subprocess.run(
+        [sys.executable, "-m", "headrace", "link", "failback", back.name, *options],
+        preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (400_000, 400_000)),
+        capture_output=True,
+        text=True,
+        check=False,
+    )
+    assert f"{file}: File too large; no record was deleted" in process.stderr
+    assert saved_values(file) == [b"v" * 200_000]
 
 
 def test_an_abandoned_failback_keeps_its_fork(link, back, tmp_path):
@@ -224,14 +374,68 @@ def test_failback_names_the_records_that_it_cannot_save(link, back):
     assert f"{topic}-0 (offsets 0 to 1)" in output
 
 
-def test_a_replay_that_is_terminated_accounts_for_every_record(link, tmp_path):
-    topic, count = link.topic(), 60_000
-    record = {"partition": 0, "timestamp": 0, "key": None, "value": "YQ==", "headers": []}
-    (tmp_path / "f").write_text(f"{json.dumps({'topic': topic, **record})}\n" * count)
-    (tmp_path / "f.remaining").touch()
-    command = [sys.executable, "-m", "headrace", "link", "replay", tmp_path / "f"]
-    with subprocess.Popen([*command, "--brokers", link.source.bootstrap]) as process:
+@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
+def test_a_replay_that_is_terminated_produces_no_record_twice(link, tmp_path, number):
+    # The limit splits the file into thousands of round trips, so the signal arrives before the end.
+    topic, count = link.topic(max_message_bytes="1000"), 60_000
+    (tmp_path / "f").write_text(saved_line(topic, None, b"a") * count)
+    arguments = ("replay", tmp_path / "f", "--brokers", link.source.bootstrap)
+    with subprocess.Popen([sys.executable, "-m", "headrace", "link", *arguments]) as process:
         eventually(lambda: link.source.bounds(topic)[1], "the first records", interval=0.01)
-        process.send_signal(signal.SIGTERM)
-    remaining = (tmp_path / "f.remaining").read_text().splitlines()
-    assert link.source.bounds(topic)[1] + len(remaining) == count
+        process.send_signal(number)
+    assert "accept duplicates with --again" in run(*arguments)[1]
+    assert process.returncode != 0
+    if number == signal.SIGTERM:
+        remaining = (tmp_path / "f.remaining").read_text().splitlines()
+        assert link.source.bounds(topic)[1] + len(remaining) == count
+
+
+def test_a_loss_in_one_partition_puts_the_uncompared_offsets_of_all_in_doubt(
+    start_cluster, link_name, tmp_path
+):
+    primary, standby = start_cluster(1), start_cluster(1)
+    link, file = Link(link_name, Side(primary.bootstrap), standby), tmp_path / "f"
+    differs, hidden = link.topic("differs"), link.topic("hidden")
+    for topic in (differs, hidden):
+        write(link.source, topic, a="shared")
+    restore = snapshot(primary, tmp_path)
+    link.create("--standby")
+    for topic in (differs, hidden):
+        write(link.source, topic, b="lost")
+        link.wait_for_end(topic, 2)
+    primary.down()
+    link.run("failover", "--yes")
+    restore()
+    for topic, start in ((differs, "1"), (hidden, "2")):
+        write(link.source, topic, x="stray")
+        headrace("topic", "trim", topic, "--before", start, "--brokers", standby.bootstrap)
+    back = Link(link_name, link.target, primary)
+    options = ("--from", standby.bootstrap, "--save", file, "--yes")
+    assert f"{differs}-0: this cluster has lost" in back.refusal("failback", *options, "--intact")
+    output = back.run("failback", *options)
+    assert f"{differs}-0, {hidden}-0: the first saved records could not be compared" in output
+    assert saved_values(file) == [b"shared", b"stray"] * 2
+
+
+def test_a_replay_names_the_batch_that_was_rejected_and_the_topics_that_remain(link, tmp_path):
+    plain, strict = link.topic(), link.topic("strict", cleanup_policy="compact")
+    lines = [(plain, None), (strict, b"k"), (strict, None), (strict, b"k")]
+    (tmp_path / "f").write_text("".join(saved_line(topic, key, b"a") for topic, key in lines))
+    replay = ("replay", tmp_path / "f", "--brokers", link.source.bootstrap, "--timeout", 3600)
+    assert run(*replay, "--topic", plain) == (0, "produced 1 record\n")
+    assert f"select the others with --topic {strict}," in run(*replay)[1]
+    assert f"lines 2 to 4 for {strict}-0 failed" in run(*replay, "--topic", strict)[1]
+
+
+def test_a_replay_reports_the_records_that_a_dead_broker_may_have_written(start_cluster, tmp_path):
+    cluster, file = start_cluster(1), tmp_path / "f"
+    side = Side(cluster.bootstrap)
+    topic = side.create("orders", max_message_bytes="1000")
+    file.write_text(saved_line(topic, None, b"a") * 60_000)
+    command = [sys.executable, "-m", "headrace", "link", "replay", file, "--timeout", "10"]
+    command += ["--brokers", cluster.bootstrap]
+    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
+        eventually(lambda: side.bounds(topic)[1], "the first records", interval=0.01)
+        cluster.kill(0)
+        output = process.communicate()[1]
+    assert f"of {file}.remaining may have been written to orders-0" in output

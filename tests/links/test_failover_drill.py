@@ -215,7 +215,8 @@ class Drill:
 
     def restore_roles(self) -> None:
         self.primary.switch("promoted", "--no-reverse")
-        result = self.standby.link("failback", "primary", *source_options(self.primary), "--yes")
+        options = (*source_options(self.primary), "--intact", "--yes")
+        result = self.standby.link("failback", "primary", *options)
         assert (result["topics"], result["saved"], result["recopied"]) == ([TOPIC], 0, [])
         self.primary.link("delete", "promoted", "--yes")
         self.send(self.primary, FEW)

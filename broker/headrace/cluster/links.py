@@ -19,6 +19,10 @@ if TYPE_CHECKING:
 Action = Literal["switch", "switch_without_reverse", "failover", "switch_back", "end_reverse"]
 # The states in which this cluster owns a topic and no transition is under way.
 OWNED = frozenset({"reversed", "switched", "failed_over"})
+UNCOMPARED = (
+    "the logs cannot show whether the last offsets were mirrored; pass --restored if this cluster "
+    "has lost records, as after a restore from a snapshot, and otherwise --intact"
+)
 
 # A comparison reads a whole partition in both clusters.
 COMPARISON_TIMEOUT_S = 3600.0
@@ -94,12 +98,15 @@ class Links:
         takeovers: list[Any],
         servers: Iterable[tuple[str, int]],
         security: models.LinkSecurity,
-    ) -> list[tuple[models.Takeover, int]]:
-        """Return another cluster's takeovers as they apply here, with the partition counts."""
+        *,
+        restored: bool,
+    ) -> models.RejoinPlan:
+        """Compare the logs, and return another cluster's takeovers as they apply here."""
         return await self._engine.link_plan_rejoin(
             topics=takeovers,
             servers=list(servers),
             security=security,
+            restored=restored,
             timeout_s=COMPARISON_TIMEOUT_S,
         )
 

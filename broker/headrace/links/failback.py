@@ -7,7 +7,7 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.kafka import Kafka
-from headrace.cluster.links import Links
+from headrace.cluster.links import UNCOMPARED, Links
 from headrace.cluster.partitions import Partitions
 from headrace.cluster.transport import EARLIEST, LATEST, TopicPartition
 from headrace.errors import DeadlineError, InvalidArgumentError, RefusedError
@@ -23,12 +23,16 @@ from headrace.words import abridged
 
 if TYPE_CHECKING:
     from headrace.bridge.client import EngineApi
-    from headrace.bridge.generated.models import Takeover
+    from headrace.bridge.generated.models import RejoinPlan, Takeover
     from headrace.links.models import LinkRejoin
 
 REQUEST_TIMEOUT_S, REJOIN_TIMEOUT_S, POLL_S = 10.0, 30.0, 0.1
 # The new link selects what the other cluster's did.
 SETTINGS = ("include", "exclude", "sync_acls", "sync_quotas")
+REVIEW = (
+    "the first saved records could not be compared, so review them: they may have been mirrored, "
+    "and be older than the promoted cluster's values"
+)
 
 
 async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailback:
@@ -37,7 +41,10 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
     takeover = await _read_takeover(kafka, request)
     servers = parse_servers(request.servers)
     security: Any = request.security.model_dump() if request.security else {}
-    planned = await links.plan_rejoin(takeover["topics"], servers, security)
+    plan = await links.plan_rejoin(
+        takeover["topics"], servers, security, restored=bool(request.restored)
+    )
+    planned, uncompared, restored = plan["topics"], plan["uncompared"], _is_restored(plan, request)
     names = [topic["topic"] for topic, _ in planned]
     caveats = await _caveats(kafka, takeover) if planned else {}
     indexes = [TopicPartition(t["topic"], i) for t, count in planned for i in range(count)]
@@ -57,7 +64,17 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
         ends = {TopicPartition(t["name"], int(i)): e for t in fenced for i, e in t["ends"].items()}
     else:
         ends = await kafka.offsets(dict.fromkeys(indexes, LATEST))
-    result = LinkFailback(topics=names, partitions=[], recopied=[], warnings=[])
+    result = LinkFailback(
+        topics=names,
+        uncompared=uncompared,
+        restored=restored,
+        partitions=[],
+        recopied=[],
+        warnings=[],
+    )
+    caveats["this cluster has lost records that were mirrored"] = plan["lost"]
+    if restored is not False:
+        caveats[REVIEW if restored else UNCOMPARED] = uncompared
     for topic, count in planned:
         partitions = [_divergence(topic, index, ends) for index in range(count)]
         result.partitions += partitions
@@ -81,6 +98,17 @@ async def rejoin(engine: EngineApi, name: str, request: LinkRejoin) -> LinkFailb
     return result
 
 
+def _is_restored(plan: RejoinPlan, request: LinkRejoin) -> bool | None:
+    """Return whether this cluster has lost records, or refuse a missing or disproved answer."""
+    if plan["uncompared"] and plan["lost"] and request.restored is False:
+        reason = "this cluster has lost records that were mirrored; omit --intact"
+        raise RefusedError("refused", f"{abridged(plan['lost'])}: {reason}")
+    restored = bool(plan["lost"]) or request.restored
+    if plan["uncompared"] and restored is None and not request.dry_run:
+        raise RefusedError("refused", f"{abridged(plan['uncompared'])}: {UNCOMPARED}")
+    return restored
+
+
 def abandon_hint(name: str) -> str:
     return f"make them writable again with: headrace link failover {name} --topic TOPIC"
 
@@ -96,7 +124,7 @@ def _divergence(topic: Takeover, index: int, ends: dict[TopicPartition, int]) ->
 async def _caveats(kafka: Kafka, takeover: dict[str, Any]) -> dict[str, list[str]]:
     """Return the topics and principals that need the operator's attention, by cause."""
     names = {topic["name"] for topic in await Partitions(kafka.engine).topics()}
-    names -= {topic["topic"] for topic in takeover["topics"]}
+    names -= {topic["topic"] for topic in takeover["topics"]}.union(takeover["mirrored"])
     names -= {topic["name"] for link in await Links(kafka.engine).all() for topic in link["topics"]}
     left, deleted = set(filter(Selection([], []).matches, names)), set(takeover["retired"])
     acls = parse_acls(await kafka.call("DescribeAcls", ANY_ACL.to_filter())) ^ takeover["acls"]
@@ -141,7 +169,7 @@ async def _read_takeover(kafka: Kafka, request: LinkRejoin) -> dict[str, Any]:
 
 def _merge(links: list[dict[str, Any]]) -> dict[str, Any]:
     """Combine the links to one cluster. Any of them can exclude a topic."""
-    lists = ("topics", "copied", "retired", "include", "exclude")
+    lists = ("topics", "mirrored", "copied", "retired", "include", "exclude")
     merged: dict[str, Any] = {key: [e for link in links for e in link[key]] for key in lists}
     if merged["include"] and not all(link["include"] for link in links):
         merged["include"].append("*")

@@ -108,6 +108,11 @@ class LinkRejoin(_Request):
         min_length=1, max_length=64, description="Bootstrap servers of the promoted cluster."
     )
     security: LinkSecurity | None = None
+    restored: StrictBool | None = Field(
+        default=None,
+        description="Whether this cluster has lost records, as when it is restored from a "
+        "snapshot. Required if a dry run lists `uncompared` partitions and returns null.",
+    )
     dry_run: StrictBool = Field(default=False, description="Only show where the logs diverge.")
 
 
@@ -151,6 +156,12 @@ class LinkFailback(BaseModel):
     topics: list[str] = Field(description="The topics that become mirrors.")
     partitions: list[LinkDivergence]
     recopied: list[str] = Field(description="The topics that have diverged and need a resync.")
+    uncompared: list[str] = Field(
+        description="The partitions whose logs cannot show whether the last offsets were mirrored."
+    )
+    restored: bool | None = Field(
+        description="True if the logs show that this cluster has lost records; else as requested."
+    )
     warnings: list[str]
 
 

@@ -19,6 +19,7 @@ from headrace.errors import (
     UnavailableError,
 )
 from headrace.links import checks, failback, losses
+from headrace.links.losses import FAILED_OVER
 from headrace.links.models import (
     LinkDeletion,
     LinkFailover,
@@ -63,6 +64,7 @@ SETTLE_TIMEOUT_S = 2.0
 STATE_POLL_S, STATUS_POLL_S = 0.05, 0.25
 CAUSES_SHOWN = 20
 IN_TRANSITION = {"switching", "returning", "failing_over"}
+FINISHED = {*FAILED_OVER, "switched"}
 OUTCOMES: dict[Action, TopicState] = {
     "switch": "reversed",
     "switch_without_reverse": "switched",
@@ -219,7 +221,8 @@ class LinkService:
         result = LinkTransition(topics=names, state=state, pause_ms=None, warnings=warnings)
         if dry_run:
             return result
-        topics = await self._run(name, names, action)
+        await self._links.begin_transition(name, names, action)
+        topics = await self._await_transition(name, names)
         if pending := [topic["name"] for topic in topics if topic["state"] in IN_TRANSITION]:
             message = f"the switch of {abridged(pending)} has not finished; follow it with: "
             raise DeadlineError("timed_out", f"{message}headrace link status {name}")
@@ -242,8 +245,16 @@ class LinkService:
         also = UNFINISHED if request.topics else set()
         left = [t["name"] for t in link["topics"] if t["state"] in UNFINISHED - also]
         warnings = [f"{abridged(left)}: in a failback; {failback.abandon_hint(name)}"] * bool(left)
-        if all(topic["state"] != "mirroring" for topic in link["topics"]):
+        states = {topic["name"]: topic["state"] for topic in link["topics"]}
+        if "mirroring" not in states.values():
             _refuse("no topic is mirroring", warnings)
+        selected = {states.get(topic) for topic in request.topics or states}
+        if selected & FAILED_OVER and selected <= FINISHED:
+            if link["paused"] or not set(states.values()) <= FINISHED:
+                hint = f"show the report with: headrace link status {name}"
+                raise RefusedError("refused", f"the topics have already failed over; {hint}")
+            # An earlier command was interrupted before it paused the link.
+            also = FAILED_OVER
         names = _select(link, request.topics, "mirroring", "switching", *also)
         status = await self.status(name)
         before = {topic.name: topic for topic in status.topics if topic.name in names}
@@ -251,13 +262,15 @@ class LinkService:
         warnings += [describe(p) for p in status.problems if p.code in codes]
         topics, paused = await self._views(name, names), False
         if not request.dry_run:
-            topics = await self._run(name, names, "failover")
+            if new := [topic for topic in names if states[topic] not in FAILED_OVER]:
+                await self._links.begin_transition(name, new, "failover")
+            topics = await self._await_transition(name, names)
             if pending := [t["name"] for t in topics if t["state"] != "failed_over"]:
                 message = f"{abridged(pending)} will be writable once all partitions have a leader"
                 warnings.append(message)
-            states = {topic["state"] for topic in (await self._links.get(name))["topics"]}
+            after = {topic["state"] for topic in (await self._links.get(name))["topics"]}
             # If the source returns, it must not create topics here.
-            if paused := states <= {"failed_over", "failing_over", "switched"}:
+            if paused := after <= FINISHED:
                 await self._links.set_paused(name, paused=True)
             topics = await self._settled(name, names)
         warnings += losses.warnings(link, topics, list(before.values()))
@@ -309,9 +322,8 @@ class LinkService:
         selected = set(names)
         return [t for t in (await self._links.get(name))["topics"] if t["name"] in selected]
 
-    async def _run(self, name: str, names: list[str], action: Action) -> list[MirrorTopicView]:
-        """Begin a transition, and return the topics once it has ended or timed out."""
-        await self._links.begin_transition(name, names, action)
+    async def _await_transition(self, name: str, names: list[str]) -> list[MirrorTopicView]:
+        """Return the topics once their transition has ended or timed out."""
         deadline = time.monotonic() + TRANSITION_TIMEOUT_S
         while True:
             topics = await self._views(name, names)

@@ -19,7 +19,7 @@ from headrace.cluster.partitions import Partitions
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.cluster.topics import Topics
 from headrace.links import configs
-from headrace.links.remote import batches, explain
+from headrace.links.remote import batches, explain, read_export
 from headrace.links.selection import SKIPPED_MESSAGE, Selection, conflict_message
 from headrace.source.configs import is_same
 from headrace.source.inventory import Config
@@ -126,10 +126,20 @@ class TopicSync:
         if not (selected or link["topics"] or link["retired"]):
             message = "no topic matches; check the patterns, and that the link's user has Describe"
             problems.warning("no_topics", message)
+        if selected and link["mode"] == "standby":
+            selected -= await self._mirrored_from_here()
         local = {t["name"] for t in await Partitions(self._engine).topics()} if selected else set()
         for name in sorted(selected & local):
             problems.error("topic_conflict", conflict_message(name), name)
         return sorted(selected - local)
+
+    async def _mirrored_from_here(self) -> set[str]:
+        """Return the source's mirrors of this cluster, which remain after a partial failback."""
+        own_id = (await self._kafka.call("Metadata", {"topics": []}))["cluster_id"]
+        links = await read_export(self._remote.call, "takeovers") or ()
+        return {
+            t for link in links if link["source_cluster_id"] == own_id for t in link["mirrored"]
+        }
 
     async def _accepted(
         self, name: str, source: dict[str, Config], properties: dict[str, str], problems: Problems

@@ -311,6 +311,7 @@ ReassignmentProgress = TypedDict(
         "topic": str,
     },
 )
+Topic: TypeAlias = int
 
 
 class Replica(TypedDict):
@@ -672,6 +673,12 @@ class ReassignmentStatus(TypedDict):
     left_bytes: int
     moves: list[ReassignmentProgress]
     permit: RestartPermit | None
+
+
+class RejoinPlan(TypedDict):
+    lost: list[str]
+    topics: list[tuple[Takeover, Topic]]
+    uncompared: list[str]
 
 
 class RestartProbe(TypedDict):

@@ -48,6 +48,7 @@ if TYPE_CHECKING:
         ProducerRecord,
         Quota,
         ReassignmentStatus,
+        RejoinPlan,
         Replica,
         ReplicaLog,
         RestartProbe,
@@ -442,14 +443,15 @@ class Operations(ABC):
     async def link_plan_rejoin(
         self,
         *,
+        restored: bool,
         security: LinkSecurity,
         servers: list[tuple[str, Server]],
         topics: list[Takeover],
         timeout_s: float = TIMEOUT_S,
-    ) -> list[tuple[Takeover, ResultItem]]:
-        result: list[tuple[Takeover, ResultItem]] = await self.call(
+    ) -> RejoinPlan:
+        result: RejoinPlan = await self.call(
             "link_plan_rejoin",
-            {"security": security, "servers": servers, "topics": topics},
+            {"restored": restored, "security": security, "servers": servers, "topics": topics},
             timeout_s,
         )
         return result

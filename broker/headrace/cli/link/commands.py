@@ -31,7 +31,7 @@ from headrace.cli.options import (
     file_argument,
 )
 from headrace.cli.output import emit, emit_changes, emit_deletion, note
-from headrace.words import counted
+from headrace.words import abridged, counted
 
 app = command_group("Mirror topics from another cluster, to migrate or for disaster recovery.")
 
@@ -347,6 +347,15 @@ def failback(
             dir_okay=False,
         ),
     ] = None,
+    restored: Annotated[
+        bool | None,
+        typer.Option(
+            "--restored/--intact",
+            help="Whether this cluster has lost records, as after a restore from a snapshot. "
+            "Needed if compaction or retention prevents comparing the logs.",
+            show_default=False,
+        ),
+    ] = None,
     dry_run: Annotated[
         bool, typer.Option("--dry-run", help="Only show where the logs diverged.")
     ] = False,
@@ -362,11 +371,15 @@ def failback(
     to interrupt and repeat.
     """
     from headrace.cli.link.saved_records import RecordFile
+    from headrace.cluster.links import UNCOMPARED
 
     api, path = admin_client(admin, timeout), link_path(name)
-    body = read_source(servers, client_config)
+    body = read_source(servers, client_config) | {"restored": restored}
     result = api.post(f"{path}/failback", body | {"dry_run": True}) | {"saved": 0, "file": None}
     if result["topics"] and not dry_run:
+        body["restored"] = result["restored"]
+        if result["uncompared"] and result["restored"] is None:
+            raise CliError(f"{abridged(result['uncompared'])}: {UNCOMPARED}", USAGE)
         default = Path(time.strftime("unmirrored-%Y%m%dT%H%M%SZ.jsonl", time.gmtime()))
         file = RecordFile(api, f"{path}/unmirrored", save or default)
         if not yes:
@@ -396,6 +409,9 @@ def replay(
         typer.Argument(metavar="FILE", help="Saved by link failback.", exists=True, dir_okay=False),
     ],
     topics: TopicsOption = None,
+    again: Annotated[
+        bool, typer.Option("--again", help="Also produce topics that were replayed before.")
+    ] = False,
     brokers: BrokersOption = None,
     timeout: TimeoutOption = 30,
     fmt: FormatOption = Format.TEXT,
@@ -404,14 +420,15 @@ def replay(
 
     They keep their partitions, keys, headers and timestamps, but follow the newer records. In a
     compacted topic, they therefore replace newer values of the same keys. Leave out topics that
-    applications derive from the others. After a failure, continue with FILE.remaining.
+    applications derive from the others. After a failure, continue with the file that it names.
+    FILE.replayed lists the topics of earlier runs.
     """
     from headrace.cli.clients.kafka import Session
-    from headrace.cli.link import saved_records
+    from headrace.cli.link.replay import replay_file
 
     if not file.is_file():
         raise CliError(f"{file}: expected a regular file, because it is read twice", USAGE)
-    count = saved_records.replay(file, Session(brokers, timeout), topics or [])
+    count = replay_file(file, Session(brokers, timeout), topics or [], again=again)
     emit(fmt, {"produced": count}, f"produced {counted(count, 'record')}")
 
 

@@ -2,24 +2,17 @@
 
 import json
 import os
-import signal
 from base64 import b64decode
 from collections.abc import Iterator
-from functools import partial
 from pathlib import Path
-from typing import Any, TextIO
+from typing import Any
 
 from headrace.cli.clients.admin import AdminApi
-from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import FAILED, USAGE, CliError
 from headrace.cli.output import Progress, note
-from headrace.cli.topic.produce import enqueue, max_batch_bytes, producer_conf
 from headrace.readers.textfile import InputError, read_lines
 from headrace.words import counted
 
-# Its records assign schema IDs, which the other cluster may have used since.
-SCHEMAS = "_schemas"
-STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 # A line number, a topic and the other arguments of `produce`.
 Entry = tuple[int, str, dict[str, Any]]
 
@@ -47,9 +40,10 @@ class RecordFile:
     def _append(self, pages: Iterator[list[dict[str, Any]]]) -> None:
         with Progress("saved", enabled=True) as progress:
             for records in filter(None, pages):
-                with self._open() as file:
-                    for record in records:
-                        progress.advance(file.write(json.dumps(record) + "\n"))
+                lines = [f"{json.dumps(record)}\n".encode() for record in records]
+                self._write(b"".join(lines))
+                for line in lines:
+                    progress.advance(len(line))
                 self.count += len(records)
         for path in (self.path, self.path.parent) if self.count else ():
             descriptor = os.open(path, os.O_RDONLY)
@@ -58,9 +52,18 @@ class RecordFile:
             finally:
                 os.close(descriptor)
 
-    def _open(self) -> TextIO:
+    def _write(self, data: bytes) -> None:
+        """Append all of `data` or nothing, so that the file never ends in part of a line."""
         flags = os.O_WRONLY | (os.O_APPEND if self.count else os.O_CREAT | os.O_EXCL)
-        return os.fdopen(os.open(self.path, flags, 0o600), "w", encoding="ascii")
+        with os.fdopen(os.open(self.path, flags, 0o600), "ab", buffering=0) as file:
+            size = file.tell()
+            try:
+                while data:
+                    data = data[file.write(data) :]
+            except OSError as error:
+                file.truncate(size)
+                advice = "no record was deleted; repeat the command with --save on another disk"
+                raise CliError(f"{self.path}: {error.strerror}; {advice}", FAILED) from None
 
     def _pages(self, partition: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
         key = (partition["topic"], partition["partition"])
@@ -84,102 +87,7 @@ class RecordFile:
             previous, offset = offset, page["next_offset"]
 
 
-def replay(file: Path, session: Session, topics: list[str]) -> int:
-    """Produce the records of a file once all of it has proved valid. Return their number."""
-
-    def selected() -> Iterator[Entry]:
-        return (entry for entry in _read(file) if not topics or entry[1] in topics)
-
-    partitions = {(topic, record["partition"]) for _, topic, record in selected()}
-    names = {topic for topic, _ in partitions}
-    if unknown := set(topics) - names:
-        raise CliError(f"{file} has no records of topic {min(unknown)}", USAGE)
-    if SCHEMAS in names:
-        raise CliError(
-            f"{file} has schemas that were not mirrored, and this cluster may use their IDs for "
-            "others; select the topics whose records do not use them with --topic",
-            USAGE,
-        )
-    _check_partitions(session, partitions)
-    # A record may have fit its topic only because it was compressed.
-    conf = producer_conf("all", "gzip", session.timeout_s)
-    conf["batch.size"] = min((max_batch_bytes(session, name) for name in names), default=1)
-    producer, delivery = session.call(lambda: session.producer(**conf)), _Delivery()
-    handlers = {
-        number: signal.signal(number, delivery.interrupt)
-        for number in STOP_SIGNALS
-        if signal.getsignal(number) != signal.SIG_IGN
-    }
-    try:
-        delivery.run(producer, selected())
-    finally:
-        producer.flush(2 * session.timeout_s)
-        if delivery.count and (delivery.pending or not delivery.is_complete):
-            _save_remaining(file, (n for n, _, _ in selected() if delivery.lacks(n)))
-        for number, handler in handlers.items():
-            signal.signal(number, handler)
-    if delivery.error:
-        line, error = delivery.error
-        is_mirror = error.name() == "POLICY_VIOLATION"
-        hint = "; is this the standby instead of the promoted cluster?" if is_mirror else ""
-        session.fail(error, f"line {line} failed after {counted(delivery.count, 'record')}{hint}")
-    if delivery.pending:
-        raise CliError(f"{counted(len(delivery.pending), 'record')} not confirmed in time", FAILED)
-    if not delivery.is_complete:
-        raise KeyboardInterrupt
-    return delivery.count
-
-
-def _check_partitions(session: Session, partitions: set[tuple[str, int]]) -> None:
-    for topic in sorted({topic for topic, _ in partitions}):
-        admin = session.admin()
-        existing = {tp.partition for tp in admin.run(admin.topics.partitions(topic))}
-        if missing := {index for name, index in partitions if name == topic} - existing:
-            raise CliError(f"topic {topic} has no partition {min(missing)}; add it first", USAGE)
-
-
-class _Delivery:
-    """Tracks which lines the cluster has acknowledged."""
-
-    def __init__(self) -> None:
-        self.count, self.is_complete, self._last_line = 0, False, 0
-        self.pending: set[int] = set()
-        self._is_interrupted = False
-        self.error: tuple[int, Any] | None = None
-
-    def run(self, producer: Any, entries: Iterator[Entry]) -> None:
-        for line, topic, record in entries:
-            if self.error or self._is_interrupted:
-                return
-            self.pending.add(line)
-            self._last_line = line
-            enqueue(producer, topic, record | {"on_delivery": partial(self._report, line)})
-        self.is_complete = True
-
-    def interrupt(self, *_: object) -> None:
-        """Stop between two records. An exception could lose a delivery report."""
-        self._is_interrupted = True
-
-    def lacks(self, line: int) -> bool:
-        return line > self._last_line or line in self.pending
-
-    def _report(self, line: int, error: Any, _: object) -> None:
-        if error:
-            self.error = self.error or (line, error)
-        else:
-            self.pending.remove(line)
-            self.count += 1
-
-
-def _save_remaining(file: Path, numbers: Iterator[int]) -> None:
-    path, lines = file.with_name(f"{file.name}.remaining"), read_lines(file)
-    with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o600), "wb") as remaining:
-        for number in numbers:
-            remaining.write(next(text for n, text in lines if n == number) + b"\n")
-    note(f"warning: some records were produced; to avoid duplicates, continue with {path}")
-
-
-def _read(file: Path) -> Iterator[Entry]:
+def read_records(file: Path) -> Iterator[Entry]:
     def decode(text: str | None) -> bytes | None:
         return None if text is None else b64decode(text, validate=True)
 

@@ -25,7 +25,9 @@ pub fn export(image: &Image, key: &str) -> Option<Vec<String>> {
         "headrace.link.takeovers" => {
             let links = image.links().iter().map(|(name, link)| {
                 let topics = image.mirrors(name).filter_map(|(topic, _)| Takeover::of(topic));
+                let active = image.mirrors(name).filter(|(t, _)| t.active_mirror().is_some());
                 json!({
+                    "mirrored": active.map(|(topic, _)| &*topic.name).collect::<Vec<_>>(),
                     "source_cluster_id": link.settings.source_cluster_id,
                     "include": link.settings.include,
                     "exclude": link.settings.exclude,

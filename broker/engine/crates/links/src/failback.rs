@@ -19,7 +19,7 @@ pub(crate) async fn read(
 ) -> Result<Page> {
     let (data, from) =
         fetch_local(deps, (name, index), from.max(fork.start()), Isolation::Committed).await?;
-    let mut page = Page::of(data, from, fork)?;
+    let mut page = Page::of(data, from, Isolation::Committed, fork)?;
     let is_compacted =
         deps.node.image().topic(name).is_some_and(|t| t.config.cleanup_policy.compact);
     if is_compacted && page.records.first().is_some_and(|record| record.offset < fork.end) {

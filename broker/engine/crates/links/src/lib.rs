@@ -40,6 +40,7 @@ pub use calls::{SourceClient, Target};
 pub use client::GroupSyncReport;
 pub use error::LinkError;
 pub use exports::export;
+pub use forks::Findings;
 pub use groups::{CommitPermit, GroupOffsets, LinkedGroups, Refusal};
 pub use page::Page;
 pub use partition::LinkedPartition;
@@ -132,6 +133,7 @@ impl Links {
     }
 
     /// Lowers the forks of another cluster's takeovers to where the records really differ.
+    /// `is_restored` states that this cluster has lost records, even if its logs do not show it.
     ///
     /// # Errors
     /// A partition is unavailable in either cluster.
@@ -139,8 +141,10 @@ impl Links {
         &self,
         settings: LinkSettings,
         takeovers: &mut [Takeover],
-    ) -> Result<(), LinkError> {
-        forks::verify(&self.registry, Arc::new(self.connect(settings)), takeovers).await
+        is_restored: bool,
+    ) -> Result<Findings, LinkError> {
+        let source = Arc::new(self.connect(settings));
+        forks::verify(&self.registry, &source, takeovers, is_restored).await
     }
 
     fn connect(&self, settings: LinkSettings) -> Source {

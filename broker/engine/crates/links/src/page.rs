@@ -73,8 +73,14 @@ pub(crate) async fn fetch_local(
 }
 
 impl Page {
-    /// Decodes a response, and keeps the records beyond the fork.
-    pub(crate) fn of(data: PartitionData, fetch_offset: i64, fork: &Fork) -> Result<Page> {
+    /// Decodes a response, and keeps the records beyond the fork. An uncommitted read also keeps
+    /// the transaction markers.
+    pub(crate) fn of(
+        data: PartitionData,
+        fetch_offset: i64,
+        isolation: Isolation,
+        fork: &Fork,
+    ) -> Result<Page> {
         let aborted = data.aborted_transactions.iter().flatten();
         let mut committed =
             AbortedFilter::new(aborted.map(|txn| (txn.first_offset, txn.producer_id)));
@@ -90,7 +96,8 @@ impl Page {
         let unreadable = |error| LinkError::Fatal(format!("a batch is invalid: {error}"));
         while let Some((header, batch)) = next_batch(&mut batches)? {
             page.next = header.next_offset();
-            if committed.accepts(&header) && is_unmirrored(fork, &header) {
+            let is_read = matches!(isolation, Isolation::Uncommitted) || committed.accepts(&header);
+            if is_read && is_unmirrored(fork, &header) {
                 for record in RecordIter::new(header, &batch).map_err(unreadable)? {
                     let record = record.map_err(unreadable)?;
                     page.records.extend((record.offset >= fetch_offset).then_some(record));

@@ -54,7 +54,7 @@ impl<'a> Reader<'a> {
                 (fetch_once(source, remote, self.next, self.isolation).await?, self.next)
             }
         };
-        let page = Page::of(data, from, &Fork::default())?;
+        let page = Page::of(data, from, self.isolation, &Fork::default())?;
         (self.records, self.next, self.log_start) =
             (page.records.into(), page.next, page.log_start);
         // A newer record may have replaced one that is still ahead.

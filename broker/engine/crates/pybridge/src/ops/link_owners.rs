@@ -81,10 +81,22 @@ pub struct PlanRejoin {
     topics: Vec<Takeover>,
     servers: Vec<(String, u16)>,
     security: LinkSecurity,
+    /// This cluster has lost records that it once had.
+    restored: bool,
+}
+
+#[derive(Serialize, JsonSchema)]
+pub struct RejoinPlan {
+    /// With the number of partitions in this cluster.
+    topics: Vec<(Takeover, usize)>,
+    /// The partitions whose logs do not prove where they part.
+    uncompared: Vec<String>,
+    /// Those that prove that this cluster has lost records. Empty with `restored`.
+    lost: Vec<String>,
 }
 
 /// Returns the takeovers as they apply to this cluster's topics, without those that have rejoined.
-pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome<Vec<(Takeover, usize)>> {
+pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome<RejoinPlan> {
     let (image, mut planned) = (context.node.image(), Vec::new());
     for takeover in args.topics {
         let Some(topic) = image.topic(&takeover.topic) else { continue };
@@ -95,9 +107,10 @@ pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome<Vec<(Ta
     }
     let (mut takeovers, counts): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
     let settings = LinkSettings::new(LinkMode::Standby, args.servers, args.security);
-    let verified = context.links.verify_forks(settings, &mut takeovers).await;
-    verified.map_err(|error| Failure::new(Code::NoLeader, error.to_string()))?;
-    to_json(&Vec::from_iter(takeovers.into_iter().zip(counts)))
+    let verified = context.links.verify_forks(settings, &mut takeovers, args.restored).await;
+    let findings = verified.map_err(|error| Failure::new(Code::NoLeader, error.to_string()))?;
+    let topics = takeovers.into_iter().zip(counts).collect();
+    to_json(&RejoinPlan { topics, uncompared: findings.uncompared, lost: findings.lost })
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -17,7 +17,7 @@ use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sleep_between}
 
 use super::branch::Branch;
 use super::operator::{self, Operator, LINK, SOURCE, TARGET};
-use crate::clients::{self, offsets, EVENTS, TOPICS};
+use crate::clients::{self, offsets, EVENTS, TABLE, TOPICS};
 use crate::faults::Faults;
 use crate::world::{World, FAULT_PHASE_MS};
 
@@ -134,7 +134,8 @@ fn finish_takeover(world: &mut World, owner: &Operator) -> Result<Vec<Takeover>,
     Ok(TOPICS.into_iter().filter_map(of).collect())
 }
 
-/// The primary has lost no committed record, so comparing the logs must confirm each fork.
+/// The primary has lost no committed record, so comparing the logs must confirm each fork. Only
+/// compaction may prevent that.
 fn check_forks(
     world: &mut World,
     primary: &Operator,
@@ -144,16 +145,19 @@ fn check_forks(
     let (links, mut claimed) = (machine.links().ok_or("node 0 has stopped")?, takeovers.to_vec());
     let settings = primary.settings(LinkMode::Standby);
     let compare = machine.spawn(|_| async move {
-        while links.verify_forks(settings.clone(), &mut claimed).await.is_err() {
-            sleep_between(100, 100).await;
+        loop {
+            match links.verify_forks(settings.clone(), &mut claimed, false).await {
+                Ok(findings) => break drop(sender.send((claimed, findings))),
+                Err(_) => sleep_between(100, 100).await,
+            }
         }
-        let _ = sender.send(claimed);
     });
     world.wait_for_clients(&[("compare", compare.ok_or("node 0 has stopped")?)])?;
-    let verified = done.try_recv().map_err(|error| error.to_string())?;
-    (verified == takeovers)
+    let (verified, findings) = done.try_recv().map_err(|error| error.to_string())?;
+    let is_explained = findings.uncompared.iter().all(|name| name.starts_with(TABLE));
+    (verified == takeovers && findings.lost.is_empty() && is_explained)
         .then_some(())
-        .ok_or_else(|| format!("{takeovers:?} became {verified:?}"))
+        .ok_or_else(|| format!("{takeovers:?} became {verified:?}, with {findings:?}"))
 }
 
 fn check_access(world: &World, cluster: &Operator, is_owner: bool) -> Result<(), String> {
