@@ -246,13 +246,13 @@ tests:
       - series: headrace_connect_failed_tasks{host="b",connector="shop"}
         values: 1x10
       - series: headrace_connect_failed_tasks{host="a",connector="idle"}
-        values: 0x10
+        values: '0x10'
       - series: headrace_connect_running_tasks{host="a",connector="idle"}
-        values: 0x10
+        values: '0x10'
       - series: headrace_connect_worker_up{host="a",worker="down"}
-        values: 0x10
+        values: '0x10'
       - series: headrace_connect_worker_up{host="a",worker="up"}
-        values: 0x10
+        values: '0x10'
       - series: headrace_connect_worker_up{host="b",worker="up"}
         values: 1x10
     promql_expr_test:
