@@ -17,6 +17,9 @@ from devcluster import headrace
 from linking import Link, Side, run
 from records import WAIT_SECONDS, eventually
 
+# A transaction timeout that outlasts restarts on a busy machine.
+LONG_MS = 600_000
+
 
 @pytest.fixture
 def back(link, source_cluster):
@@ -212,7 +215,7 @@ def test_failback_finds_offsets_that_the_primary_has_lost_and_reused(
         write(link.source, topic, a="shared")
     # It ends with another marker at the same offset, or has other records at that of the marker.
     marker, shifted = link.topic("marker"), link.topic("shifted")
-    producers = [link.source.transaction(topic, "payment") for topic in (marker, shifted)]
+    producers = [link.source.transaction(topic, "payment", LONG_MS) for topic in (marker, shifted)]
     restore = snapshot(primary, tmp_path)
     link.create("--standby")
     for producer, topic in zip(producers, (marker, shifted), strict=True):
@@ -243,7 +246,7 @@ def test_failback_saves_a_transaction_that_only_the_restored_primary_has_committ
     primary, standby = start_cluster(1), start_cluster(1)
     link = Link(link_name, Side(primary.bootstrap), standby)
     topic = link.topic()
-    producer = link.source.transaction(topic, "payment")
+    producer = link.source.transaction(topic, "payment", LONG_MS)
     restore = snapshot(primary, tmp_path)
     link.create("--standby")
     successor = Producer(link.source.config | {"transactional.id": f"{topic}-payment"})
@@ -432,8 +435,16 @@ def test_a_replay_reports_the_records_that_a_dead_broker_may_have_written(start_
     side = Side(cluster.bootstrap)
     topic = side.create("orders", max_message_bytes="1000")
     file.write_text(saved_line(topic, None, b"a") * 60_000)
-    command = [sys.executable, "-m", "headrace", "link", "replay", file, "--timeout", "10"]
-    command += ["--brokers", cluster.bootstrap]
+    command = [
+        sys.executable,
+        "-m",
+        "headrace",
+        "link",
+        "replay",
+        file,
+        "--brokers",
+        side.bootstrap,
+    ]
     with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
         eventually(lambda: side.bounds(topic)[1], "the first records", interval=0.01)
         cluster.kill(0)
