@@ -1,11 +1,17 @@
 ---
+- name: Report the canary bake time
+  # Ansible shows a task only when it has finished, so the wait would look like a hang.
+  ansible.builtin.debug:
+    msg: observing {{ inventory_hostname }} for {{ __headrace_roll_seconds }} s
+  vars: &bake_time
+    __headrace_roll_seconds: "{{ headrace_roll_bake_seconds | int or __headrace_roll_owed_seconds }}"
+
 - name: Wait for the canary bake time
   ansible.builtin.wait_for:
     timeout: "{{ __headrace_roll_seconds }}"
   delegate_to: localhost
   become: false
-  vars: &bake_time
-    __headrace_roll_seconds: "{{ headrace_roll_bake_seconds | int or __headrace_roll_owed_seconds }}"
+  vars: *bake_time
 
 - name: Check the canary
   ansible.builtin.import_tasks: canary.yml
