@@ -137,6 +137,7 @@ TABLE: dict[str, type[EngineError]] = {
     "not_ready": UnavailableError,
     "no_leader": UnavailableError,
     "busy": UnavailableError,
+    "unavailable": UnavailableError,
     "shutting_down": UnavailableError,
     "timed_out": DeadlineError,
     "internal": InternalError,

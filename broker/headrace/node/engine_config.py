@@ -16,12 +16,15 @@ from headrace.node.properties import file_values
 from headrace.node.seeds import rpc_address
 
 if TYPE_CHECKING:
+    from pathlib import Path
+
     from headrace.settings import Settings
     from headrace.settings.addresses import Address, HostPort, KafkaListener, Listener, TlsFiles
     from headrace.settings.table import NodeSettings
 
 HASH_CHARS = 16
 SENDFILE_MIN_BYTES = 64 * 1024
+STORAGE_CREDENTIALS = "storage-credentials"
 # The Helm chart sets it. Not a configuration key, because pods of the previous release share the
 # file during an upgrade and reject unknown keys.
 INITIAL_AUTHORIZATION = "HEADRACE_INITIAL_AUTHORIZATION"
@@ -33,10 +36,11 @@ def config_hash(settings: Settings) -> str:
     return hashlib.sha256(text.encode()).hexdigest()[:HASH_CHARS]
 
 
-def engine_config(settings: Settings) -> dict[str, Any]:
+def engine_config(settings: Settings, config_path: Path | None = None) -> dict[str, Any]:
+    """`config_path` is the file of the settings, beside which the default credentials are."""
     node = settings.headrace
     return {
-        "node": _node(node, config_hash(settings)),
+        "node": _node(node, config_hash(settings)) | _storage(node, config_path),
         "kafka": _kafka(node),
         "log": {"level": node.log_level, "format": node.log_format},
         "process": {
@@ -46,8 +50,8 @@ def engine_config(settings: Settings) -> dict[str, Any]:
     }
 
 
-def engine_config_json(settings: Settings) -> str:
-    return json.dumps(engine_config(settings))
+def engine_config_json(settings: Settings, config_path: Path | None = None) -> str:
+    return json.dumps(engine_config(settings, config_path))
 
 
 def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
@@ -80,6 +84,16 @@ def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
         "disk_reserve_bytes": node.disk_reserve_bytes,
         "version": __version__,
         "config_hash": digest,
+    }
+
+
+def _storage(node: NodeSettings, config_path: Path | None) -> dict[str, Any]:
+    file = node.storage_credentials_file
+    if file is None and config_path is not None:
+        file = config_path.absolute().with_name(STORAGE_CREDENTIALS)
+    return {
+        "storage_credentials_file": str(file) if file else None,
+        "storage_cache_bytes": node.storage_cache_bytes,
     }
 
 

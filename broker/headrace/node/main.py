@@ -115,6 +115,7 @@ class _Node:
         on_ready: Callable[[], None] | None,
     ) -> None:
         self.settings = settings
+        self.config_path = config_path
         self.connect = ConnectMonitor(find_file(config_path))
         self.lazy_http = lazy_http
         self.on_ready = on_ready
@@ -141,7 +142,7 @@ class _Node:
             self._start(supervise("certificates", certificate.watch_files))
         listener = bind(node.admin.address, node.admin.port)
         with contextlib.closing(listener):
-            self.engine = engine = Engine(engine_config_json(self.settings))
+            self.engine = engine = Engine(engine_config_json(self.settings, self.config_path))
             self.notifier.status("opening the data directory")
             log.info("starting headrace %s", __version__)
             opening = asyncio.create_task(engine.start())

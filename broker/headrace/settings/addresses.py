@@ -10,6 +10,8 @@ from typing import Annotated, Any, Literal
 
 from pydantic import AfterValidator, BaseModel, BeforeValidator, ConfigDict, Field
 
+from headrace.settings.fields import conflict
+
 HOST_LABEL_MAX_CHARS = 63
 HOST_MAX_CHARS = 253
 DEFAULT_KAFKA_PORT = 9092
@@ -376,3 +378,23 @@ class TokenLogin(Model):
     clock_skew_s: int = Field(
         default=30, ge=0, le=3600, description="Allowed clock skew in seconds."
     )
+
+
+def check_security(
+    key: str, listener: KafkaListener, tls: TlsFiles | None, token_login: TokenLogin | None
+) -> None:
+    """Check that the node has what a listener's security protocol needs."""
+    protocol = listener.security_protocol
+    if listener.is_encrypted() and tls is None:
+        raise conflict(f"{key}.security_protocol", f"{protocol} needs a certificate: set tls")
+    if listener.sasl_mechanisms and not listener.mechanisms():
+        raise conflict(f"{key}.sasl_mechanisms", f"requires a SASL listener, not {protocol}")
+    if "OAUTHBEARER" in listener.sasl_mechanisms and token_login is None:
+        message = "OAUTHBEARER needs an identity provider: set token_login"
+        raise conflict(f"{key}.sasl_mechanisms", message)
+    if listener.client_certificates != "none":
+        if not listener.is_encrypted():
+            message = f"requires a TLS listener, not {protocol}"
+            raise conflict(f"{key}.client_certificates", message)
+        if tls is None or tls.ca is None:
+            raise conflict(f"{key}.client_certificates", "needs a CA to verify clients: set tls.ca")

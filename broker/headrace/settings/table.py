@@ -25,6 +25,7 @@ from headrace.settings.addresses import (
     TlsFiles,
     TokenLogin,
     absolute,
+    check_security,
     is_wildcard,
     join_host_port,
 )
@@ -52,6 +53,8 @@ REPLICATED_BATCH_MAX_BYTES = 120 * MIB
 # An election must outlast a few lost heartbeats, or a busy network looks like a dead leader.
 HEARTBEATS_PER_ELECTION_TIMEOUT = 3
 
+AbsolutePath = Annotated[Path, Field(strict=False), AfterValidator(absolute)]
+
 
 class NodeSettings(Model):
     """The `headrace` section."""
@@ -64,7 +67,7 @@ class NodeSettings(Model):
         ge=0,
         le=INT32_MAX - 1,
     )
-    data_directory: Annotated[Path, Field(strict=False), AfterValidator(absolute)] = prop(
+    data_directory: AbsolutePath = prop(
         Path("/var/lib/headrace/data"),
         "Directory for the journal and the logs, on a local disk. It belongs to one node of one "
         "cluster; a directory from another cluster is rejected.",
@@ -272,6 +275,21 @@ class NodeSettings(Model):
         unit="ms",
         ge=1000,
         le=10 * MINUTE_MS,
+    )
+    # -- tiered storage --
+    storage_credentials_file: AbsolutePath | None = prop(
+        None,
+        "File with the credentials of the cluster's bucket: lines such as `AWS_ACCESS_KEY_ID=...`, "
+        "an AWS profile or a Google JSON key. Defaults to `storage-credentials` beside this file. "
+        "If it is missing, the node uses its environment or the identity of its instance or pod. "
+        "Changes to its content need no restart.",
+    )
+    storage_cache_bytes: int = prop(
+        32 * MIB,
+        "Memory for records that consumers read from the bucket.",
+        unit="bytes",
+        ge=4 * MIB,
+        le=64 * GIB,
     )
     # -- Kafka listener limits --
     kafka_request_max_bytes: int = prop(
@@ -486,30 +504,12 @@ class NodeSettings(Model):
                 raise conflict(key, f"{entry.address}: no client can connect to it")
             advertised.add(entry.name)
         for index, listener in enumerate(self.kafka_api):
-            self._check_security(f"kafka_api[{index}]", listener)
+            check_security(f"kafka_api[{index}]", listener, self.tls, self.token_login)
             if is_wildcard(listener.address) and listener.name not in advertised:
                 raise conflict(
                     f"kafka_api[{index}]",
                     f"listens on {listener.address}: add an address for the listener "
                     f"{listener.name!r} to advertised_kafka_api",
-                )
-
-    def _check_security(self, key: str, listener: KafkaListener) -> None:
-        protocol = listener.security_protocol
-        if listener.is_encrypted() and self.tls is None:
-            raise conflict(f"{key}.security_protocol", f"{protocol} needs a certificate: set tls")
-        if listener.sasl_mechanisms and not listener.mechanisms():
-            raise conflict(f"{key}.sasl_mechanisms", f"requires a SASL listener, not {protocol}")
-        if "OAUTHBEARER" in listener.sasl_mechanisms and self.token_login is None:
-            message = "OAUTHBEARER needs an identity provider: set token_login"
-            raise conflict(f"{key}.sasl_mechanisms", message)
-        if listener.client_certificates != "none":
-            if not listener.is_encrypted():
-                message = f"requires a TLS listener, not {protocol}"
-                raise conflict(f"{key}.client_certificates", message)
-            if self.tls is None or self.tls.ca is None:
-                raise conflict(
-                    f"{key}.client_certificates", "needs a CA to verify clients: set tls.ca"
                 )
 
     def _check_openid(self) -> None:

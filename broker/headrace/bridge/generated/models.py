@@ -108,6 +108,11 @@ class FetchPosition(TypedDict):
 FetchedRecord: TypeAlias = tuple[int, int, str | None, str | None, list[tuple[str, str | None]]]
 
 
+class FlushTicket(TypedDict):
+    epoch: int
+    number: int
+
+
 class Fork(TypedDict):
     aborted: list[tuple[int, int]]
     end: int
@@ -350,6 +355,17 @@ class RestartRisks(TypedDict):
     unavailable: list[str]
 
 
+class RestoredTopicReport(TypedDict):
+    aborts_transactions: bool
+    bytes: int
+    is_tiered: bool
+    name: str
+    newest_ms: int | None
+    offsets: list[tuple[int, int]]
+    replication_factor: int
+    source_name: str
+
+
 class ScanOptions(TypedDict):
     max_bytes: int
     max_records: int
@@ -397,6 +413,14 @@ class SourceWriter(TypedDict):
     records: int
 
 
+class StorageCheck(TypedDict):
+    checked_nodes: list[int]
+    keeps_objects: bool
+    previous_url: str | None
+    unchecked_nodes: list[int]
+    url: str | None
+
+
 SubjectNameStrategy: TypeAlias = Literal["topic", "record", "topic_record"]
 
 
@@ -421,6 +445,13 @@ class TopicBelowTarget(TypedDict):
     replication_factor: int
     target_replication_factor: int
     topic: str
+
+
+class TopicChoice(TypedDict):
+    id: NotRequired[str | None]
+    name: str
+    new_name: NotRequired[str | None]
+    until_ms: NotRequired[int | None]
 
 
 class TopicDetail(TypedDict):
@@ -449,6 +480,23 @@ class TopicRow(TypedDict):
 
 
 TopicSort: TypeAlias = Literal["name", "partitions", "trouble", "size", "written"]
+
+
+class TopicStorage(TypedDict):
+    error: str | None
+    is_paused: bool
+    is_tiered: bool
+    local_bytes: int
+    name: str
+    offline_partitions: int
+    partitions: int
+    remote_only_records: int
+    restore_remaining_records: int
+    restoring_partitions: int
+    unsaved_age_ms: int | None
+    unsaved_bytes: int
+    unsaved_partition: int | None
+    uploaded_bytes: int
 
 
 class TopicSummary(TypedDict):
@@ -583,6 +631,12 @@ class FetchedPartition(TypedDict):
     topic: str
 
 
+class FlushProgress(TypedDict):
+    is_done: bool
+    ticket: FlushTicket | None
+    waiting_for: str | None
+
+
 class GroupActivity(TypedDict):
     rebalance_ages_s: list[float]
     throttled: list[ThrottledClient]
@@ -695,11 +749,36 @@ class RestartProbe(TypedDict):
     safe: bool
 
 
+class RestoreReport(TypedDict):
+    acls: int
+    backup_ms: int
+    checkpoint_ms: int | None
+    cluster_uuid: str
+    dry_run: bool
+    groups: int
+    quotas: int
+    roles: int
+    settings: int
+    topics: list[RestoredTopicReport]
+    url: str
+    users: int
+    warnings: list[str]
+
+
 class SchemaLookup(TypedDict):
     is_key: bool
     schema: SchemaRef
     subject: SubjectNameStrategy
     topic: str
+
+
+class StorageStatus(TypedDict):
+    checkpoint_age_ms: int | None
+    cluster_uuid: str | None
+    error: str | None
+    topics: list[TopicStorage]
+    url: str | None
+    waiting_for: str | None
 
 
 TopicQuery = TypedDict(

@@ -25,6 +25,8 @@ if TYPE_CHECKING:
         FetchedPartition,
         FetchOptions,
         FetchPosition,
+        FlushProgress,
+        FlushTicket,
         Fork,
         GroupActivity,
         GroupSyncReport,
@@ -52,6 +54,7 @@ if TYPE_CHECKING:
         Replica,
         ReplicaLog,
         RestartProbe,
+        RestoreReport,
         ResultItem,
         ScanOptions,
         ScanResult,
@@ -59,7 +62,10 @@ if TYPE_CHECKING:
         SchemaVerdict,
         Server,
         SourceTopic,
+        StorageCheck,
+        StorageStatus,
         Takeover,
+        TopicChoice,
         TopicDetail,
         TopicQuery,
         TopicsPage,
@@ -790,6 +796,42 @@ class Operations(ABC):
         timeout_s: float = TIMEOUT_S,
     ) -> None:
         await self.call("set_transforms", {"command": command, "transforms": transforms}, timeout_s)
+
+    async def storage_flush(
+        self, *, ticket: FlushTicket | None = None, timeout_s: float = TIMEOUT_S
+    ) -> FlushProgress:
+        result: FlushProgress = await self.call("storage_flush", _given(ticket=ticket), timeout_s)
+        return result
+
+    async def storage_restore(
+        self,
+        *,
+        cluster_uuid: str | None = None,
+        configs: dict[str, str],
+        dry_run: bool,
+        topic: TopicChoice | None = None,
+        url: str | None = None,
+        timeout_s: float = TIMEOUT_S,
+    ) -> RestoreReport:
+        result: RestoreReport = await self.call(
+            "storage_restore",
+            {"configs": configs, "dry_run": dry_run}
+            | _given(cluster_uuid=cluster_uuid, topic=topic, url=url),
+            timeout_s,
+        )
+        return result
+
+    async def storage_set(
+        self, *, dry_run: bool, url: str | None = None, timeout_s: float = TIMEOUT_S
+    ) -> StorageCheck:
+        result: StorageCheck = await self.call(
+            "storage_set", {"dry_run": dry_run} | _given(url=url), timeout_s
+        )
+        return result
+
+    async def storage_status(self, *, timeout_s: float = TIMEOUT_S) -> StorageStatus:
+        result: StorageStatus = await self.call("storage_status", {}, timeout_s)
+        return result
 
     async def topic(self, *, name: str, timeout_s: float = TIMEOUT_S) -> TopicDetail:
         result: TopicDetail = await self.call("topic", {"name": name}, timeout_s)
