@@ -14,6 +14,11 @@ from headrace.settings import Settings
 
 ANN = ("ann", "päss:word")
 OPEN = {"/v1/status/ready", "/v1/status/live", "/v1/status/caught_up"}
+SUPERUSER_ONLY = {
+    ("PUT", "/v1/storage"),
+    ("DELETE", "/v1/storage"),
+    ("POST", "/v1/storage/restore"),
+}
 
 
 @functools.cache
@@ -69,7 +74,20 @@ def test_route_requires_credentials_and_permission(method, path, secured, send):
         "because": "rule",
         "rule": ACL,
     }
+    if (method, path) in SUPERUSER_ONLY:
+        assert status(auth=ANN) == 403
+        secured.engine.results["authorize"] |= {"because": "super_user", "rule": None}
     assert status(auth=ANN) not in {401, 403}
+
+
+def test_storage_status_names_only_topics_that_the_caller_may_describe(secured, send):
+    requests = (("GET", "/v1/storage"), ("POST", "/v1/storage/flush"))
+    for is_allowed in (True, False):
+        secured.engine.results["authorize_each"] = [is_allowed]
+        for request in requests:
+            response = send(*request, auth=ANN)
+            assert response.status_code == 200
+            assert ("flights" in response.text) == is_allowed
 
 
 def test_writes_require_alter_and_reads_require_describe():

@@ -24,6 +24,13 @@ if TYPE_CHECKING:
 SETTLE_SECONDS = 60
 # Generated requests per operation.
 EXAMPLES = 25
+# The node would connect to the generated addresses, or write to the generated paths.
+CONNECTING = {
+    "POST /v1/links",
+    "POST /v1/links/{name}/failback",
+    "PUT /v1/storage",
+    "POST /v1/storage/restore",
+}
 
 
 @pytest.fixture(scope="module")
@@ -41,8 +48,7 @@ def test_node_conforms_to_its_openapi_schema(single_node):
     operations = [parsed.ok() for parsed in schema.get_all_operations()]
     assert len(operations) > 10
     for operation in operations:
-        if operation.label in {"POST /v1/links", "POST /v1/links/{name}/failback"}:
-            # The node would connect to the generated addresses.
+        if operation.label in CONNECTING:
             continue
 
         @given(operation.as_strategy())
@@ -202,7 +208,8 @@ ZERO_WITHOUT_FAULTS = {
     "headrace_transform_lag",
     "headrace_transform_worker_deaths_total",
 }
-# Present only while a user holds or awaits response memory, a listener uses TLS or a link exists.
+# Present only while a user holds or awaits response memory, a listener uses TLS, or the cluster
+# has a link or a bucket.
 CONDITIONAL = {
     "headrace_kafka_answer_bytes",
     "headrace_kafka_waiting_fetches",
@@ -218,6 +225,16 @@ CONDITIONAL = {
     "headrace_link_lag_seconds",
     "headrace_link_mirrored_bytes_total",
     "headrace_link_sync_errors",
+    "headrace_storage_bucket_bytes",
+    "headrace_storage_cache_bytes",
+    "headrace_storage_checkpoint_age_seconds",
+    "headrace_storage_deleted_objects_total",
+    "headrace_storage_downloaded_bytes_total",
+    "headrace_storage_request_failures_total",
+    "headrace_storage_requests_total",
+    "headrace_storage_unsaved_bytes",
+    "headrace_storage_unsaved_seconds",
+    "headrace_storage_uploaded_bytes_total",
 }
 
 

@@ -28,6 +28,7 @@ from headrace.admin.routes import (
     quotas,
     reassignments,
     recovery,
+    storage,
     topics,
 )
 from headrace.errors import EngineError
@@ -58,6 +59,7 @@ ROUTE_MODULES = (
     topics,
     groups,
     links,
+    storage,
     users,
     roles,
     security,

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from fastapi import Request  # noqa: TC002 - FastAPI reads it at run time
+from fastapi import HTTPException, Request
 
-from headrace.admin.dependencies import State  # noqa: TC001 - as above
+from headrace.admin.dependencies import State  # noqa: TC001 - FastAPI reads it at run time
 from headrace.admin.state import LOCAL
 from headrace.bridge import audit
 from headrace.cluster.kafka import ANONYMOUS, User
@@ -67,6 +67,14 @@ async def require(request: Request, state: State, operation: str) -> None:
     """Raise HTTPException if an authenticated caller lacks a permission on the cluster."""
     if user := authenticated_user(request):
         await authorize(state.engine, user, operation, request=_request_line(request))
+
+
+async def require_superuser(request: Request, state: State) -> None:
+    """Raise HTTPException if ACLs are enforced and an authenticated caller is not a superuser."""
+    if user := authenticated_user(request):
+        decision = await state.cluster.access.explain(user, "alter", "cluster")
+        if decision["authorization"] == "on" and decision["because"] != "super_user":
+            raise HTTPException(403, f"access denied: {user.principal} is not in super.users")
 
 
 def _request_line(request: Request) -> str:

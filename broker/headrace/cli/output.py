@@ -2,6 +2,7 @@
 
 import json
 import re
+import shutil
 import sys
 import time
 import unicodedata
@@ -13,6 +14,7 @@ from headrace.readers.units import format_size
 from headrace.words import plural
 
 PROGRESS_INTERVAL_S = 0.5
+LOGGED_STATUS_INTERVAL_S = 30
 # Characters that control a terminal, reorder text or are invisible, except for tab and newline.
 UNSAFE = re.compile(
     "[\0-\x08\x0b-\x1f\x7f-\x9f\u061c\u200b\u200e\u200f\u2028-\u202e\u2060-\u2069"
@@ -90,14 +92,49 @@ class Progress:
         print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
 
 
-def table(headers: Sequence[str], rows: Sequence[Sequence[Any]]) -> str:
-    """Format rows as a table. Numbers are right-aligned and missing values are shown as `-`."""
+class StatusLine:
+    """A line on standard error that updates in place. Logs get it only now and then."""
+
+    def __init__(self) -> None:
+        self._is_terminal = sys.stderr.isatty()
+        self._logged = time.monotonic()
+
+    def __enter__(self) -> Self:
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._draw("")
+
+    def show(self, text: str) -> None:
+        self._draw(text)
+        if not self._is_terminal and time.monotonic() - self._logged > LOGGED_STATUS_INTERVAL_S:
+            self._logged = time.monotonic()
+            note(text)
+
+    def note(self, message: str) -> None:
+        """Print a diagnostic that stays."""
+        self._draw("")
+        note(message)
+
+    def _draw(self, text: str) -> None:
+        if self._is_terminal:
+            # A line that wraps cannot be erased.
+            fitting = escape(text)[: shutil.get_terminal_size().columns - 1]
+            print(f"\r\x1b[K{fitting}", end="", file=sys.stderr, flush=True)
+
+
+def table(headers: Sequence[str], rows: Sequence[Sequence[Any]], right: Sequence[str] = ()) -> str:
+    """Format rows as a table, with `-` for missing values.
+
+    Numbers are right-aligned, and so are the columns whose headers are in `right`.
+    """
     cells = [[_format_cell(cell) for cell in row] for row in rows]
     widths = [len(header) for header in headers]
     for row in cells:
         widths = [max(width, _width(cell)) for width, cell in zip(widths, row, strict=True)]
     numeric = [
-        bool(rows) and all(isinstance(row[i], int | float) or row[i] is None for row in rows)
+        headers[i] in right
+        or (bool(rows) and all(isinstance(row[i], int | float) or row[i] is None for row in rows))
         for i in range(len(headers))
     ]
 

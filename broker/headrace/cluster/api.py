@@ -13,6 +13,7 @@ from headrace.cluster.lag import ConsumerLag
 from headrace.cluster.nodes import Nodes
 from headrace.cluster.partitions import Partitions
 from headrace.cluster.reassignments import Reassignments
+from headrace.cluster.storage import Storage
 from headrace.cluster.topics import Topics
 from headrace.cluster.transactions import Transactions
 
@@ -50,3 +51,4 @@ class Cluster:
         self.reassignments = Reassignments(engine)
         self.access = Access(engine)
         self.config = ClusterConfig(engine)
+        self.storage = Storage(engine)

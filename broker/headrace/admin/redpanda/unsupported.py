@@ -36,9 +36,10 @@ HINTS = (
     ),
     (r"/v1/features/license", "Headrace needs no license key"),
     (r"/v1/features/.*", "`headrace cluster finalize` raises the cluster's feature level"),
+    (r"/v1/cloud_storage(/.*)?", "`headrace storage` manages tiered storage"),
     (
-        r"/v1/(cloud_storage|migrations)(/.*)?|/v1/topics/(un)?mount",
-        "tiered storage is not supported",
+        r"/v1/migrations(/.*)?|/v1/topics/(un)?mount",
+        "`headrace topic restore --from URL` copies a topic from another cluster's bucket",
     ),
     (
         r"/v1/(debug|usage|failure-probes|raft/recovery)(/.*)?",

@@ -1,5 +1,6 @@
 """`headrace cluster`: status, configuration, backup and restore."""
 
+import re
 import time
 from pathlib import Path
 from typing import Annotated, Any
@@ -9,7 +10,7 @@ import typer
 from headrace.cli.clients.admin import admin_client
 from headrace.cli.clients.identity import check_brokers
 from headrace.cli.cluster import placement, properties, reassignments, verify
-from headrace.cli.errors import REJECTED
+from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.options import (
     AdminOption,
     BrokersOption,
@@ -20,8 +21,10 @@ from headrace.cli.options import (
     TimeoutOption,
     command_group,
     file_argument,
+    seconds_option,
 )
 from headrace.cli.output import emit, emit_changes, pairs, table
+from headrace.cli.storage import restore as from_bucket
 from headrace.words import describe_loss, describe_quorum_risk, quorum_remedy
 
 app = command_group("Inspect, configure, resize and back up the cluster.")
@@ -144,7 +147,7 @@ def backup(
     """Back up cluster metadata to a file.
 
     The backup contains cluster properties, topics, ACLs, roles, quotas, schemas and committed
-    offsets. It does not contain records or passwords.
+    offsets. It does not contain records or passwords; `headrace storage set` backs those up.
     """
     from headrace.cli.cluster import backup as backups
 
@@ -167,17 +170,65 @@ def backup(
 
 @app.command("restore")
 def restore(
-    file: Annotated[Path, file_argument("Backup file, or - for standard input.", dir_okay=True)],
+    file: Annotated[
+        Path | None,
+        typer.Argument(
+            metavar="FILE", help="Backup file, or - for standard input.", allow_dash=True
+        ),
+    ] = None,
+    url: Annotated[
+        str | None,
+        typer.Option("--from", metavar="URL", help="Restore everything from this bucket."),
+    ] = None,
+    cluster_id: from_bucket.ClusterIdOption = None,
+    configs: from_bucket.ConfigsOption = None,
+    dry_run: from_bucket.PlanOption = False,
+    no_wait: from_bucket.NoWaitOption = False,
     admin: AdminOption = None,
     brokers: BrokersOption = None,
     registry: RegistryOption = None,
-    timeout: TimeoutOption = 30,
+    timeout: Annotated[
+        float | None,
+        seconds_option(
+            "--timeout",
+            "How long to wait for a response. Default: 30, or 3600 with --from.",
+            0.1,
+            3600,
+        ),
+    ] = None,
     fmt: FormatOption = Format.TEXT,
 ) -> None:
-    """Restore cluster metadata from a backup.
+    """Restore a cluster from a bucket, or only its metadata from a file.
 
-    Nothing is deleted. Backups contain no passwords, so users must be recreated.
+    --from restores records, topics, settings, users, ACLs, schemas and committed offsets into a
+    cluster without topics. It only reads the bucket. After Ctrl-C the restore continues, and the
+    same command waits for it again.
+
+    FILE comes from `headrace cluster backup`. It contains no passwords, so users must be
+    recreated. Nothing is deleted.
     """
+    if file is None and url is not None:
+        request = from_bucket.build_request(url, cluster_id, configs, dry_run=dry_run)
+        timeout = timeout or from_bucket.PLANNING_TIMEOUT_S
+        from_bucket.run(request, admin, timeout, fmt, wait=not no_wait)
+    elif file is None or url is not None:
+        raise CliError("pass either FILE or --from URL", USAGE)
+    elif re.match(r"(s3a?|gc?s|az|azure|file):/", str(file), re.IGNORECASE):
+        raise CliError("to restore from a bucket, pass --from URL", USAGE)
+    elif cluster_id or configs or dry_run or no_wait:
+        raise CliError("--cluster-id, --config, --dry-run and --no-wait need --from URL", USAGE)
+    else:
+        _restore_file(file, admin, brokers, registry, timeout or 30, fmt)
+
+
+def _restore_file(
+    file: Path,
+    admin: str | None,
+    brokers: str | None,
+    registry: str | None,
+    timeout: float,
+    fmt: Format,
+) -> None:
     from headrace.cli.cluster import backup as backups
 
     snapshot = backups.read(file)

@@ -19,6 +19,7 @@ from headrace.cli.options import (
     split_assignment,
 )
 from headrace.cli.output import dict_table, dry_run_field, emit, note, pairs, table
+from headrace.cli.storage.restore import restore_topic
 from headrace.cli.topic.alter import alter
 from headrace.cli.topic.consume import consume
 from headrace.cli.topic.produce import produce
@@ -36,6 +37,7 @@ app.command("produce")(produce)
 app.command("consume")(consume)
 app.command("trim")(trim)
 app.command("alter")(alter)
+app.command("restore")(restore_topic)
 
 
 def parse_topic_configs(assignments: list[str]) -> dict[str, str]:

@@ -1,0 +1,1 @@
+"""`headrace storage`, and the restores from a bucket."""

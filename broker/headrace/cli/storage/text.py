@@ -1,0 +1,188 @@
+"""The text output of the storage and restore commands."""
+
+import time
+from typing import Any
+
+from headrace.cli.output import escape, pairs, table
+from headrace.readers.units import format_duration, format_size
+from headrace.words import abridged, counted, plural
+
+NO_BUCKET = "none; set one with: headrace storage set URL"
+# The counts of a cluster restore's report.
+METADATA = {
+    "settings": "cluster setting",
+    "users": "user",
+    "acls": "ACL",
+    "roles": "role",
+    "quotas": "quota",
+    "groups": "group",
+}
+# An unreachable bucket fails every topic in the same way.
+ERRORS_MAX = 5
+# Tolerated between this host and the cluster.
+CLOCK_SKEW_MS = 60_000
+
+
+def describe_check(check: dict[str, Any], *, dry_run: bool) -> str:
+    url, nodes = escape(check["url"]), check["checked_nodes"]
+    checked = f"{plural('node', len(nodes))} {', '.join(map(str, nodes))}"
+    lines = [f"{checked} can write, read, list and delete objects in {url}"]
+    if check["url"] == check["previous_url"]:
+        lines.append("nothing to change: the cluster already uses this bucket")
+    elif check["keeps_objects"]:
+        verb = "would continue" if dry_run else "continue"
+        lines.append(f"it has the cluster's objects, so uploads {verb} there")
+    elif dry_run:
+        lines.append("would back up all topics to it")
+    else:
+        lines.append("backing up all topics; see the progress with: headrace storage status")
+    return "\n".join(lines)
+
+
+def describe_status(status: dict[str, Any]) -> str:
+    topics = status["topics"]
+    if status["url"] is None:
+        topics = [topic for topic in topics if topic["restoring_partitions"]]
+    blocks = [pairs(_summary(status) if status["url"] else [("bucket", NO_BUCKET)])]
+    if topics:
+        headers = ("TOPIC", "STATE", "NOT UPLOADED", "OLDEST", "IN BUCKET", "LOCAL", "REMOTE ONLY")
+        blocks.append(table(headers, [_status_row(topic) for topic in topics], headers[2:]))
+    errors = [escape(f"{topic['name']}, {topic['error']}") for topic in topics if topic["error"]]
+    if len(errors) > ERRORS_MAX:
+        errors[ERRORS_MAX:] = [f"and {len(errors) - ERRORS_MAX} more; --format json lists all"]
+    return "\n\n".join(filter(None, [*blocks, "\n".join(errors)]))
+
+
+def _summary(status: dict[str, Any]) -> list[tuple[str, str]]:
+    waiting = [topic for topic in status["topics"] if topic["unsaved_age_ms"] is not None]
+    oldest = "none"
+    if worst := max(waiting, key=lambda topic: topic["unsaved_age_ms"], default=None):
+        partition = f"{worst['name']}/{worst['unsaved_partition']}"
+        oldest = f"{_duration(worst['unsaved_age_ms'])} old, in {partition}"
+    elif any(topic["is_paused"] or topic["offline_partitions"] for topic in status["topics"]):
+        oldest = "none, apart from paused topics and offline partitions"
+    age_ms = status["checkpoint_age_ms"]
+    lines = {
+        "bucket": status["url"],
+        "cluster": status["cluster_uuid"],
+        "oldest record not uploaded": oldest,
+        "last checkpoint": "none yet" if age_ms is None else f"{_duration(age_ms)} ago",
+        "next checkpoint": status["waiting_for"],
+        "cannot save metadata": status["error"],
+    }
+    return [(name, value) for name, value in lines.items() if value]
+
+
+def _status_row(topic: dict[str, Any]) -> list[Any]:
+    age_ms = topic["unsaved_age_ms"]
+    return [
+        topic["name"],
+        _state(topic),
+        format_size(topic["unsaved_bytes"]) if topic["unsaved_bytes"] else None,
+        None if age_ms is None else _duration(age_ms),
+        format_size(topic["uploaded_bytes"]),
+        format_size(topic["local_bytes"]),
+        _records(topic["remote_only_records"]) if topic["remote_only_records"] else None,
+    ]
+
+
+def _state(topic: dict[str, Any]) -> str:
+    if topic["restoring_partitions"]:
+        states = [f"restoring, {_records(topic['restore_remaining_records'])} left"]
+    else:
+        states = ["tiered" if topic["is_tiered"] else "", "paused" if topic["is_paused"] else ""]
+    if topic["offline_partitions"]:
+        states.append(f"{counted(topic['offline_partitions'], 'partition')} offline")
+    if topic["error"]:
+        states.append("failing")
+    return ", ".join(filter(None, states)) or "backup"
+
+
+def describe_progress(planned: list[dict[str, Any]], topics: list[dict[str, Any]]) -> str:
+    partitions = sum(topic["partitions"] for topic in topics)
+    done = partitions - sum(topic["restoring_partitions"] for topic in topics)
+    text = f"restoring: {done:,} of {partitions:,} partitions done"
+    # Partitions without a leader do not report what they lack.
+    if not any(topic["offline_partitions"] for topic in topics):
+        total = sum(map(_offset_count, planned))
+        remaining = sum(topic["restore_remaining_records"] for topic in topics)
+        text += f", {100 * max(0, total - remaining) // max(1, total)}% of the records"
+    return text
+
+
+def describe_restore(
+    report: dict[str, Any], choice: dict[str, Any] | None, *, is_complete: bool
+) -> str:
+    """`choice` is the topic of the request, or None for a cluster restore."""
+    topics, checkpoint_ms = report["topics"], report["checkpoint_ms"]
+    summary = [
+        ("bucket", report["url"]),
+        ("source cluster", report["cluster_uuid"]),
+        ("metadata saved", _time(report["backup_ms"])),
+        ("complete up to", _time(checkpoint_ms) if checkpoint_ms else "unknown: no checkpoint"),
+    ]
+    summary.append(("transactions", _transactions(topics)))
+    if choice and choice["until_ms"] is not None:
+        summary.append(("until", _time(choice["until_ms"])))
+    headers = ("TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "IN BUCKET", "NEWEST IN BUCKET")
+    lines = [f"warning: {escape(warning)}" for warning in report["warnings"]]
+    if choice and not _offset_count(topics[0]):
+        until = "" if choice["until_ms"] is None else " up to that time"
+        lines.append(f"warning: the backup has no records of this topic{until}")
+    verb = "would restore" if report["dry_run"] else "restored" if is_complete else "restoring"
+    lines.append(f"{verb} {_subject(report, choice)}")
+    rows = [_restore_row(topic) for topic in topics]
+    return "\n\n".join(
+        [pairs(summary), *([table(headers, rows, ["IN BUCKET"])] if rows else []), "\n".join(lines)]
+    )
+
+
+def _subject(report: dict[str, Any], choice: dict[str, Any] | None) -> str:
+    if choice:
+        renamed = f" as {choice['new_name']}" if choice["new_name"] else ""
+        return escape(f"topic {choice['name']}{renamed}, without committed offsets")
+    counts = [counted(report[key], noun) for key, noun in METADATA.items() if report[key]]
+    return ", ".join([counted(len(report["topics"]), "topic"), *counts])
+
+
+def _transactions(topics: list[dict[str, Any]]) -> str:
+    if names := [topic["name"] for topic in topics if topic["aborts_transactions"]]:
+        return f"open ones are aborted, as are those committed after that time in {abridged(names)}"
+    return "open ones are aborted; committed ones in the bucket are kept"
+
+
+def _restore_row(topic: dict[str, Any]) -> list[Any]:
+    return [
+        topic["name"],
+        len(topic["offsets"]),
+        topic["replication_factor"],
+        _offset_count(topic),
+        format_size(topic["bytes"]),
+        None if topic["newest_ms"] is None else _clock(topic["newest_ms"]),
+    ]
+
+
+def _offset_count(topic: dict[str, Any]) -> int:
+    return sum(end - start for start, end in topic["offsets"])
+
+
+def _records(count: int) -> str:
+    return f"{count:,} {plural('record', count)}"
+
+
+def _duration(duration_ms: float) -> str:
+    return format_duration(duration_ms / 1000)
+
+
+def _time(unix_ms: int) -> str:
+    age_ms = time.time() * 1000 - unix_ms
+    age = "in the future" if age_ms < -CLOCK_SKEW_MS else f"{_duration(age_ms)} ago"
+    return f"{_clock(unix_ms)} ({age})"
+
+
+def _clock(unix_ms: int) -> str:
+    """Producers choose record timestamps, so they can be beyond any calendar."""
+    try:
+        return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix_ms // 1000))
+    except (OverflowError, OSError, ValueError):
+        return f"{unix_ms} ms"
