@@ -91,6 +91,23 @@ def test_overrides_include_defaults_that_differ():
     }
 
 
+@pytest.mark.parametrize(
+    ("source", "expected"),
+    [
+        ({"remote.storage.enable": "true"}, {"remote.storage.enable": "true"}),
+        ({"remote.storage.enable": "false", "remote.log.delete.on.disable": "true"}, {}),
+        ({"redpanda.storage.mode": "local", "remote.log.copy.disable": "true"}, {}),
+        (
+            {"redpanda.storage.mode": "tiered", "cleanup.policy": "compact"},
+            {"cleanup.policy": "compact"},
+        ),
+    ],
+)
+def test_mirror_gets_no_setting_that_stops_its_backup_or_tiering(source, expected):
+    settings = {key: Config(value, is_override=True) for key, value in source.items()}
+    assert mirror_overrides(settings, {}) == expected
+
+
 def test_wildcard_acl_is_narrowed_only_if_it_would_newly_cover_a_local_topic():
     wildcard = Acl(2, "*", 3, "User:ann", "*", 3, 2)
 

@@ -36,6 +36,7 @@ def test_unsupported_features_are_found():
     inventory = Inventory("a:1", "id", [1, 2], {1: range(13)})
     inventory.topics = {
         "plain": Topic({0: 1}, 3, overrides(SUPPORTED), 5000, 15_000),
+        "kafka-tiered": Topic({0: 1}, 3, overrides({"remote.storage.enable": "true"})),
         "tiered": Topic({0: 1}, 3, {"confluent.tier.enable": Config("true", False)}),
         "old": Topic({0: 1}, 3, overrides({"message.format.version": "0.10.2-IV0"})),
         "small": Topic({0: 1}, 3, overrides({"segment.bytes": "1000"})),
@@ -73,7 +74,6 @@ def test_unsupported_features_are_found():
     ]
     report = asdict(build(inventory))
     assert by_code(report["blockers"]) == {
-        "tiered_storage": ["tiered"],
         "sasl_mechanism": [],
         "topic_config_rejected": ["large", "old", "small"],
         "group_config_rejected": ["queue"],
@@ -81,6 +81,7 @@ def test_unsupported_features_are_found():
         "quota_rejected": ["client-id-prefix"],
     }
     assert by_code(report["warnings"]) == {
+        "tiered_storage": ["kafka-tiered", "tiered"],
         "legacy_message_format": ["old"],
         "sasl_mechanism": [],
         "broker_plugins": ["create.topic.policy.class.name"],
@@ -100,7 +101,7 @@ def test_unsupported_features_are_found():
     (rejected,) = (w for w in report["warnings"] if w["code"] == "default_rejected")
     assert "unclean" in rejected["message"]
     groups = {"classic": 1}
-    assert report["compatible"] == {"topics": 2, "groups_by_type": groups, "acls": 1, "quotas": 1}
+    assert report["compatible"] == {"topics": 4, "groups_by_type": groups, "acls": 1, "quotas": 1}
     assert report["data"]["is_lower_bound"]
 
 

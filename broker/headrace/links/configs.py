@@ -32,23 +32,33 @@ RETENTION = frozenset(
         "retention.ms",
     }
 )
-# These name brokers or racks, so each cluster keeps its own.
-CLUSTER_SPECIFIC = frozenset(
-    {
-        "follower.replication.throttled.replicas",
-        "leader.replication.throttled.replicas",
-        "redpanda.leaders.preference",
-    }
-)
-CLUSTER_SPECIFIC_REASON = "it names brokers or racks of the source"
+_NAMES_BROKERS = "it names brokers or racks of the source"
+_CONTROLS_BUCKET = "it applies to the source's bucket"
+# Each cluster keeps its own value of these, for the given reason.
+CLUSTER_SPECIFIC = {
+    "follower.replication.throttled.replicas": _NAMES_BROKERS,
+    "leader.replication.throttled.replicas": _NAMES_BROKERS,
+    "redpanda.leaders.preference": _NAMES_BROKERS,
+    # Here, they would stop the mirror's backup or delete its records.
+    "remote.log.copy.disable": _CONTROLS_BUCKET,
+    "remote.log.delete.on.disable": _CONTROLS_BUCKET,
+}
+# The values that turn tiering on. A link never turns it off, because that deletes records.
+ENABLES_TIERING = {"remote.storage.enable": "true", "redpanda.storage.mode": "tiered"}
+# A mirror can be tiered although its source is not, so a link never removes these.
+TIERING = frozenset({*ENABLES_TIERING, "local.retention.bytes", "local.retention.ms"})
 RENAMED = "message.timestamp.difference.max.ms"
 
 
 def mirror_overrides(source: Mapping[str, Config], properties: Mapping[str, str]) -> dict[str, str]:
     """Return the overrides that make a topic behave like the source's, given our properties."""
     overrides = {}
+    # Redpanda also tiers compacted topics.
+    is_compacted = "cleanup.policy" in source and "compact" in str(source["cleanup.policy"].value)
     for key, (value, is_override) in with_current_names(dict(source)).items():
         if value is None or key == RENAMED or key in CLUSTER_SPECIFIC:
+            continue
+        if key in ENABLES_TIERING and (is_compacted or not is_same(value, ENABLES_TIERING[key])):
             continue
         # Kafka treats every negative limit as -1.
         normalized = "-1" if key in RETENTION and value.startswith("-") else value
@@ -59,6 +69,10 @@ def mirror_overrides(source: Mapping[str, Config], properties: Mapping[str, str]
     return overrides
 
 
-def cluster_specific(source: Mapping[str, Config]) -> list[str]:
-    """Return the overrides that `mirror_overrides` leaves out."""
-    return [k for k, c in source.items() if k in CLUSTER_SPECIFIC and c.is_override and c.value]
+def cluster_specific(source: Mapping[str, Config]) -> dict[str, str]:
+    """Return the overrides that each cluster keeps to itself, with the reasons."""
+    return {
+        key: CLUSTER_SPECIFIC[key]
+        for key, (value, is_override) in source.items()
+        if key in CLUSTER_SPECIFIC and is_override and value and value != "false"
+    }

@@ -81,6 +81,9 @@ class TopicSync:
     ) -> list[NewMirror]:
         """Copy the settings of existing `mirrors`, and return the topics to create or expand."""
         additions = []
+        # These are accepted only while this cluster has a bucket.
+        for setting in configs.ENABLES_TIERING.items():
+            self._rejections.pop(setting, None)
         properties = {p["name"]: p["value"] for p in await ClusterConfig(self._engine).describe()}
         nodes = sum(not broker.get("leaving") for broker in await Nodes(self._engine).brokers())
         for batch in batches(names):
@@ -94,7 +97,8 @@ class TopicSync:
                 if overrides is None:
                     continue
                 if name in local:
-                    await self._alter(link, name, _changes(settings, overrides, local[name]))
+                    changes = _changes(settings, overrides, local[name])
+                    await self._alter(link, name, changes, problems)
                 topic = source.topics[name]
                 if len(topic.leaders) > mirrors.get(name, 0):
                     factor = min(topic.replication_factor, nodes)
@@ -145,9 +149,8 @@ class TopicSync:
         self, name: str, source: dict[str, Config], properties: dict[str, str], problems: Problems
     ) -> dict[str, str] | None:
         """Return a topic's overrides, or None if a rejected one protects its records."""
-        for key in configs.cluster_specific(source):
-            message = f"{key} is not copied: {configs.CLUSTER_SPECIFIC_REASON}"
-            problems.warning("config_not_copied", message, name)
+        for key, why in configs.cluster_specific(source).items():
+            problems.warning("config_not_copied", f"{key} is not copied: {why}", name)
         overrides = configs.mirror_overrides(source, properties)
         for key, value in list(overrides.items()):
             if reason := await self._rejection(key, value):
@@ -173,13 +176,22 @@ class TopicSync:
             self._rejections[key, value] = reason
         return self._rejections[key, value]
 
-    async def _alter(self, link: LinkView, name: str, changes: list[ConfigChange]) -> None:
+    async def _alter(
+        self, link: LinkView, name: str, changes: list[ConfigChange], problems: Problems
+    ) -> None:
         if not changes:
             return
         # The topic may have been switched while the source was slow.
         topics = (await self._links.get(link["name"]))["topics"]
         if any((topic["name"], topic["state"]) == (name, "mirroring") for topic in topics):
-            await Configs(self._kafka).alter(ResourceType.TOPIC, name, changes)
+            try:
+                await Configs(self._kafka).alter(ResourceType.TOPIC, name, changes)
+            except KafkaError as error:
+                # Settings that are valid one by one can conflict with the mirror's own.
+                if error.name != "INVALID_CONFIG":
+                    raise
+                problems.error("topic_not_synced", f"cannot copy its settings: {error}", name)
+                return
             values = {change.name: change.value for change in changes}
             await self._links.audit(link["name"], "PUT settings", "topic", [(name, values)])
             keys = ",".join(values)
@@ -228,7 +240,11 @@ def _changes(
 ) -> list[ConfigChange]:
     """Keep the local overrides of settings that the source lacks, such as `write.caching`."""
     current = {key: config.value for key, config in local.items() if config.is_override}
-    dropped = (current.keys() & source.keys()) - overrides.keys() - configs.CLUSTER_SPECIFIC
+    kept = configs.CLUSTER_SPECIFIC.keys() | configs.TIERING
+    dropped = (current.keys() & source.keys()) - overrides.keys() - kept
+    if current.keys() & configs.ENABLES_TIERING.keys():
+        # Tiering is already on, or this cluster's operator has turned it off.
+        overrides = {k: v for k, v in overrides.items() if k not in configs.ENABLES_TIERING}
     return [
         *(ConfigChange(k, v) for k, v in overrides.items() if not is_same(v, current.get(k))),
         *(ConfigChange(key, delete=True) for key in sorted(dropped)),

@@ -164,8 +164,7 @@ class _Planner:
                 message = f"not mirrored, because of {unsafe[0]}: {rejected[unsafe[0]]}"
                 self.blockers.error("topic_config_rejected", message, name)
                 continue
-            specific = configs.cluster_specific(topic.configs)
-            rejected |= dict.fromkeys(specific, configs.CLUSTER_SPECIFIC_REASON)
+            rejected |= configs.cluster_specific(topic.configs)
             for key, reason in rejected.items():
                 self.not_copied.warning("config_not_copied", f"Setting {key}: {reason}", name)
             accepted = {k: v for k, v in overrides[name].items() if k not in rejected}

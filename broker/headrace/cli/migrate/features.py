@@ -41,11 +41,12 @@ def check_topics(inventory: Inventory, findings: Findings) -> None:
             into.append(Finding(code, message.format(count(len(names), "topic")), names))
 
     report(
-        findings.blockers,
+        findings.warnings,
         "tiered_storage",
         is_tiered,
-        "Tiered storage is enabled on {}. Headrace keeps all data on local disks, so size them for "
-        "the whole retention.",
+        "Tiered storage is enabled on {}. Before the copy, run `headrace storage set URL` and "
+        "check remote.storage.enable, or size the disks for the whole retention. Compacted topics "
+        "stay local.",
     )
     report(
         findings.warnings,

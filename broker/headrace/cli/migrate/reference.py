@@ -19,6 +19,7 @@ from headrace.cluster.kafka import Kafka
 from headrace.cluster.topic_spec import TopicSpec
 from headrace.cluster.topics import Topics
 from headrace.errors import InvalidArgumentError, RefusedError
+from headrace.links.configs import ENABLES_TIERING
 from headrace.node.engine_config import engine_config
 from headrace.readers.textfile import MIB
 from headrace.settings import Settings
@@ -65,6 +66,9 @@ class Reference:
             self.api_versions = cluster.versions
 
     async def reject_config(self, kind: ResourceType, values: dict[str, str]) -> str | None:
+        # This node has no bucket. The finding `tiered_storage` says that the cluster needs one.
+        if kind is ResourceType.TOPIC and values.items() <= ENABLES_TIERING.items():
+            return None
         try:
             changes = [ConfigChange(key, value) for key, value in values.items()]
             async with self._slots:

@@ -128,7 +128,7 @@ def _compatible(
         return {name for finding in blockers if finding.code in codes for name in finding.resources}
 
     checked = {name for name, topic in inventory.topics.items() if topic.configs}
-    topics = checked - blocked("tiered_storage", "topic_config_rejected")
+    topics = checked - blocked("topic_config_rejected")
     is_unread = not checked and {Section.TOPICS, Section.TOPIC_CONFIGS} & inventory.gaps.keys()
     groups = inventory.groups.keys() - blocked("group_config_rejected")
     return Compatible(
