@@ -18,18 +18,22 @@ ALLOWED_DEPENDENCIES = {
     "tls": {"env"},
     "log": {"env", "wire"},
     "raft": {"log", "wire"},
-    "controller": {"log", "wire"},
+    "bucket": {"env"},
+    "tier": {"wire"},
+    "controller": {"log", "tier", "wire"},
     "rpc": {"controller", "env", "tls"},
-    "cluster": {"controller", "env", "log", "raft", "rpc", "tls", "wire"},
+    "cluster": {"controller", "env", "log", "raft", "rpc", "tier", "tls", "wire"},
     "groups": {"wire"},
     "txn": {"wire"},
     "transforms": {"wire"},
     "access": {"cluster", "env", "wire"},
     "coordinators": {"cluster", "env", "groups", "txn", "wire"},
+    "backup": {"cluster", "coordinators", "env", "groups", "tier", "wire"},
     "links": {"access", "cluster", "coordinators", "env", "tls", "wire"},
     "kafka": {"access", "cluster", "coordinators", "env", "groups", "links", "tls", "txn", "wire"},
     "server": {
         "access",
+        "backup",
         "cluster",
         "coordinators",
         "env",
@@ -40,10 +44,11 @@ ALLOWED_DEPENDENCIES = {
         "wire",
     },
     "sim": {"cluster", "env", "log", "raft", "wire"},
-    "sim-nodes": {"cluster", "env", "history", "server", "sim-runtime", "wire"},
+    "sim-nodes": {"cluster", "env", "history", "server", "sim-runtime", "tier", "wire"},
     "fuzz": {"cluster", "env", "log", "raft", "server", "wire"},
     "pybridge": {
         "access",
+        "bucket",
         "cluster",
         "env",
         "groups",
@@ -54,7 +59,7 @@ ALLOWED_DEPENDENCIES = {
         "wire",
     },
 }
-PURE = ("wire", "raft", "controller", "groups", "txn")
+PURE = ("wire", "raft", "controller", "groups", "txn", "tier")
 SIDE_EFFECTS = re.compile(
     r"\b(std::(fs|net(?!::IpAddr)|thread)|SystemTime|Instant::now|tokio::|thread_rng|rand::rng\(\))"
 )
@@ -122,7 +127,9 @@ def test_log_crate_does_io_only_through_env():
             )
 
 
-@pytest.mark.parametrize("crate", ["cluster", "access", "coordinators", "links", "kafka", "server"])
+@pytest.mark.parametrize(
+    "crate", ["cluster", "access", "coordinators", "backup", "links", "kafka", "server"]
+)
 def test_simulated_crates_get_sockets_and_threads_from_env(crate):
     for path, text in sources(crate):
         bypass = re.search(

@@ -73,6 +73,10 @@ pub struct NodeConfig {
     pub max_inflight_appends: usize,
     /// Maximum in-flight bytes per partition.
     pub max_inflight_bytes: usize,
+    /// Memory for records that are read from the bucket.
+    pub storage_cache_bytes: usize,
+    /// Holds the bucket's credentials, if it exists.
+    pub storage_credentials_file: Option<PathBuf>,
     /// Interval between replica state checkpoints, which bounds log replay after a crash. Only
     /// tests change it.
     #[serde(skip)]
@@ -118,6 +122,8 @@ impl Default for NodeConfig {
             leader_balancing: true,
             max_inflight_appends: 1024,
             max_inflight_bytes: 64 << 20,
+            storage_cache_bytes: 32 << 20,
+            storage_credentials_file: None,
             states_interval_ms: 10_000,
             version: env!("CARGO_PKG_VERSION").into(),
             config_hash: String::new(),

@@ -22,6 +22,9 @@ pub enum PartitionError {
         /// The offset after the last one that may be read.
         end: i64,
     },
+    /// Only [`crate::PartitionHandle::read_remote`] can read the offset.
+    #[error("the records are only in the bucket")]
+    Evicted,
     /// The ISR is smaller than `min.insync.replicas`. Nothing was appended.
     #[error("too few replicas are in sync")]
     NotEnoughReplicas,

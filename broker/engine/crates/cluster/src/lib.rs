@@ -13,6 +13,7 @@ mod node;
 mod partition;
 mod policy;
 mod queue;
+pub mod remote;
 mod rpc;
 mod runtime;
 pub mod shard;

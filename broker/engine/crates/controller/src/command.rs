@@ -13,6 +13,7 @@ use super::error::{reject, ControllerError, ErrorCode};
 use super::links::{LinkSettings, Report, Takeover, Transition};
 use super::properties::ConfigEntry;
 pub use super::properties::{ConfigOp, ConfigOpKind};
+use super::storage::StorageCommand;
 use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId};
 
 /// The encoding version. Nodes reject commands with a newer version.
@@ -246,6 +247,8 @@ pub enum ControllerCommand {
     Access(AccessCommand),
     /// Changes a link or its topics. Reply: `Done`, unless the command says otherwise.
     Link(LinkCommand),
+    /// Changes the bucket or a restore. Reply: `Done`, unless the command says otherwise.
+    Storage(StorageCommand),
     /// Advances the schema ID counter. Reply: `SchemaId`.
     #[serde(rename = "count_schemas")]
     AdvanceSchemaId {

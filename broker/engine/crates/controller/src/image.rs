@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use headrace_tier::Cut;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -205,9 +206,49 @@ pub struct Topic {
     /// Its link has been deleted, but its logs still have the source's producer IDs.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub was_mirror: bool,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restore: Option<Restore>,
+}
+
+/// The backup from which a topic is restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoreSource {
+    pub url: String,
+    pub cluster: Uuid,
+    pub topic: Uuid,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restore {
+    pub source: RestoreSource,
+    /// By partition. Empty once all are restored.
+    pub cuts: Arc<[Cut]>,
+    pub pending: BTreeSet<i32>,
+}
+
+/// The cluster's bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Storage {
+    /// It contains no credentials.
+    pub url: Option<String>,
+    /// Uploads of an earlier generation are in another bucket.
+    pub generation: u32,
+    /// The cluster that this one was restored from.
+    pub imported_cluster: Option<Uuid>,
+    pub is_import_finished: bool,
 }
 
 impl Topic {
+    /// Returns the restore while clients must not use the topic's logs.
+    pub fn active_restore(&self) -> Option<&Restore> {
+        self.restore.as_ref().filter(|restore| !restore.pending.is_empty())
+    }
+
+    /// Returns whether local retention applies once the cluster has a bucket.
+    pub fn is_tiered(&self) -> bool {
+        self.config.is_tiered && !self.internal
+    }
+
     /// Returns the mirror while only its link may change the topic's logs.
     pub fn active_mirror(&self) -> Option<&Mirror> {
         self.mirror.as_ref().filter(|mirror| !mirror.state.is_owned_locally())
@@ -257,6 +298,9 @@ pub struct Image {
     pub(crate) decoy_key: Option<Secret>,
     pub(crate) links: Arc<BTreeMap<String, Arc<Link>>>,
     pub(crate) low_producer_ids: i64,
+    /// The last allocated schema ID, by context.
+    pub(crate) schema_ids: Arc<BTreeMap<String, i32>>,
+    pub(crate) storage: Arc<Storage>,
 }
 
 impl Image {
@@ -468,6 +512,10 @@ impl Image {
         &self.session_keys
     }
 
+    pub fn storage(&self) -> &Storage {
+        &self.storage
+    }
+
     pub fn links(&self) -> &BTreeMap<String, Arc<Link>> {
         &self.links
     }
@@ -481,8 +529,8 @@ impl Image {
         mirrors.filter(move |(_, mirror)| mirror.link == link)
     }
 
-    /// Returns the producer IDs that were allocated before the first link. A source may have
-    /// allocated the same ones.
+    /// Returns the producer IDs that were allocated before the first link or a restore. Another
+    /// cluster may have allocated the same ones.
     pub fn low_producer_ids(&self) -> std::ops::Range<i64> {
         0..self.low_producer_ids
     }

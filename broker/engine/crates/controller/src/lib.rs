@@ -29,6 +29,7 @@ mod reassign;
 mod schemas;
 mod sizes;
 mod snapshot;
+pub mod storage;
 #[cfg(test)]
 mod tests;
 mod topics;
@@ -40,7 +41,6 @@ pub use nodes::{check_capacity_without, FEATURE_LEVEL_MAX};
 pub use sizes::{SizeLimits, MAX_REPLICATED_BATCH_BYTES};
 pub use snapshot::SnapshotError;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use access::{AccessCommand, AccessReply};
@@ -58,8 +58,6 @@ pub struct State {
     image: Image,
     /// The next automatically assigned node ID. IDs are never reused.
     next_node: NodeId,
-    /// The last allocated schema ID, by context.
-    schema_ids: BTreeMap<String, i32>,
     /// The node whose overrides apply to the image. Not replicated, so no command's result may
     /// depend on it, or on the derived [`Image::local_config`] and `Topic::config`.
     local_id: Option<NodeId>,
@@ -73,7 +71,7 @@ impl Default for State {
             seed_nodes: 1,
             ..Image::default()
         };
-        State { image, next_node: 0, schema_ids: BTreeMap::new(), local_id: None }
+        State { image, next_node: 0, local_id: None }
     }
 }
 
@@ -166,6 +164,7 @@ impl State {
             }
             ControllerCommand::Access(command) => self.change_access(command),
             ControllerCommand::Link(command) => self.change_links(command),
+            ControllerCommand::Storage(command) => self.change_storage(command),
             ControllerCommand::AdvanceSchemaId { context, highest_used, allocate } => {
                 self.advance_schema_id(context, highest_used, allocate)
             }

@@ -21,9 +21,12 @@ impl State {
             let reason = "schemas can be registered once all nodes run this release or later";
             return reject(ErrorCode::UNSUPPORTED_VERSION, reason);
         }
-        let last = self.schema_ids.get(&context).copied().unwrap_or_default().max(highest_used);
-        let is_new = !self.schema_ids.contains_key(&context);
-        if context.len() > CONTEXT_BYTES_MAX || (is_new && self.schema_ids.len() >= CONTEXTS_MAX) {
+        let last =
+            self.image.schema_ids.get(&context).copied().unwrap_or_default().max(highest_used);
+        let is_new = !self.image.schema_ids.contains_key(&context);
+        if context.len() > CONTEXT_BYTES_MAX
+            || (is_new && self.image.schema_ids.len() >= CONTEXTS_MAX)
+        {
             let reason = format!(
                 "at most {CONTEXTS_MAX} contexts are allowed, with names of up to \
                  {CONTEXT_BYTES_MAX} bytes"
@@ -33,7 +36,7 @@ impl State {
         let Some(id) = last.checked_add(i32::from(allocate)) else {
             return reject(ErrorCode::POLICY_VIOLATION, "schema IDs are exhausted");
         };
-        self.schema_ids.insert(context, id);
+        std::sync::Arc::make_mut(&mut self.image.schema_ids).insert(context, id);
         Ok(ControllerReply::SchemaId(id))
     }
 }

@@ -20,7 +20,9 @@ use super::access::{
 use super::links::Link;
 use super::properties::{ClusterConfig, Overrides};
 use super::State;
-use crate::image::{GroupOwner, Image, NodeId, NodeInfo, ReplicaGroupId, RestartPermit, Topic};
+use crate::image::{
+    GroupOwner, Image, NodeId, NodeInfo, ReplicaGroupId, RestartPermit, Storage, Topic,
+};
 
 const MAGIC: &[u8; 8] = b"HRCTRLST";
 const FORMAT: u32 = 1;
@@ -77,7 +79,7 @@ struct SnapshotBody {
     #[serde(default)]
     tokens: Arc<DelegationTokens>,
     #[serde(default)]
-    schema_ids: BTreeMap<String, i32>,
+    schema_ids: Arc<BTreeMap<String, i32>>,
     #[serde(default)]
     left: Arc<BTreeSet<Uuid>>,
     #[serde(default)]
@@ -88,6 +90,8 @@ struct SnapshotBody {
     decoy_key: Option<Secret>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     links: Option<SavedLinks>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    storage: Option<Storage>,
 }
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -128,12 +132,13 @@ impl State {
             scram: pairs(&self.image.scram),
             roles: self.image.roles.clone(),
             tokens: self.image.tokens.clone(),
-            schema_ids: self.schema_ids.clone(),
+            schema_ids: self.image.schema_ids.clone(),
             left: self.image.decommissioned.clone(),
             permit: self.image.permit().cloned(),
             session_keys: self.image.session_keys.clone(),
             decoy_key: self.image.decoy_key.clone(),
             links: Some(links).filter(|links| *links != SavedLinks::default()),
+            storage: Some(self.image.storage().clone()).filter(|s| *s != Storage::default()),
         };
         // Cannot fail: the state contains only strings, numbers and lists.
         let body = serde_json::to_vec(&saved).unwrap_or_default();
@@ -215,9 +220,10 @@ impl From<SnapshotBody> for State {
                 decoy_key: saved.decoy_key,
                 links: links.by_name,
                 low_producer_ids: links.low_producer_ids,
+                schema_ids: saved.schema_ids,
+                storage: Arc::new(saved.storage.unwrap_or_default()),
             },
             next_node: saved.next_node,
-            schema_ids: saved.schema_ids,
             local_id: None,
         };
         state.refresh_effective_config();

@@ -23,6 +23,17 @@ impl State {
         validate_only: bool,
         avoid: &[NodeId],
     ) -> ControllerReply {
+        ControllerReply::Topics(self.add_topics(topics, validate_only, avoid, false))
+    }
+
+    /// A topic that `is_restored` may be tiered before the cluster has a bucket.
+    pub(super) fn add_topics(
+        &mut self,
+        topics: Vec<NewTopic>,
+        validate_only: bool,
+        avoid: &[NodeId],
+        is_restored: bool,
+    ) -> Vec<TopicResult> {
         let mut placer = Placer::new(&self.image, avoid);
         let mut budget = MAX_PARTITIONS_PER_COMMAND;
         let results = topics.iter().map(|new| {
@@ -31,7 +42,7 @@ impl State {
                 let reason = format!("topic '{name}' appears twice in the request");
                 reject(ErrorCode::INVALID_REQUEST, reason)
             } else {
-                self.plan_topic(new, &mut placer, &mut budget)
+                self.plan_topic((new, is_restored), &mut placer, &mut budget)
             };
             match planned {
                 Ok((overrides, replicas)) => {
@@ -40,18 +51,19 @@ impl State {
                 Err(error) => TopicResult::rejected(name, Uuid::nil(), error),
             }
         });
-        ControllerReply::Topics(results.collect())
+        results.collect()
     }
 
     fn plan_topic(
         &self,
-        new: &NewTopic,
+        (new, is_restored): (&NewTopic, bool),
         placer: &mut Placer,
         budget: &mut usize,
     ) -> Result<(Overrides, Replicas), ControllerError> {
         names::check(&new.name)?;
         self.check_name_is_free(new)?;
         let overrides = self.checked_overrides(new)?;
+        self.check_tiering(&new.name, &Overrides::new(), &overrides, !is_restored)?;
         let replicas = if new.assignments.is_empty() {
             let (partitions, factor) = self.resolve_counts(new)?;
             charge_budget(budget, partitions)?;
@@ -176,6 +188,7 @@ impl State {
             overrides,
             mirror: None,
             was_mirror: false,
+            restore: None,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
         result.groups = self.append_partitions(topic, replicas, !new.assignments.is_empty());

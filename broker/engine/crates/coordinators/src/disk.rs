@@ -8,6 +8,7 @@ use std::net::IpAddr;
 use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
+use headrace_cluster::{Isolation, PartitionError, PartitionHandle, ReadResult};
 use headrace_env::Threads;
 use tokio::sync::{oneshot, Semaphore};
 use tokio::task::{JoinError, JoinHandle};
@@ -44,6 +45,33 @@ impl DiskReads {
             Err(error) if error.is_panic() => resume_unwind(error.into_panic()),
             // The runtime is shutting down and will drop this task.
             Err(_) => std::future::pending().await,
+        }
+    }
+
+    /// Reads a replica's committed batches from memory, disk or the bucket. A download takes no
+    /// permit, so a slow bucket delays no local read.
+    ///
+    /// # Errors
+    /// See [`PartitionHandle::read_replica`] and [`PartitionHandle::read_remote`].
+    pub async fn read(
+        &self,
+        client: IpAddr,
+        handle: &PartitionHandle,
+        (offset, max_bytes): (i64, usize),
+        isolation: Isolation,
+    ) -> Result<ReadResult, PartitionError> {
+        let local = match handle.read_cached(offset, max_bytes, isolation).transpose() {
+            Some(read) => read,
+            None => {
+                let handle = handle.clone();
+                self.run(client, move || handle.read_replica(offset, max_bytes, isolation)).await
+            }
+        };
+        match local {
+            Err(PartitionError::Evicted) => {
+                Box::pin(handle.read_remote(offset, max_bytes, isolation)).await
+            }
+            local => local,
         }
     }
 

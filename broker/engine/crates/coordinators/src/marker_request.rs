@@ -14,6 +14,7 @@ use headrace_wire::{
 
 /// A tagged field (KIP-482) far above those of Apache Kafka. Older nodes skip it.
 const TAG_BEGAN_BEFORE: u32 = 10_000;
+const TAG_DECIDED_MS: u32 = 10_001;
 const MIN_MARKER_BYTES: usize = 17;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -21,6 +22,8 @@ pub struct MarkerRequest {
     pub markers: Vec<WritableTxnMarker>,
     /// For each partition in request order, an offset below which its transaction began; or empty.
     pub began_before: Vec<i64>,
+    /// See [`headrace_wire::marker::Marker::decided_ms`].
+    pub decided_ms: Option<i64>,
 }
 
 impl Message for MarkerRequest {
@@ -31,14 +34,18 @@ impl Message for MarkerRequest {
     fn decode(buf: &mut Reader, version: i16) -> Result<Self, DecodeError> {
         let markers =
             buf.array(true, MIN_MARKER_BYTES, |buf| WritableTxnMarker::decode(buf, version))?;
-        let mut began_before = Vec::new();
+        let (mut began_before, mut decided_ms) = (Vec::new(), None);
         buf.tagged_fields(|tag, field| {
-            if tag == TAG_BEGAN_BEFORE {
-                began_before = field.array(true, size_of::<i64>(), Reader::i64)?;
+            match tag {
+                TAG_BEGAN_BEFORE => {
+                    began_before = field.array(true, size_of::<i64>(), Reader::i64)?;
+                }
+                TAG_DECIDED_MS => decided_ms = Some(field.i64()?),
+                _ => return Ok(false),
             }
-            Ok(tag == TAG_BEGAN_BEFORE)
+            Ok(true)
         })?;
-        Ok(MarkerRequest { markers, began_before })
+        Ok(MarkerRequest { markers, began_before, decided_ms })
     }
 
     fn encode(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
@@ -50,6 +57,12 @@ impl Message for MarkerRequest {
                 Ok(())
             })
         })?;
+        if let Some(decided_ms) = self.decided_ms {
+            tags.put(TAG_DECIDED_MS, |field| {
+                field.i64(decided_ms);
+                Ok(())
+            })?;
+        }
         out.tagged_fields(tags);
         Ok(())
     }

@@ -107,19 +107,28 @@ impl Peers {
         };
         header.encode(&mut out, api::request_header_version(Q::KEY, version))?;
         request.encode(&mut out, version)?;
-        let frame = out.into_bytes();
-        let response = if self.node.node_id() == Some(node) {
-            handle_locally(&self.local, frame).await.map_err(PeerError::NoResponse)?
-        } else {
-            let response = self.node.forward(node, frame, timeout).await;
-            response.map_err(|error| match error {
-                ForwardError::NotSent(reason) => PeerError::NotSent(reason),
-                ForwardError::Unknown(reason) => PeerError::NoResponse(reason),
-            })?
-        };
-        let mut body = Reader::new(response);
+        let mut body = Reader::new(self.send_frame(node, out.into_bytes(), timeout).await?);
         ResponseHeader::decode(&mut body, api::response_header_version(Q::KEY, version))?;
         Ok(Q::Response::decode(&mut body, version)?)
+    }
+
+    /// Sends a frame to the [`PeerHandler`] of `node`.
+    ///
+    /// # Errors
+    /// See [`Self::send`].
+    pub async fn send_frame(
+        &self,
+        node: NodeId,
+        frame: Bytes,
+        timeout: Duration,
+    ) -> Result<Bytes, PeerError> {
+        if self.node.node_id() == Some(node) {
+            return handle_locally(&self.local, frame).await.map_err(PeerError::NoResponse);
+        }
+        self.node.forward(node, frame, timeout).await.map_err(|error| match error {
+            ForwardError::NotSent(reason) => PeerError::NotSent(reason),
+            ForwardError::Unknown(reason) => PeerError::NoResponse(reason),
+        })
     }
 
     /// Produces a batch to a single-partition topic and waits for the commit.

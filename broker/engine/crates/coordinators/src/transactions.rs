@@ -9,7 +9,7 @@ use headrace_cluster::controller::names::TRANSACTION_STATE;
 use headrace_cluster::image::Image;
 use headrace_cluster::{Node, NodeId};
 use headrace_txn::{
-    Config, Coordinator, Markers, Partitions, Producer, Request, Response, WriteError,
+    Config, Coordinator, Horizon, Markers, Partitions, Producer, Request, Response, WriteError,
 };
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
@@ -68,6 +68,19 @@ impl TransactionCoordinators {
                 super::send(&jobs, request).await.unwrap_or(not_coordinator)
             }
             Err(code) => Response::Rejected(code),
+        }
+    }
+
+    /// Returns the horizon and leader epoch of a partition's coordinator, if it serves here.
+    pub async fn horizon(&self, partition: i32) -> Option<(Horizon, i32)> {
+        let (jobs, epoch) = {
+            let hosts = self.0.hosts.read().unwrap_or_else(std::sync::PoisonError::into_inner);
+            let host = hosts.get(&partition)?;
+            (host.jobs().ok()?, host.epoch)
+        };
+        match super::send(&jobs, Request::Horizon).await? {
+            Response::Horizon(horizon) => Some((horizon, epoch)),
+            _ => None,
         }
     }
 
@@ -206,7 +219,12 @@ async fn write_markers(node: Node, peers: Peers, epoch: i32, markers: Markers) -
         )
         .into_iter()
         .map(|(leader, partitions)| {
-            send_marker(peers.clone(), leader, marker(&markers, partitions, epoch))
+            send_marker(
+                peers.clone(),
+                leader,
+                marker(&markers, partitions, epoch),
+                markers.decided_ms,
+            )
         });
         let mut tasks = tokio::task::JoinSet::new();
         requests.for_each(|request| {
@@ -266,14 +284,15 @@ async fn send_marker(
     peers: Peers,
     leader: NodeId,
     marker: WritableTxnMarker,
+    decided_ms: i64,
 ) -> Result<WriteTxnMarkersResponse, PeerError> {
     let began_before = match marker.transaction_version {
         TRANSACTION_V2 => Vec::new(),
         _ => high_watermarks(&peers, leader, &marker.topics).await?,
     };
-    peers
-        .send(leader, MARKERS_VERSION, &MarkerRequest { markers: vec![marker], began_before })
-        .await
+    let request =
+        MarkerRequest { markers: vec![marker], began_before, decided_ms: Some(decided_ms) };
+    peers.send(leader, MARKERS_VERSION, &request).await
 }
 
 /// Returns the high watermarks in the order of `topics`. A value that is too low (-1 after an

@@ -1,9 +1,10 @@
-//! Clock, disk, network, threads and randomness behind traits that the simulator can replace.
+//! Clock, disk, network, buckets, threads and randomness behind replaceable traits.
 //!
 //! Nodes use [`real`]; tests and the simulator use [`sim`]. Code that depends on time, randomness
 //! or stored data takes an [`Env`] instead of calling the operating system, so tests can advance
 //! the clock, replay a seed, or cut the power between two writes.
 
+mod bucket;
 mod closer;
 mod direct;
 mod disk;
@@ -16,6 +17,7 @@ mod threads;
 
 use std::sync::Arc;
 
+pub use bucket::{BucketError, BucketRequest, Buckets};
 pub use disk::{Disk, DiskFile, FileTimes, OpenMode, Space, DIRECT_BLOCK_BYTES};
 pub use network::{Connecting, Connection, Listener, Network, OnClose, RealNetwork, Socket};
 pub use real::{RealClock, RealDisk, RealRandom};
@@ -83,6 +85,7 @@ pub struct Env {
     pub random: Arc<dyn Random>,
     pub disk: Arc<dyn Disk>,
     pub network: Arc<dyn Network>,
+    pub buckets: Arc<dyn Buckets>,
     pub threads: Threads,
 }
 
@@ -92,13 +95,15 @@ impl std::fmt::Debug for Env {
     }
 }
 
-/// The operating system's clock, random numbers, files, sockets and threads.
+/// The operating system's clock, random numbers, files, sockets and threads. It has no buckets,
+/// so that only the programs that need an HTTP client link one.
 pub fn real() -> Env {
     Env {
         clock: Arc::new(RealClock::new()),
         random: Arc::new(RealRandom),
         disk: Arc::new(RealDisk),
         network: Arc::new(RealNetwork),
+        buckets: Arc::new(bucket::NoBuckets),
         threads: Threads::Real,
     }
 }

@@ -143,7 +143,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
     builder.push(990, None, Some(b""), &[]);
     builder.push_at(5, 1_020, Some(b"tombstone"), None, &[]);
     let plain = builder.build().expect("three records");
-    let marker = Marker { producer_id: 7, producer_epoch: 1, commit: true, coordinator_epoch: 2 };
+    let marker = Marker {
+        producer_id: 7,
+        producer_epoch: 1,
+        commit: true,
+        coordinator_epoch: 2,
+        decided_ms: None,
+    };
     let mut seeds = vec![
         [&[0, 0], &marker.batch(1_000)[..]].concat(),
         [&[0, 0], &batch::raft_only(4, 1, -1, batch::NO_CHANGE)[..]].concat(),

@@ -41,6 +41,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Payload::Empty,
         Payload::Membership { change: Membership::AddLearner(4), goal: 9 },
         Payload::Start(1 << 40),
+        Payload::Tier(Bytes::from_static(b"tier")),
         Payload::Batch(Bytes::from_static(b"batch")),
     ];
     let entries = payloads.map(|payload| RaftEntry { term: 2, payload }).to_vec();

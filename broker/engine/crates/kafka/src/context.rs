@@ -95,19 +95,28 @@ impl RequestContext {
     }
 
     /// Reads a replica's committed batches; see [`PartitionHandle::read_replica`]. Cached data is
-    /// returned immediately, while disk reads go through the fair queue.
+    /// returned immediately, while disk reads go through the fair queue. Returns `None` until
+    /// [`PartitionHandle::download`] has fetched records that are only in the bucket.
     pub async fn read(
         &self,
         handle: &PartitionHandle,
         offset: i64,
         max_bytes: usize,
         isolation: Isolation,
-    ) -> Result<ReadResult, PartitionError> {
-        if let Some(read) = handle.read_cached(offset, max_bytes, isolation)? {
-            return Ok(read);
+    ) -> Result<Option<ReadResult>, PartitionError> {
+        let local = match handle.read_cached(offset, max_bytes, isolation).transpose() {
+            Some(read) => read,
+            None => {
+                let handle = handle.clone();
+                self.on_disk(move || handle.read_replica(offset, max_bytes, isolation)).await
+            }
+        };
+        match local {
+            Err(PartitionError::Evicted) => {
+                handle.try_read_remote(offset, max_bytes, isolation).transpose()
+            }
+            local => local.map(Some),
         }
-        let handle = handle.clone();
-        self.on_disk(move || handle.read_replica(offset, max_bytes, isolation)).await
     }
 
     /// Returns the wire value of `error` and counts it in the metrics.

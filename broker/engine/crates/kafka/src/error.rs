@@ -63,7 +63,7 @@ pub(crate) fn partition_error(error: PartitionError) -> ApiError {
             ApiError::new(ErrorCode::KafkaStorageError, reason)
         }
         E::Rejected { code, reason } => ApiError::new(code, reason),
-        E::DiskFull => ApiError::new(ErrorCode::KafkaStorageError, error.to_string()),
+        E::DiskFull | E::Evicted => ApiError::new(ErrorCode::KafkaStorageError, error.to_string()),
         E::Overloaded => ApiError::new(
             ErrorCode::RequestTimedOut,
             "too many writes are queued for this partition",

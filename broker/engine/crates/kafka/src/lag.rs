@@ -3,14 +3,14 @@
 //! Deleted and compacted records, transaction markers and aborted records have offsets but are not
 //! lag. They are found by reading the log, within limits; each offset beyond counts as one record.
 
-use headrace_cluster::{Isolation, PartitionError, PartitionHandle};
+use headrace_cluster::{Isolation, PartitionError, PartitionHandle, ReadResult};
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::batches;
 use headrace_wire::scan::Scan;
 
 /// The size of one read. A log without gaps or transactions is read only once.
-const CHUNK_BYTES: usize = 64 << 10;
+pub(crate) const CHUNK_BYTES: usize = 64 << 10;
 /// How much is read to count records.
 const COUNT_BYTES_MAX: usize = 1 << 20;
 /// How much is read to find the first record.
@@ -41,7 +41,8 @@ impl Lag {
     }
 }
 
-/// Measures the lag between the offsets `committed` and `end`. Blocks on disk I/O.
+/// Measures the lag between the offsets `committed` and `end`. Blocks on disk I/O. If `committed`
+/// is in the bucket, only `evicted`, a read from there, is examined.
 ///
 /// # Errors
 /// See [`PartitionHandle::read_replica`].
@@ -49,6 +50,7 @@ pub(crate) fn measure(
     handle: &PartitionHandle,
     committed: i64,
     end: i64,
+    mut evicted: Option<ReadResult>,
 ) -> Result<Lag, PartitionError> {
     let offsets = handle.offsets();
     let from = committed.max(offsets.log_start);
@@ -60,7 +62,11 @@ pub(crate) fn measure(
             true => Isolation::ReadCommitted,
             false => Isolation::ReadUncommitted,
         };
-        let read = handle.read_replica(position, CHUNK_BYTES, isolation)?;
+        let local = || handle.read_replica(position, CHUNK_BYTES, isolation);
+        let read = match evicted.take().map_or_else(local, Ok) {
+            Err(PartitionError::Evicted) => break,
+            read => read?,
+        };
         if read.next_offset <= position {
             break;
         }

@@ -1,6 +1,6 @@
 //! Reads of the local replica, and requests to the nodes of this cluster.
 
-use std::net::Ipv4Addr;
+use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 
 use bytes::Bytes;
@@ -16,6 +16,8 @@ use crate::error::{error_code, LinkError};
 use crate::source::usable_versions;
 
 const SCAN_BYTES: usize = 1 << 20;
+/// All links share one client's place in the fair queue.
+const DISK_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
 
 /// Waits until the offsets satisfy `condition`. Never returns if the replica is removed first.
 pub(crate) async fn wait(
@@ -41,15 +43,8 @@ pub(crate) async fn read(
     offset: i64,
     max_bytes: usize,
 ) -> Result<Vec<(BatchHeader, Bytes)>, PartitionError> {
-    let read = match handle.read_cached(offset, max_bytes, Isolation::ReadUncommitted)? {
-        Some(read) => read,
-        None => {
-            let handle = handle.clone();
-            let read = move || handle.read_replica(offset, max_bytes, Isolation::ReadUncommitted);
-            // All links share one client's place in the fair queue.
-            disk.run(Ipv4Addr::UNSPECIFIED.into(), read).await?
-        }
-    };
+    let read =
+        disk.read(DISK_CLIENT, handle, (offset, max_bytes), Isolation::ReadUncommitted).await?;
     let parsed: Result<_, _> = read.batches.into_iter().flat_map(batches).collect();
     parsed.map_err(|error| PartitionError::Storage(error.to_string()))
 }
@@ -63,9 +58,9 @@ pub(crate) async fn scan(
 ) -> Result<(), PartitionError> {
     let corrupt = |error: &dyn std::fmt::Display| PartitionError::Storage(error.to_string());
     while !range.is_empty() {
-        let (handle, offset) = (handle.clone(), range.start);
-        let read = move || handle.read_replica(offset, SCAN_BYTES, Isolation::ReadCommitted);
-        let read = disk.run(Ipv4Addr::UNSPECIFIED.into(), read).await?;
+        let offset = range.start;
+        let read =
+            disk.read(DISK_CLIENT, handle, (offset, SCAN_BYTES), Isolation::ReadCommitted).await?;
         let aborted = read.aborted.iter().map(|txn| (txn.first_offset, txn.producer_id));
         let mut committed = AbortedFilter::new(aborted);
         for batch in read.batches.into_iter().flat_map(batches) {

@@ -435,6 +435,7 @@ impl Session {
                     producer_epoch: producer.epoch,
                     commit: false,
                     coordinator_epoch: producer.coordinator_epoch.max(0),
+                    decided_ms: None,
                 };
                 let options = AppendOptions::new(Acks::All).in_epoch(*epoch).mirrored();
                 handle.append(marker.batch(self.deps.env.clock.now_ms()), options).await?;

@@ -196,6 +196,16 @@ impl LogReader {
         self.with(|s| s.segments.iter().map(|segment| segment.len()).sum())
     }
 
+    /// Estimates the size of the batches from `offset` on, without reading from disk.
+    pub fn bytes_from(&self, offset: i64) -> u64 {
+        let share = |segment: &Arc<Segment>| {
+            let (end, len) = segment.with(|body| (body.next_offset, body.len));
+            let total = (end - segment.header.base_offset).max(1);
+            (u128::from(len) * (end - offset).clamp(0, total) as u128 / total as u128) as u64
+        };
+        self.with(|s| s.segments_from_offset(offset).iter().map(share).sum())
+    }
+
     /// The offset after the batch at `index`, for `first_index() - 1 ..= last_index()`; clamped
     /// to what the log holds. An unreadable batch gives the log start, so use this only where a
     /// lower bound is safe.

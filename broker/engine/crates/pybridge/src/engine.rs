@@ -4,6 +4,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use headrace_bucket::RealBuckets;
 use headrace_cluster::Node;
 use headrace_env::Env;
 use headrace_server::Server;
@@ -119,7 +120,8 @@ impl Engine {
             .enable_all()
             .build()
             .map_err(|e| Failure::new(Code::Internal, format!("cannot start threads: {e}")))?;
-        let env = headrace_env::real();
+        let buckets = RealBuckets::new(self.config.node.storage_credentials_file.clone());
+        let env = Env { buckets: Arc::new(buckets), ..headrace_env::real() };
         let handle = runtime.handle().clone();
         let node = Node::start(self.config.node.clone(), env.clone())?;
         match Server::start(self.config.kafka.clone(), node.clone(), env.clone(), handle) {
@@ -161,6 +163,7 @@ impl Engine {
             schemas: running.server.schemas(),
             transforms: running.server.transforms(),
             links: running.server.links(),
+            backups: running.server.backups(),
             size_cache: running.size_cache.clone(),
             verifications: running.verifications.clone(),
             certificate_expires: running.server.certificate_expires(),

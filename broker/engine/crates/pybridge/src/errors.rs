@@ -48,6 +48,7 @@ codes! {
     NotReady = "not_ready": "The node has not joined its cluster yet.";
     NoLeader = "no_leader": "The replica group has no leader.";
     Busy = "busy": "Too many requests are in flight.";
+    Unavailable = "unavailable": "A bucket or partition is unavailable; a retry may succeed.";
     ShuttingDown = "shutting_down": "The node is stopping.";
     TimedOut = "timed_out": "The request timed out, but may still take effect.";
     Internal = "internal": "A bug.";

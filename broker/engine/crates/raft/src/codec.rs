@@ -189,6 +189,7 @@ mod kind {
     pub const ENTRY_MEMBERSHIP: u8 = 1;
     pub const ENTRY_BATCH: u8 = 2;
     pub const ENTRY_START: u8 = 3;
+    pub const ENTRY_TIER: u8 = 4;
 }
 
 pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) {
@@ -253,6 +254,10 @@ fn encode_entry(entry: &RaftEntry, out: &mut FrameWriter) {
         Payload::Start(offset) => {
             out.put_u8(kind::ENTRY_START);
             out.put_varint(u64::try_from(*offset).unwrap_or(0));
+        }
+        Payload::Tier(change) => {
+            out.put_u8(kind::ENTRY_TIER);
+            out.put_bytes(change);
         }
         Payload::Batch(batch) => {
             out.put_u8(kind::ENTRY_BATCH);
@@ -333,6 +338,7 @@ fn decode_entry(input: &mut FrameDecoder) -> Result<RaftEntry, DecodeError> {
         kind::ENTRY_START => {
             Payload::Start(i64::try_from(input.number()?).map_err(|_| DecodeError::Number)?)
         }
+        kind::ENTRY_TIER => Payload::Tier(input.bytes()?),
         kind::ENTRY_BATCH => Payload::Batch(input.bytes()?),
         other => return Err(DecodeError::Kind(other)),
     };
@@ -365,6 +371,7 @@ mod tests {
                     entry(3, Payload::Empty),
                     entry(3, Payload::Membership { change: Membership::AddLearner(4), goal: 9 }),
                     entry(3, Payload::Start(1 << 40)),
+                    entry(3, Payload::Tier(Bytes::from_static(b"tier"))),
                     entry(3, Payload::Batch(Bytes::from_static(b"small"))),
                 ],
             },

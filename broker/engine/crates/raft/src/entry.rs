@@ -2,8 +2,8 @@
 //!
 //! Client entries are stored unchanged. Other entries become Raft-only batches
 //! (`wire::batch::raft_only`) that start with a kind byte. A membership change adds an action byte,
-//! the peer ID and the goal version (0 if absent). A log start change adds the offset. Integers are
-//! 8 bytes, big-endian.
+//! the peer ID and the goal version (0 if absent). A log start change adds the offset, and a tier
+//! change the application's bytes. Integers are 8 bytes, big-endian.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_log::LogEntry;
@@ -16,6 +16,9 @@ use crate::PeerId;
 const KIND_EMPTY: u8 = batch::NO_CHANGE[0];
 const KIND_MEMBERSHIP: u8 = 1;
 const KIND_START: u8 = 2;
+const KIND_TIER: u8 = 3;
+/// Starts the context of a tier change. That of a log start change is a non-negative integer.
+const TIER_CONTEXT: u8 = 0xff;
 const MEMBERSHIP_BYTES: usize = 17;
 const START_BYTES: usize = 8;
 /// Kafka's value for "no timestamp".
@@ -106,6 +109,8 @@ pub enum Payload {
     },
     /// Advances the log start offset, deleting the records below it.
     Start(i64),
+    /// Changes which records are in the bucket. Opaque to this crate.
+    Tier(Bytes),
     /// A whole record batch, stamped with its offset and the term.
     Batch(Bytes),
 }
@@ -118,9 +123,10 @@ impl Payload {
             return Membership::decode(&entry.context);
         }
         if entry.data.is_empty() {
-            return match entry.context.is_empty() {
-                true => Some(Payload::Empty),
-                false => decode_start(&entry.context),
+            return match entry.context.first() {
+                None => Some(Payload::Empty),
+                Some(&TIER_CONTEXT) => Some(Payload::Tier(entry.context.slice(1..))),
+                Some(_) => decode_start(&entry.context),
             };
         }
         Some(Payload::Batch(entry.data.clone()))
@@ -135,6 +141,7 @@ impl Payload {
                 entry.context = change.encode(goal);
             }
             Payload::Start(offset) => entry.context = offset.to_be_bytes().to_vec().into(),
+            Payload::Tier(change) => entry.context = [&[TIER_CONTEXT], &*change].concat().into(),
             Payload::Batch(batch) => entry.data = batch,
         }
         entry
@@ -170,6 +177,7 @@ impl Payload {
                 out.put_i64(start);
                 out.freeze()
             }
+            Payload::Tier(change) => [&[KIND_TIER], &*change].concat().into(),
         };
         Ok(Bytes::from(batch::raft_only(offset, epoch, NO_TIMESTAMP_MS, &payload)))
     }
@@ -186,6 +194,7 @@ impl Payload {
             Some((&KIND_EMPTY, [])) => Some(Payload::Empty),
             Some((&KIND_MEMBERSHIP, rest)) => Membership::decode(rest),
             Some((&KIND_START, rest)) => decode_start(rest),
+            Some((&KIND_TIER, rest)) => Some(Payload::Tier(Bytes::copy_from_slice(rest))),
             _ => None,
         };
         let payload = parsed.ok_or(SourceError::corrupt("unknown Raft-only batch kind"))?;
@@ -216,11 +225,13 @@ mod tests {
             Payload::Membership { change: Membership::AddLearner(u64::MAX), goal: u64::MAX },
             Payload::Membership { change: Membership::Remove(1), goal: 3 },
             Payload::Start(77),
+            Payload::Tier(Bytes::from_static(b"7 bytes")),
         ];
         for payload in payloads {
             let batch = payload.clone().into_batch(55, 3).unwrap();
             let (decoded, header) = Payload::from_batch(&batch).unwrap();
             assert_eq!(decoded, payload);
+            assert_eq!(Payload::from_entry(&decoded.into_entry(1, 3)), Some(payload));
             assert_eq!((header.next_offset(), header.leader_epoch), (55, 3));
         }
     }

@@ -9,6 +9,7 @@ mod server;
 mod shared_log;
 mod transforms;
 
+pub use headrace_backup::{self as backup, Backups};
 pub use headrace_kafka::{
     cluster_id, ListenerConfig, Metrics, SchemaLookup, SchemaVerdict, ServerConfig,
 };

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_access::{Audit, Authenticator, HttpSecurity, PasswordCheckRunner, PrincipalMapper};
+use headrace_backup::Backups;
 use headrace_cluster::controller::names::AUDIT_LOG;
 use headrace_cluster::{BoxFuture, Node};
 use headrace_coordinators::{Coordinators, DiskReads, PeerHandler, ServiceDeps};
@@ -52,6 +53,7 @@ pub struct Server {
     schemas: Arc<Schemas>,
     internal_client: InternalClient,
     transforms: Transforms,
+    backups: Backups,
 }
 
 impl Server {
@@ -87,11 +89,16 @@ impl Server {
             deps.runtime.spawn(Authenticator::ensure_decoy_key(authenticator));
         }
         let kafka = Arc::new(KafkaService::new(Arc::clone(&broker)));
-        let router =
-            PeerRouter { kafka: Arc::clone(&kafka), control_plane: Arc::clone(&peer_requests) };
+        let backups = Backups::start(&deps, coordinators.clone());
+        let router = PeerRouter {
+            kafka: Arc::clone(&kafka),
+            control_plane: Arc::clone(&peer_requests),
+            backups: backups.clone(),
+        };
         let peer_handler: Arc<dyn PeerHandler> = Arc::new(router);
         deps.peers.serve(&peer_handler, deps.runtime.clone());
         let listeners = kafka.listen(&deps.runtime).inspect_err(|_| {
+            backups.shutdown();
             broker.links.shutdown();
             coordinators.shutdown();
         })?;
@@ -113,6 +120,7 @@ impl Server {
             ),
             broker,
             coordinators,
+            backups,
         })
     }
 
@@ -133,6 +141,10 @@ impl Server {
 
     pub fn transforms(&self) -> Transforms {
         self.transforms.clone()
+    }
+
+    pub fn backups(&self) -> Backups {
+        self.backups.clone()
     }
 
     pub fn links(&self) -> Links {
@@ -159,11 +171,13 @@ impl Server {
         self.broker.metrics_text(&self.listeners)
             + &self.transforms.metrics_text()
             + &self.broker.links.metrics_text()
+            + &self.backups.metrics_text()
     }
 
     /// Stops accepting connections and waits up to the grace period for in-flight requests.
     pub async fn shutdown(&self) {
         self.transforms.shutdown();
+        self.backups.shutdown();
         self.broker.links.shutdown();
         // Fail pending group requests first, so that their connections can drain.
         self.coordinators.shutdown();
@@ -171,10 +185,11 @@ impl Server {
     }
 }
 
-/// Routes a frame from a node to the control plane or to the Kafka API.
+/// Routes a frame from a node to the control plane, the backup service or the Kafka API.
 struct PeerRouter {
     kafka: Arc<KafkaService>,
     control_plane: Arc<PeerRequests>,
+    backups: Backups,
 }
 
 impl PeerHandler for PeerRouter {
@@ -182,6 +197,7 @@ impl PeerHandler for PeerRouter {
         Box::pin(async move {
             match PeerRequests::decode(&frame) {
                 Some(request) => self.control_plane.call(request).await,
+                None if Backups::accepts(&frame) => self.backups.handle(frame).await,
                 None => self.kafka.handle_internal(frame).await,
             }
         })

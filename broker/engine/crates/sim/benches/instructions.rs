@@ -183,6 +183,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         partition: 0,
         members: ConfState { voters: vec![1, 2, 3], learners: Vec::new() },
         settings: Arc::new(ReplicaSettings {
+            tiering: Default::default(),
             preferred: Some(0),
             log: LogConfig::default(),
             config: PartitionConfig {

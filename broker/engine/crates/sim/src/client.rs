@@ -187,7 +187,13 @@ impl Client {
     fn send_marker(&mut self, node: &mut SimNode, now_ms: i64) {
         let Some((commit, sent @ None)) = &mut self.ending else { return };
         let (commit, coordinator_epoch) = (*commit, 0);
-        let marker = Marker { producer_id: self.id, producer_epoch: 0, commit, coordinator_epoch };
+        let marker = Marker {
+            producer_id: self.id,
+            producer_epoch: 0,
+            commit,
+            coordinator_epoch,
+            decided_ms: None,
+        };
         let (reply, response) = oneshot::channel();
         let (batch, options) = (marker.batch(now_ms), AppendOptions::new(Acks::All));
         node.handle(Input::Append { group: self.group, batch, options, reply });

@@ -301,6 +301,7 @@ impl SimNode {
             None => i32::try_from(group % self.members.voters.len() as u64).unwrap_or(0),
         };
         let settings = ReplicaSettings {
+            tiering: Default::default(),
             preferred: Some(preferred),
             log: LogConfig {
                 segment_bytes: SEGMENT_BYTES,

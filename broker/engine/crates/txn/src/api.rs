@@ -62,7 +62,11 @@ pub enum Request {
         groups_below: u64,
     },
     /// Checks that the partitions belong to the open transaction.
-    Verify { transactional_id: String, producer: Producer, partitions: Partitions },
+    Verify {
+        transactional_id: String,
+        producer: Producer,
+        partitions: Partitions,
+    },
     /// EndTxn.
     End {
         transactional_id: String,
@@ -78,10 +82,11 @@ pub enum Request {
     Describe(String),
     /// ListTransactions.
     List,
+    Horizon,
 }
 
 impl Request {
-    /// Returns the transactional ID, or `None` for [`Request::List`].
+    /// Returns the transactional ID, if the request concerns one.
     pub fn transactional_id(&self) -> Option<&str> {
         match self {
             Request::Init { transactional_id, .. }
@@ -89,7 +94,7 @@ impl Request {
             | Request::Verify { transactional_id, .. }
             | Request::End { transactional_id, .. }
             | Request::Describe(transactional_id) => Some(transactional_id),
-            Request::List => None,
+            Request::List | Request::Horizon => None,
         }
     }
 }
@@ -105,9 +110,21 @@ pub enum Response {
     },
     Description(Description),
     List(Vec<TransactionListing>),
+    Horizon(Horizon),
     /// The caller must retry with a `fresh_id`.
     NeedsProducerId,
     Rejected(ErrorCode),
+}
+
+/// Bounds the decision times of the commits whose markers are not all written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Horizon {
+    /// Identifies this run of the coordinator, during which its clock never moves back.
+    pub loaded_ms: i64,
+    /// Later decisions have at least this time.
+    pub now_ms: i64,
+    /// The earliest and the latest of `now_ms` and the times of the unfinished commits.
+    pub unsettled_ms: (i64, i64),
 }
 
 /// A DescribeTransactions entry.
@@ -146,6 +163,8 @@ pub struct Markers {
     pub partitions: Partitions,
     /// See [`Request::Add`]; 0 if unknown.
     pub groups_below: u64,
+    /// The time in the decision's record.
+    pub decided_ms: i64,
 }
 
 /// An action that the caller must perform. Effects must be applied in order.

@@ -13,8 +13,8 @@ pub mod records;
 mod state;
 
 pub use api::{
-    Config, Description, Effect, Markers, Producer, Request, Response, Token, TransactionListing,
-    WriteError, WriteId,
+    Config, Description, Effect, Horizon, Markers, Producer, Request, Response, Token,
+    TransactionListing, WriteError, WriteId,
 };
 pub use coordinator::Coordinator;
 pub use state::{Partitions, State};

@@ -29,6 +29,9 @@ pub struct Marker {
     pub commit: bool,
     /// The epoch of the transaction coordinator that sent the marker.
     pub coordinator_epoch: i32,
+    /// When the coordinator decided the outcome. As the batch's timestamp, it is the same in all
+    /// partitions of the transaction. Parsing leaves it out.
+    pub decided_ms: Option<i64>,
 }
 
 impl Marker {
@@ -42,7 +45,7 @@ impl Marker {
             .producer(self.producer_id, self.producer_epoch, -1)
             .transactional()
             .control();
-        builder.push(now_ms, Some(&key), Some(&value), &[]);
+        builder.push(self.decided_ms.unwrap_or(now_ms), Some(&key), Some(&value), &[]);
         builder.build().expect("a marker always fits in a batch")
     }
 
@@ -72,6 +75,7 @@ impl Marker {
             producer_epoch: header.producer_epoch,
             commit,
             coordinator_epoch: i32::from_be_bytes([e0, e1, e2, e3]),
+            decided_ms: None,
         })
     }
 }
@@ -83,8 +87,13 @@ mod tests {
     #[test]
     fn markers_round_trip_and_invalid_keys_are_rejected() {
         for commit in [true, false] {
-            let marker =
-                Marker { producer_id: 7, producer_epoch: 3, commit, coordinator_epoch: 12 };
+            let marker = Marker {
+                producer_id: 7,
+                producer_epoch: 3,
+                commit,
+                coordinator_epoch: 12,
+                decided_ms: None,
+            };
             let batch = marker.batch(1_000);
             let header = BatchHeader::parse(&batch).expect("valid");
             assert!(header.is_control() && header.is_transactional());

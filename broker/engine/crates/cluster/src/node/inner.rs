@@ -33,6 +33,7 @@ use crate::error::StartError;
 use crate::image::{HostPort, Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::metrics::Metrics;
 use crate::partition::in_sync::node_of;
+use crate::remote::Remote;
 use crate::rpc::client::{Client, RequestError};
 use crate::rpc::messages::{Request, Response};
 use crate::shard::{Input, Throttle};
@@ -71,6 +72,7 @@ pub(crate) struct Inner {
     pub throttle: Arc<Throttle>,
     pub space: Arc<SpaceBudget>,
     pub io: Arc<IoBudget>,
+    pub remote: Arc<Remote>,
     pub addresses: Addresses,
     pub liveness: Liveness,
     clocks: Mutex<Clocks>,
@@ -98,8 +100,12 @@ impl Inner {
             .map_err(|source| StartError::Bind { address: address.to_string(), source })?;
         let metrics = Arc::new(Metrics::default());
         let timeout_ms = 2 * i64::try_from(config.election_timeout_ms).unwrap_or(i64::MAX / 2);
+        let view = Arc::new(ControllerView::new());
+        let image_view = view.clone();
+        let image = Box::new(move || image_view.image());
         let inner = Arc::new(Inner {
-            view: Arc::new(ControllerView::new()),
+            remote: Arc::new(Remote::new(env.clone(), config.storage_cache_bytes, image)),
+            view,
             leaders: Leaders::new(),
             links: Links::new(transport.clone(), config.rpc_data_connections, metrics.rpc.clone()),
             client: Client::new(transport.clone()),

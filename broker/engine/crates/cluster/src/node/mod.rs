@@ -258,6 +258,16 @@ impl Node {
         self.inner.replicas.get(group)
     }
 
+    /// Returns the replicas on this node, including the controller's, by group.
+    pub fn partitions(&self) -> Vec<PartitionHandle> {
+        self.inner.replicas.handles()
+    }
+
+    /// Returns the node's access to buckets.
+    pub fn remote(&self) -> &crate::remote::Remote {
+        &self.inner.remote
+    }
+
     /// Submits a command to the controller and waits until it is also applied on this node.
     ///
     /// # Errors

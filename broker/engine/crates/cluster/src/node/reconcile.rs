@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use headrace_log::LogConfig;
+use headrace_log::{LogConfig, LogMeta};
 use headrace_raft::ConfState;
 use uuid::Uuid;
 
@@ -22,8 +22,9 @@ use crate::image::{
     Image, NodeId, Partition, ReplicaGroupId, TimestampType, Topic, CONTROLLER_GROUP,
 };
 use crate::partition::in_sync::peer_of;
+use crate::partition::shared::PartitionShared;
 use crate::partition::PartitionConfig;
-use crate::shard::{Input, NewReplica, PartitionHandle, ReplicaSettings};
+use crate::shard::{Input, NewReplica, PartitionHandle, ReplicaSettings, Tiering};
 
 /// Interval between passes when the metadata has not changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -47,11 +48,12 @@ struct DesiredReplica {
 fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSettings {
     let replicas = &partition.target();
     let config = &topic.config;
-    let (retention_ms, retention_bytes) = match config.cleanup_policy.delete {
+    let is_open = topic.active_restore().is_none();
+    let (retention_ms, retention_bytes) = match config.cleanup_policy.delete && is_open {
         true => (config.retention_ms, config.retention_bytes),
         false => (-1, -1),
     };
-    let compaction = config.cleanup_policy.compact.then_some(config.compaction);
+    let compaction = (config.cleanup_policy.compact && is_open).then_some(config.compaction);
     ReplicaSettings {
         preferred: replicas.first().copied(),
         log: LogConfig {
@@ -79,6 +81,12 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
             follower_reads: image.local_config().rack_aware_reads,
         },
         goal: Some(partition.goal()),
+        tiering: Tiering {
+            local_limits: (topic.is_tiered() && image.storage().url.is_some())
+                .then_some((config.local_retention_ms, config.local_retention_bytes)),
+            generation: image.storage().generation,
+            deletes_remote: config.deletes_remote_records,
+        },
     }
 }
 
@@ -149,6 +157,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
             follower_reads: false,
         },
         goal: None,
+        tiering: Tiering::default(),
     };
     let local_id = inner.node_id().ok_or("the node has no id")?;
     let replica = NewReplica {
@@ -309,7 +318,12 @@ async fn open(inner: &Arc<Inner>, replica: NewReplica) -> Result<(), String> {
     let (shard, node) = (inner.shards.owner(group).map_err(to_text)?, Arc::downgrade(inner));
     // The shard thread registers the handle. This task could run after the replica has been
     // announced as leader, and requests would fail until then.
-    let register = move |shared| {
+    let remote = (
+        inner.remote.clone(),
+        LogMeta { topic_id: replica.topic_id, partition: replica.partition },
+    );
+    let register = move |shared: Arc<PartitionShared>| {
+        shared.remote.get_or_init(|| remote);
         let handle = PartitionHandle::new(shared, shard);
         node.upgrade().inspect(|inner| inner.replicas.insert(HostedReplica { handle, settings }));
     };

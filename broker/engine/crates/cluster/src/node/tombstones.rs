@@ -6,6 +6,7 @@
 //! progress.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -46,8 +47,10 @@ pub(super) async fn run(inner: Arc<Inner>) {
             let mut state = unchanged.copied().unwrap_or(first);
             if state.next_query <= Instant::now() && inner.has_live_leader(group) {
                 let offset = compacted_everywhere(&inner, &replica).await;
-                // A verification that has read a value must also find its tombstone.
-                if let Some(offset) = offset.filter(|_| !inner.verifications.is_running(group)) {
+                // A verification or upload that has read a value must also find its tombstone.
+                let is_held = inner.verifications.is_running(group)
+                    || replica.shared().tombstone_holds.load(Ordering::Acquire) > 0;
+                if let Some(offset) = offset.filter(|_| !is_held) {
                     replica.set_tombstones_from(offset);
                 }
                 state.next_query = Instant::now() + state.interval;

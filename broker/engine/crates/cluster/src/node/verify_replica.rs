@@ -55,7 +55,7 @@ pub(super) async fn serve(
     }
     let offsets = replica.offsets();
     let position = Position {
-        log_start: offsets.log_start.max(replica.shared().reader.start_offset()),
+        log_start: offsets.local_start.max(replica.shared().reader.start_offset()),
         high_watermark: offsets.high_watermark,
         last_stable: offsets.last_stable,
         is_leader: offsets.is_leader,
@@ -157,8 +157,12 @@ fn digest_state(session: &Session, index: u64, log_start: i64, from_producer: i6
             partition.aborted.extend(ended.filter(|txn| !txn.commit).map(|txn| txn.transaction));
         }
         state.index = index;
-        state.payload =
-            snapshot::encode(&partition.producers, &partition.aborted, partition.deleted_before);
+        state.payload = snapshot::encode(
+            &partition.producers,
+            &partition.aborted,
+            partition.deleted_before,
+            &partition.tier,
+        );
     }
     let mut voters: Vec<_> = state.members.voters.iter().copied().map(node_of).collect();
     voters.sort_unstable();
@@ -168,7 +172,7 @@ fn digest_state(session: &Session, index: u64, log_start: i64, from_producer: i6
 fn scan_keys(session: &Session, upto: i64) -> Output {
     let mut keys = lock(&session.keys);
     let keys = keys.as_mut().ok_or("no keys were scanned")?;
-    keys.skip_to(session.replica.offsets().log_start);
+    keys.skip_to(session.replica.offsets().local_start);
     let from = keys.progress().next_offset;
     if from >= upto {
         return Ok((Body::Scanned(keys.progress()), 0));

@@ -13,7 +13,8 @@ use std::collections::VecDeque;
 
 use bytes::{Bytes, BytesMut};
 use headrace_env::Moment;
-use headrace_raft::RaftGroup;
+use headrace_raft::{ProposeError, RaftGroup};
+use headrace_tier::Change;
 use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::marker::Marker;
 use tokio::sync::oneshot;
@@ -99,6 +100,8 @@ pub(crate) struct Leader {
     deletions: VecDeque<(u64, DeleteReply)>,
     /// The last log start offset proposed by retention.
     retention_start: i64,
+    /// The last local start offset proposed by local retention.
+    eviction_start: i64,
     /// There is no transactional batch or marker at or after this offset.
     transactional_end: i64,
 }
@@ -139,6 +142,7 @@ impl Leader {
             confirmations: VecDeque::new(),
             deletions: VecDeque::new(),
             retention_start: 0,
+            eviction_start: 0,
             transactional_end: next_offset,
         }
     }
@@ -406,7 +410,7 @@ impl Leader {
     ///
     /// # Errors
     /// If Raft rejects the proposal. The leader state must then be discarded.
-    pub fn propose(&mut self, raft: &mut RaftGroup) -> Result<(), headrace_raft::ProposeError> {
+    pub fn propose(&mut self, raft: &mut RaftGroup) -> Result<(), ProposeError> {
         if !self.queued.is_empty() {
             raft.propose(std::mem::take(&mut self.queued))?;
         }
@@ -466,9 +470,14 @@ impl Leader {
         self.queued.is_empty() && self.waiting() == 0 && self.deletions.is_empty()
     }
 
-    /// Proposes `offset` as the log start offset, after any queued batches.
-    pub fn delete_before(&mut self, raft: &mut RaftGroup, offset: i64, reply: DeleteReply) {
-        let rejected = match self.propose(raft).and_then(|()| raft.propose_start(offset)) {
+    /// Proposes a deletion or an upload after any queued batches, and replies once the ISR has it.
+    pub fn replicate(
+        &mut self,
+        raft: &mut RaftGroup,
+        propose: impl FnOnce(&mut RaftGroup) -> Result<u64, ProposeError>,
+        reply: DeleteReply,
+    ) {
+        let rejected = match self.propose(raft).and_then(|()| propose(raft)) {
             Ok(index) if self.deletions.len() < MAX_DELETIONS => {
                 self.deletions.push_back((index, reply));
                 return;
@@ -488,6 +497,19 @@ impl Leader {
     pub fn propose_retention(&mut self, raft: &mut RaftGroup, offset: i64) {
         if self.propose(raft).and_then(|()| raft.propose_start(offset)).is_ok() {
             self.retention_start = offset;
+        }
+    }
+
+    /// Returns the last local start offset proposed by local retention, or 0.
+    pub fn eviction_start(&self) -> i64 {
+        self.eviction_start
+    }
+
+    /// Like [`Self::propose_retention`], for the local start offset.
+    pub fn propose_eviction(&mut self, raft: &mut RaftGroup, offset: i64) {
+        let change = Change::Evict(offset).encode();
+        if self.propose(raft).and_then(|()| raft.propose_tier(change)).is_ok() {
+            self.eviction_start = offset;
         }
     }
 
@@ -691,7 +713,14 @@ mod tests {
     }
 
     fn marker(epoch: i16, commit: bool) -> Bytes {
-        Marker { producer_id: 7, producer_epoch: epoch, commit, coordinator_epoch: 1 }.batch(5)
+        Marker {
+            producer_id: 7,
+            producer_epoch: epoch,
+            commit,
+            coordinator_epoch: 1,
+            decided_ms: None,
+        }
+        .batch(5)
     }
 
     fn transactional(sequence: i32) -> Bytes {

@@ -240,7 +240,16 @@ impl Producers {
         let marker = |&AbortedTxn { producer_id, last_offset, .. }: &AbortedTxn| {
             let epochs = self.by_id.get(&producer_id).map(|p| (p.epoch, p.coordinator_epoch));
             let (producer_epoch, coordinator_epoch) = epochs.unwrap_or_default();
-            (last_offset, Marker { producer_id, producer_epoch, commit: false, coordinator_epoch })
+            (
+                last_offset,
+                Marker {
+                    producer_id,
+                    producer_epoch,
+                    commit: false,
+                    coordinator_epoch,
+                    decided_ms: None,
+                },
+            )
         };
         aborted.iter().map(marker).collect()
     }
@@ -396,7 +405,13 @@ mod tests {
     }
 
     fn marker(epoch: i16, commit: bool, coordinator_epoch: i32) -> Marker {
-        Marker { producer_id: 1, producer_epoch: epoch, commit, coordinator_epoch }
+        Marker {
+            producer_id: 1,
+            producer_epoch: epoch,
+            commit,
+            coordinator_epoch,
+            decided_ms: None,
+        }
     }
 
     #[test]

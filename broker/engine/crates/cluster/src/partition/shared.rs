@@ -1,16 +1,18 @@
 //! Replica state published to other threads.
 
-use std::sync::atomic::{AtomicI64, AtomicU64};
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize};
+use std::sync::{Arc, OnceLock};
 
 use arc_swap::{ArcSwap, ArcSwapOption, Guard};
-use headrace_log::LogReader;
+use headrace_log::{LogMeta, LogReader};
 use headrace_raft::ConfState;
+use headrace_tier::Uploaded;
 use tokio::sync::watch;
 
 use super::aborted::AbortedTxns;
 use super::types::Offsets;
 use crate::image::{NodeId, ReplicaGroupId};
+use crate::remote::Remote;
 
 /// A replica's view of its group. `Replica::publish` derives it and replaces it as a whole.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -41,6 +43,15 @@ pub struct PartitionShared {
     pub tombstones_from: AtomicI64,
     /// Records appended as leader that `node/topic_metrics.rs` has not collected yet.
     pub appended_records: AtomicU64,
+    /// Tombstones stay while an upload that must see them is running.
+    pub tombstone_holds: AtomicUsize,
+    /// The offset after the last applied record.
+    pub applied_end: AtomicI64,
+    pub is_backlogged: AtomicBool,
+    /// Published before any local start offset that relies on it.
+    uploaded: ArcSwapOption<Uploaded>,
+    /// Set when the node registers the replica.
+    pub remote: OnceLock<(Arc<Remote>, LogMeta)>,
 }
 
 impl std::fmt::Debug for PartitionShared {
@@ -66,6 +77,11 @@ impl PartitionShared {
             fenced: ArcSwapOption::empty(),
             tombstones_from: AtomicI64::new(0),
             appended_records: AtomicU64::new(0),
+            tombstone_holds: AtomicUsize::new(0),
+            applied_end: AtomicI64::new(0),
+            is_backlogged: AtomicBool::new(false),
+            uploaded: ArcSwapOption::empty(),
+            remote: OnceLock::new(),
         }
     }
 
@@ -89,6 +105,14 @@ impl PartitionShared {
 
     pub fn aborted(&self) -> &Arc<AbortedTxns> {
         &self.aborted
+    }
+
+    pub fn uploaded(&self) -> Option<Arc<Uploaded>> {
+        self.uploaded.load_full()
+    }
+
+    pub fn publish_uploaded(&self, uploaded: Option<Arc<Uploaded>>) {
+        self.uploaded.store(uploaded);
     }
 
     pub fn view(&self) -> Guard<Arc<GroupView>> {

@@ -3,12 +3,14 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::{BufMut, Bytes, BytesMut};
+use headrace_tier::{Change, TierState};
 
 use super::aborted::AbortedTxn;
 use super::producers::{BatchMetadata, Producer, Producers, RETAINED_BATCHES};
 
-/// The current format. Version 2 added transactions and version 3 added `deleted_before`.
-const FORMAT: u8 = 3;
+/// Version 2 added transactions, and version 3 `deleted_before`. Only a partition with uploads has
+/// version 4, so that earlier releases can read all others.
+const WITH_UPLOADS: u8 = 4;
 const WITHOUT_TRANSACTIONS: u8 = 1;
 const WITH_DELETIONS: u8 = 3;
 const ENTRY_BYTES: usize = 8 + 2 + 8 + 4 + 8 + 1;
@@ -22,24 +24,35 @@ pub(crate) struct PartitionSnapshot {
     pub aborted: Vec<AbortedTxn>,
     /// Records below this offset are deleted.
     pub deleted_before: i64,
+    pub tier: TierState,
 }
 
 impl PartitionSnapshot {
+    /// Returns the offset below which no replica needs its own copy of the records.
+    pub fn unneeded_before(&self) -> i64 {
+        self.deleted_before.max(self.tier.evicted_before)
+    }
+
     /// Returns the lowest log end offset that this state is consistent with.
     pub fn end_offset(&self) -> i64 {
         let written = self.producers.as_map().values().flat_map(|producer| {
             producer.batches.back().map(|batch| batch.last_offset).max(producer.txn_start)
         });
         let offsets = written.chain(self.aborted.last().map(|txn| txn.last_offset));
-        offsets.map(|offset| offset + 1).fold(self.deleted_before, i64::max)
+        offsets.map(|offset| offset + 1).fold(self.deleted_before.max(self.tier.end()), i64::max)
     }
 }
 
-pub(crate) fn encode(producers: &Producers, aborted: &[AbortedTxn], deleted_before: i64) -> Bytes {
+pub(crate) fn encode(
+    producers: &Producers,
+    aborted: &[AbortedTxn],
+    deleted_before: i64,
+    tier: &TierState,
+) -> Bytes {
     let by_id = producers.as_map();
     let capacity = 17 + by_id.len() * (ENTRY_BYTES + BATCH_BYTES) + aborted.len() * ABORTED_BYTES;
     let mut out = BytesMut::with_capacity(capacity);
-    out.put_u8(FORMAT);
+    out.put_u8(if tier.uploaded.is_some() { WITH_UPLOADS } else { WITH_DELETIONS });
     out.put_u32(u32::try_from(by_id.len()).expect("producers fit into memory"));
     for (&id, producer) in by_id {
         out.put_i64(id);
@@ -63,6 +76,10 @@ pub(crate) fn encode(producers: &Producers, aborted: &[AbortedTxn], deleted_befo
         out.put_i64(txn.last_stable);
     }
     out.put_i64(deleted_before);
+    if let Some(uploaded) = &tier.uploaded {
+        out.put_i64(tier.evicted_before);
+        out.put(Change::Uploaded(uploaded.clone()).encode());
+    }
     out.freeze()
 }
 
@@ -73,7 +90,7 @@ pub(crate) fn decode(data: &[u8]) -> Option<PartitionSnapshot> {
     }
     let mut input = Input(data);
     let [format] = input.take()?;
-    if !(WITHOUT_TRANSACTIONS..=FORMAT).contains(&format) {
+    if !(WITHOUT_TRANSACTIONS..=WITH_UPLOADS).contains(&format) {
         return None;
     }
     let count = u32::from_be_bytes(input.take()?);
@@ -94,8 +111,16 @@ pub(crate) fn decode(data: &[u8]) -> Option<PartitionSnapshot> {
         }
     }
     let deleted_before = if format >= WITH_DELETIONS { input.i64()? } else { 0 };
+    let mut tier = TierState::default();
+    if format == WITH_UPLOADS {
+        let evicted_before = input.i64()?;
+        let Change::Uploaded(uploaded) = Change::decode(std::mem::take(&mut input.0))? else {
+            return None;
+        };
+        tier = TierState { uploaded: Some(uploaded), evicted_before };
+    }
     let producers = Producers::from_map(by_id);
-    input.0.is_empty().then_some(PartitionSnapshot { producers, aborted, deleted_before })
+    input.0.is_empty().then_some(PartitionSnapshot { producers, aborted, deleted_before, tier })
 }
 
 struct Input<'a>(&'a [u8]);
@@ -169,15 +194,21 @@ mod tests {
     fn snapshot_round_trips_and_truncation_is_detected() {
         let (producers, aborted) = sample();
         assert_eq!(producers.first_unstable(), Some(0));
-        let bytes = encode(&producers, &aborted, 3);
+        let bytes = encode(&producers, &aborted, 3, &TierState::default());
+        assert_eq!(bytes[0], WITH_DELETIONS);
         assert_eq!(
             decode(&bytes),
-            Some(PartitionSnapshot { producers, aborted, deleted_before: 3 })
+            Some(PartitionSnapshot {
+                producers,
+                aborted,
+                deleted_before: 3,
+                tier: TierState::default()
+            })
         );
         for len in 1..bytes.len() {
             assert_eq!(decode(&bytes[..len]), None);
         }
-        assert_eq!(decode(&[4, 0, 0, 0, 0]), None);
+        assert_eq!(decode(&[5, 0, 0, 0, 0]), None);
     }
 
     #[test]
@@ -193,7 +224,7 @@ mod tests {
         old.put_i32(4);
         old.put_i64(20);
         old.put_i64(24);
-        let PartitionSnapshot { producers, aborted, deleted_before } =
+        let PartitionSnapshot { producers, aborted, deleted_before, .. } =
             decode(&old).expect("format 1");
         assert_eq!(deleted_before, 0);
         let infos = producers.list();

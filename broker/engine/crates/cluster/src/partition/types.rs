@@ -111,6 +111,8 @@ pub enum Isolation {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Offsets {
     pub log_start: i64,
+    /// The records from `log_start` up to this offset are only in the bucket.
+    pub local_start: i64,
     /// The offset after the last committed record.
     pub high_watermark: i64,
     /// The first offset of the oldest open transaction, or the high watermark.

@@ -42,10 +42,14 @@ impl Shard {
         {
             return;
         }
-        // Replicas with a state machine have snapshots instead.
+        // Replicas with a state machine have snapshots instead. A tombstone must not be removed
+        // while an older record of its key may be in the bucket alone.
         let replicas = &self.replicas;
         let plain = |group: ReplicaGroupId| {
-            replicas.get(&group).filter(|replica| replica.machine.is_none())
+            replicas.get(&group).filter(|replica| {
+                let offsets = replica.shared.offsets();
+                replica.machine.is_none() && offsets.log_start == offsets.local_start
+            })
         };
         let bound = |group: ReplicaGroupId| plain(group).map(cleanable);
         self.clean = self.store.borrow_mut().take_clean(now.wall_ms, &bound);

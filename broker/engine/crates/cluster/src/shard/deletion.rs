@@ -36,7 +36,27 @@ impl Shard {
         };
         self.guarded(group, |replica, _| {
             if let Some(leader) = &mut replica.leader {
-                leader.delete_before(&mut replica.raft, offset, reply);
+                leader.replicate(&mut replica.raft, |raft| raft.propose_start(offset), reply);
+            }
+            Ok(())
+        });
+        self.touch(group);
+    }
+
+    /// Replicates an upload like a deletion.
+    pub(super) fn propose_tier(
+        &mut self,
+        group: ReplicaGroupId,
+        epoch: i32,
+        change: bytes::Bytes,
+        reply: DeleteReply,
+    ) {
+        self.guarded(group, |replica, _| {
+            match replica.leader.as_mut().filter(|leader| leader.epoch() == epoch) {
+                Some(leader) => {
+                    leader.replicate(&mut replica.raft, |raft| raft.propose_tier(change), reply);
+                }
+                None => drop(reply.send(Err(PartitionError::NotLeader { leader: None }))),
             }
             Ok(())
         });

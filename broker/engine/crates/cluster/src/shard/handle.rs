@@ -98,7 +98,7 @@ impl PartitionHandle {
     }
 
     /// Returns the offset up to which this replica is compacted.
-    pub(crate) fn compacted_offset(&self) -> i64 {
+    pub fn compacted_offset(&self) -> i64 {
         self.shared.reader.compacted_offset()
     }
 
@@ -117,7 +117,7 @@ impl PartitionHandle {
     }
 
     /// Queues a request for the shard immediately, and returns a future of its reply.
-    fn call<T: Send + 'static>(
+    pub(super) fn call<T: Send + 'static>(
         &self,
         input: impl FnOnce(ReplicaGroupId, oneshot::Sender<Result<T, PartitionError>>) -> Input,
     ) -> impl Future<Output = Result<T, PartitionError>> + Send + 'static {
@@ -145,7 +145,7 @@ impl PartitionHandle {
     /// available. The caller must filter out Raft-only batches. May block on disk I/O.
     ///
     /// # Errors
-    /// `NotLeader`, `OutOfRange`, `Fenced` or `Storage`.
+    /// `NotLeader`, `OutOfRange`, `Evicted`, `Fenced` or `Storage`.
     pub fn read(
         &self,
         offset: i64,
@@ -159,7 +159,7 @@ impl PartitionHandle {
     /// Like [`Self::read`], but also works on a follower, up to its own high watermark.
     ///
     /// # Errors
-    /// `OutOfRange`, `Fenced` or `Storage`.
+    /// `OutOfRange`, `Evicted`, `Fenced` or `Storage`.
     pub fn read_replica(
         &self,
         offset: i64,
@@ -174,7 +174,7 @@ impl PartitionHandle {
     /// Like [`Self::read_replica`], but returns `None` instead of blocking on disk I/O.
     ///
     /// # Errors
-    /// `OutOfRange`, `Fenced` or `Storage`.
+    /// `OutOfRange`, `Evicted`, `Fenced` or `Storage`.
     pub fn read_cached(
         &self,
         offset: i64,
@@ -217,12 +217,41 @@ impl PartitionHandle {
         isolation: Isolation,
         read: impl FnOnce(i64) -> Result<Option<LogSlice>, ReadError>,
     ) -> Result<Option<ReadResult>, PartitionError> {
+        let (offsets, mut result) = self.begin_read(offset)?;
+        let upto = readable_end(&offsets, isolation);
+        if offset < upto {
+            let slice = (offset >= offsets.local_start).then(|| read(upto));
+            if let Some(Ok(Some(slice))) = &slice {
+                if isolation == Isolation::ReadCommitted {
+                    // Complete up to the last stable offset that was read above.
+                    result.aborted = self.shared.aborted().overlapping(offset, slice.next_offset);
+                }
+            }
+            // An eviction during the read removes segments and aborted transactions.
+            let is_doubtful =
+                isolation == Isolation::ReadCommitted || !matches!(slice, Some(Ok(_)));
+            let is_evicted = |now: Offsets| (now.log_start..now.local_start).contains(&offset);
+            if is_doubtful && is_evicted(self.offsets()) {
+                return Err(PartitionError::Evicted);
+            }
+            let slice = slice.ok_or(PartitionError::Evicted)?;
+            let Some(slice) = slice.map_err(read_error)? else { return Ok(None) };
+            (result.batches, result.next_offset) = (slice.batches, slice.next_offset);
+        }
+        Ok(Some(result))
+    }
+
+    /// Checks a read's offset, and returns the result without batches.
+    pub(super) fn begin_read(&self, offset: i64) -> Result<(Offsets, ReadResult), PartitionError> {
         if let Some(reason) = self.shared.fenced() {
             return Err(PartitionError::Fenced(reason));
         }
         let offsets = self.offsets();
-        let upto = readable_end(&offsets, isolation);
-        let mut result = ReadResult {
+        if offset > offsets.log_end || offset < offsets.log_start {
+            let (start, end) = (offsets.log_start, offsets.log_end);
+            return Err(PartitionError::OutOfRange { start, end });
+        }
+        let result = ReadResult {
             batches: Vec::new(),
             next_offset: offset,
             high_watermark: offsets.high_watermark,
@@ -230,20 +259,7 @@ impl PartitionHandle {
             log_start_offset: offsets.log_start,
             aborted: Vec::new(),
         };
-        if offset > offsets.log_end || offset < offsets.log_start {
-            let (start, end) = (offsets.log_start, offsets.log_end);
-            return Err(PartitionError::OutOfRange { start, end });
-        }
-        if offset < upto {
-            let Some(slice) = read(upto).map_err(read_error)? else { return Ok(None) };
-            result.batches = slice.batches;
-            result.next_offset = slice.next_offset;
-            if isolation == Isolation::ReadCommitted {
-                // Complete up to the last stable offset that was read above.
-                result.aborted = self.shared.aborted().overlapping(offset, slice.next_offset);
-            }
-        }
-        Ok(Some(result))
+        Ok((offsets, result))
     }
 
     /// Returns the readable, committed prefix of `range`, up to `max_bytes`. If the log starts
@@ -281,41 +297,55 @@ impl PartitionHandle {
         self.shared.offsets_changed()
     }
 
-    /// Finds the first visible record with a timestamp of at least `timestamp_ms`. Reads from disk.
-    ///
-    /// # Errors
-    /// `Storage`.
+    /// Finds the first visible local record with a timestamp of at least `timestamp_ms`.
     pub fn list_offset(
         &self,
         timestamp_ms: i64,
         isolation: Isolation,
     ) -> Result<Option<TimestampedOffset>, PartitionError> {
         let offsets = self.offsets();
-        let (from, upto) = (offsets.log_start, readable_end(&offsets, isolation));
+        let (from, upto) = (offsets.local_start, readable_end(&offsets, isolation));
         let lookup = self.shared.reader.offset_for_timestamp(timestamp_ms, from, upto);
         lookup.map_err(|e| PartitionError::Storage(e.to_string()))
     }
 
-    /// Finds the first committed record with the largest timestamp. Reads from disk.
-    ///
-    /// # Errors
-    /// `Storage`.
+    /// Finds the first committed local record with the largest timestamp.
     pub fn max_timestamp(&self) -> Result<Option<TimestampedOffset>, PartitionError> {
-        let Offsets { log_start, high_watermark, .. } = self.offsets();
-        let lookup = self.shared.reader.max_timestamp(log_start, high_watermark);
+        let Offsets { local_start, high_watermark, .. } = self.offsets();
+        let lookup = self.shared.reader.max_timestamp(local_start, high_watermark);
         lookup.map_err(|e| PartitionError::Storage(e.to_string()))
     }
 
     /// Returns the leader epoch of the first record, or of the last deleted record if the log is
     /// empty. Returns -1 if nothing was ever written.
     pub fn log_start_epoch(&self) -> i32 {
-        self.shared.reader.epoch_at(self.offsets().log_start)
+        self.epoch_at(self.offsets().log_start)
+    }
+
+    /// Returns the leader epoch of the last record at or before `offset`, or -1 if it is unknown.
+    pub fn epoch_at(&self, offset: i64) -> i32 {
+        let Offsets { log_start, local_start, .. } = self.offsets();
+        match self.shared.uploaded().filter(|_| (log_start..local_start).contains(&offset)) {
+            Some(uploaded) => uploaded.head.epoch_at(offset),
+            None => self.shared.reader.epoch_at(offset),
+        }
     }
 
     /// Returns the largest leader epoch up to `epoch` that has records, and its end offset
     /// (KIP-101). See [`headrace_log::LogReader::epoch_end_offset`] for epochs without records.
     pub fn epoch_end_offset(&self, epoch: i32) -> (i32, i64) {
-        self.shared.reader.epoch_end_offset(epoch, self.offsets().log_start)
+        let Offsets { log_start, local_start, .. } = self.offsets();
+        let local = self.shared.reader.epoch_end_offset(epoch, local_start);
+        let is_latest = u64::try_from(epoch) == Ok(self.shared.reader.last_term());
+        if log_start == local_start || is_latest || !(0..=local_start).contains(&local.1) {
+            return local;
+        }
+        // The epoch has no local records.
+        let Some(uploaded) = self.shared.uploaded() else { return local };
+        let last_epoch = uploaded.head.epoch_at(local_start - 1);
+        let remote =
+            uploaded.head.epoch_end(epoch, log_start).filter(|(_, end)| *end < local_start);
+        remote.unwrap_or((if last_epoch < 0 { epoch } else { last_epoch.min(epoch) }, local.1))
     }
 
     /// Returns the partition's active idempotent producers.
@@ -365,7 +395,7 @@ impl PartitionHandle {
     }
 }
 
-fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
+pub(super) fn readable_end(offsets: &Offsets, isolation: Isolation) -> i64 {
     match isolation {
         Isolation::ReadUncommitted => offsets.high_watermark,
         Isolation::ReadCommitted => offsets.last_stable,

@@ -126,8 +126,8 @@ impl Shard {
                 true => wall_ms.saturating_sub(replica.settings.config.producer_expiration_ms),
                 false => i64::MIN,
             };
-            let log_start = replica.shared.offsets().log_start;
-            replica.app.borrow_mut().expire(before_ms, activity_ms, log_start);
+            let local_start = replica.shared.offsets().local_start;
+            replica.app.borrow_mut().expire(before_ms, activity_ms, local_start);
             if let Some(leader) = &mut replica.leader {
                 leader.expire(before_ms, activity_ms, now_ms);
             }
@@ -138,7 +138,7 @@ impl Shard {
         // Never truncate past the saved state from which the log would be replayed.
         let removable = |replica: &Replica| Removable {
             upto_index: replica.positions.removable(),
-            deleted_before: replica.app.borrow().deleted_before(),
+            deleted_before: replica.app.borrow().unneeded_before(),
             by_age,
         };
         let replicas = &self.replicas;
@@ -232,8 +232,8 @@ impl Shard {
     /// can have changed.
     fn refresh_offsets(&mut self) {
         let start_moved = |replica: &&Replica| {
-            let log_start = replica.app.borrow().log_start(&replica.log);
-            log_start != replica.shared.offsets().log_start
+            let local_start = replica.app.borrow().local_start(&replica.log);
+            local_start != replica.shared.offsets().local_start
         };
         self.dirty.extend(self.replicas.values().filter(start_moved).map(|replica| replica.group));
         self.dirty.extend(self.quiescence.active());

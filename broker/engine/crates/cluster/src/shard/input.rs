@@ -51,6 +51,17 @@ pub struct ReplicaSettings {
     pub config: PartitionConfig,
     /// The target membership.
     pub goal: Option<ReplicaGoal>,
+    pub tiering: Tiering,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tiering {
+    /// `local.retention.ms` and `local.retention.bytes`, if uploaded records may be evicted.
+    pub local_limits: Option<(i64, i64)>,
+    /// The generation of the cluster's bucket.
+    pub generation: u32,
+    /// The records that are only in the bucket must be deleted.
+    pub deletes_remote: bool,
 }
 
 /// A replica to be opened.
@@ -170,6 +181,13 @@ pub enum Input {
         /// Exclusive. -1 deletes all committed records.
         before_offset: i64,
         /// Receives the new log start offset.
+        reply: oneshot::Sender<Result<i64, PartitionError>>,
+    },
+    /// Proposes an encoded tier change, if this replica is the leader in `epoch`.
+    Tier {
+        group: ReplicaGroupId,
+        epoch: i32,
+        change: Bytes,
         reply: oneshot::Sender<Result<i64, PartitionError>>,
     },
     /// A journal round's write and fsync finished.

@@ -33,6 +33,7 @@ mod space;
 mod startup;
 mod state;
 mod throttle;
+mod tiering;
 mod wake;
 
 use std::cell::RefCell;
@@ -55,7 +56,7 @@ use headrace_wire::batch::BatchHeader;
 
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{
-    shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender,
+    shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender, Tiering,
 };
 pub use machine::StateMachine;
 pub use outbox::CatchUpJob;
@@ -63,6 +64,7 @@ pub use outbox::Frame;
 pub(crate) use state::GroupState;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};
+pub use tiering::TombstoneHold;
 
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGroupId};
@@ -294,6 +296,9 @@ impl Shard {
             }
             Input::DeleteRecords { group, before_offset, reply } => {
                 self.delete_records(group, before_offset, reply);
+            }
+            Input::Tier { group, epoch, change, reply } => {
+                self.propose_tier(group, epoch, change, reply);
             }
             Input::RoundDone { seq, result } => self.round_done(seq, result),
             Input::CheckpointDone(job) => self.checkpoint_done(*job),

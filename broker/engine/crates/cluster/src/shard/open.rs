@@ -179,6 +179,7 @@ impl Shard {
             raft.campaign();
         }
         let shared = Arc::new(PartitionShared::new(group, new.name.clone(), log.clone(), aborted));
+        shared.publish_uploaded(app.borrow().tier.uploaded.clone());
         let eager = new.campaign && hard == HardState::default() && log.last_index() == 0;
         let saved_state = self.saved.get(&group).map_or(0, |saved| saved.index.min(state.index));
         let positions =

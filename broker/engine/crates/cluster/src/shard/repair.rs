@@ -133,7 +133,7 @@ impl Shard {
         let Some(replica) = self.replicas.get(&group) else { return ForPrefix::Wait };
         // A state machine's snapshot replaces all of its applied entries.
         let is_deleted =
-            replica.machine.is_some() || offset <= replica.app.borrow().deleted_before();
+            replica.machine.is_some() || offset <= replica.app.borrow().unneeded_before();
         policy::for_prefix(index <= replica.positions.applied + 1, is_deleted)
     }
 

@@ -3,6 +3,7 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use headrace_raft::{
     Committed, ConfState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage, Role, Status,
     Token,
 };
+use headrace_tier::{Change, TierState};
 use headrace_wire::batch::BatchHeader;
 
 use super::input::ReplicaSettings;
@@ -43,6 +45,7 @@ pub(crate) struct AppState {
     producers: Option<Producers>,
     /// Records below this offset are deleted.
     deleted_before: i64,
+    pub tier: TierState,
     /// Shared with readers.
     aborted: Arc<AbortedTxns>,
 }
@@ -59,13 +62,13 @@ impl AppState {
         has_machine: bool,
         aborted: Arc<AbortedTxns>,
     ) -> Result<AppState, String> {
-        let (producers, deleted_before) = match has_machine {
-            true => (None, 0),
+        let (producers, deleted_before, tier) = match has_machine {
+            true => (None, 0, TierState::default()),
             false => {
                 let saved = snapshot::decode(&state.payload);
                 let saved = saved.ok_or("the saved producer state is corrupt")?;
                 aborted.replace(saved.aborted);
-                (Some(saved.producers), saved.deleted_before)
+                (Some(saved.producers), saved.deleted_before, saved.tier)
             }
         };
         Ok(AppState {
@@ -74,6 +77,7 @@ impl AppState {
             goal_version: state.goal_version,
             producers,
             deleted_before,
+            tier,
             aborted,
         })
     }
@@ -81,7 +85,7 @@ impl AppState {
     /// Serializes the partition state. Returns `None` for a group with a state machine.
     pub fn payload(&self) -> Option<Bytes> {
         let producers = self.producers.as_ref()?;
-        Some(snapshot::encode(producers, &self.aborted.all(), self.deleted_before))
+        Some(snapshot::encode(producers, &self.aborted.all(), self.deleted_before, &self.tier))
     }
 
     pub fn state(&self, members: &ConfState, payload: Bytes) -> GroupState {
@@ -112,7 +116,17 @@ impl AppState {
 
     /// Returns the log start offset visible to clients.
     pub fn log_start(&self, log: &LogReader) -> i64 {
-        self.deleted_before.max(log.start_offset())
+        self.tier.log_start(self.deleted_before, log.start_offset())
+    }
+
+    /// Returns the first offset that is read from the local log.
+    pub fn local_start(&self, log: &LogReader) -> i64 {
+        self.unneeded_before().max(log.start_offset())
+    }
+
+    /// Returns the replicated offset below which records are deleted or evicted.
+    pub fn unneeded_before(&self) -> i64 {
+        self.deleted_before.max(self.tier.evicted_before)
     }
 
     /// Returns the replicated log start offset.
@@ -130,12 +144,12 @@ impl AppState {
     }
 
     /// Removes producers inactive since before `before_ms` and aborted transactions below
-    /// `log_start`.
-    pub fn expire(&mut self, before_ms: i64, activity_ms: i64, log_start: i64) {
+    /// `local_start`. The bucket has those of evicted records.
+    pub fn expire(&mut self, before_ms: i64, activity_ms: i64, local_start: i64) {
         if let Some(producers) = &mut self.producers {
             producers.expire(before_ms, activity_ms);
         }
-        self.aborted.remove_before(log_start);
+        self.aborted.remove_before(local_start);
     }
 }
 
@@ -243,6 +257,7 @@ impl Replica {
         self.raft.set_members_index(state.index);
         let aborted = self.shared.aborted().clone();
         *self.app.borrow_mut() = AppState::open(&state, self.machine.is_some(), aborted)?;
+        self.shared.publish_uploaded(self.app.borrow().tier.uploaded.clone());
         if let Some(machine) = &mut self.machine {
             machine.restore(&state.payload)?;
         }
@@ -333,6 +348,13 @@ impl Replica {
                 (Payload::Batch(batch), None) => app.apply_batch(&self.name, batch, wall_ms),
                 (Payload::Start(offset), None) => {
                     app.deleted_before = app.deleted_before.max(*offset);
+                }
+                (Payload::Tier(change), None) => {
+                    // Skipping the entry would make this replica differ. The panic fences it.
+                    let change = Change::decode(change).expect("an unknown tier change");
+                    let deleted_before = app.deleted_before;
+                    app.tier.apply(change, deleted_before);
+                    self.shared.publish_uploaded(app.tier.uploaded.clone());
                 }
                 (Payload::Empty | Payload::Membership { .. }, None) => {}
             }
@@ -487,16 +509,18 @@ impl Replica {
 
     fn offsets(&self, epoch: i32, is_leader: bool) -> Offsets {
         let (log, app) = (&self.log, self.app.borrow());
-        let log_start = app.log_start(log);
+        let local_start = app.local_start(log);
+        let log_start = app.tier.log_start(app.deleted_before, local_start);
         // An unreadable batch must not move the offsets back, or consumers would start over.
         let high_watermark = (log.try_end_offset_at(self.positions.acknowledged))
             .unwrap_or_else(|| self.shared.offsets().high_watermark)
-            .max(log_start);
+            .max(local_start);
         // Entries that are acknowledged but not yet applied may start a transaction.
         let decided = match &self.machine {
             Some(_) => high_watermark,
             None => {
                 let applied = (log.try_end_offset_at(app.index.min(self.positions.committed)))
+                    .inspect(|&end| self.shared.applied_end.store(end, Ordering::Release))
                     .unwrap_or_else(|| self.shared.offsets().last_stable);
                 let no_pending_txn = |leader: &Leader| leader.transactional_end() <= applied;
                 if self.leader.as_ref().is_some_and(no_pending_txn) {
@@ -509,6 +533,7 @@ impl Replica {
         let last_stable = app.first_unstable().map_or(decided, |first| first.min(decided));
         Offsets {
             log_start,
+            local_start,
             high_watermark,
             last_stable: last_stable.max(log_start),
             log_end: log.end_offset(),

@@ -1,20 +1,40 @@
 //! Retention. The leader replicates the new log start offset, as it does for DeleteRecords, so all
-//! replicas agree on it regardless of their clocks and segment boundaries.
+//! replicas agree on it regardless of their clocks and segment boundaries. It replicates the local
+//! start offset of a tiered partition in the same way.
 
 use headrace_log::RetentionCheck;
 
+use super::replica::Replica;
 use super::Shard;
 use crate::image::ReplicaGroupId;
 
 impl Shard {
     /// `now_ms` is `None` while the local clock is unconfirmed, which pauses time-based retention.
     pub(super) fn apply_retention(&mut self, now_ms: Option<i64>, by_age: bool) {
-        let groups: Vec<ReplicaGroupId> = self.replicas.keys().copied().collect();
+        let is_leader = |replica: &&Replica| {
+            replica.machine.is_none()
+                && replica.leader.is_some()
+                && replica.shared.offsets().is_leader
+        };
+        let groups: Vec<ReplicaGroupId> =
+            self.replicas.values().filter(is_leader).map(|replica| replica.group).collect();
         for group in groups {
-            let Some(start) = self.next_log_start(group, now_ms, by_age) else { continue };
+            let Some(replica) = self.replicas.get(&group) else { continue };
+            let check = RetentionCheck {
+                now_ms,
+                by_age,
+                deleted_before: replica.app.borrow().unneeded_before(),
+                upto_offset: replica.shared.offsets().high_watermark,
+            };
+            let start = self.next_log_start(replica, check);
+            let local_start = self.next_local_start(replica, check);
+            if start.or(local_start).is_none() {
+                continue;
+            }
             self.guarded(group, |replica, _| {
                 if let Some(leader) = &mut replica.leader {
-                    leader.propose_retention(&mut replica.raft, start);
+                    start.inspect(|&start| leader.propose_retention(&mut replica.raft, start));
+                    local_start.inspect(|&start| leader.propose_eviction(&mut replica.raft, start));
                 }
                 Ok(())
             });
@@ -22,22 +42,37 @@ impl Shard {
         }
     }
 
-    /// Returns the log start offset that this leader should propose, if any. A local start that is
-    /// ahead of the replicated one is also proposed.
-    fn next_log_start(
-        &self,
-        group: ReplicaGroupId,
-        now_ms: Option<i64>,
-        by_age: bool,
-    ) -> Option<i64> {
-        let replica = self.replicas.get(&group).filter(|replica| replica.machine.is_none())?;
-        let leader = replica.leader.as_ref()?;
-        let (offsets, deleted_before) =
-            (replica.shared.offsets(), replica.app.borrow().deleted_before());
-        let upto_offset = offsets.high_watermark;
-        let check = RetentionCheck { now_ms, by_age, deleted_before, upto_offset };
-        let start = self.with_log(group, |log| log.retention_start(&check))?;
-        let proposed = deleted_before.max(leader.retention_start());
-        (offsets.is_leader && start > proposed).then_some(start)
+    /// Returns the log start offset that this leader should propose, if any. While the oldest
+    /// records are only in the bucket, `headrace-backup` applies retention to its objects, and this
+    /// takes over only once they have all expired.
+    fn next_log_start(&self, replica: &Replica, mut check: RetentionCheck) -> Option<i64> {
+        let (app, settings) = (replica.app.borrow(), &replica.settings);
+        let (log_start, local_start) = (app.log_start(&replica.log), app.local_start(&replica.log));
+        if let Some(uploaded) = app.tier.uploaded.as_ref().filter(|_| log_start < local_start) {
+            let dated_ms = uploaded.head.all.dated_ms;
+            let has_expired =
+                |now_ms: &i64| now_ms.saturating_sub(dated_ms) > settings.log.retention_ms;
+            check.now_ms = check.now_ms.filter(has_expired);
+        }
+        let start = self.with_log(replica.group, |log| log.retention_start(&check))?;
+        // A local start that is ahead of the replicated one is also proposed, unless the bucket has
+        // the records before it. It may have them even if this replica has lost its state.
+        let keeps_remote = settings.tiering.local_limits.is_some() || log_start < local_start;
+        let is_due = start > local_start || !keeps_remote || settings.tiering.deletes_remote;
+        let proposed = app.deleted_before().max(replica.leader.as_ref()?.retention_start());
+        (is_due && start > proposed).then_some(start)
+    }
+
+    /// Returns the offset below which local retention removes uploaded records, if that is new.
+    fn next_local_start(&self, replica: &Replica, check: RetentionCheck) -> Option<i64> {
+        let (app, tiering) = (replica.app.borrow(), &replica.settings.tiering);
+        let (keep_ms, keep_bytes) = tiering.local_limits?;
+        let head = &app.tier.uploaded.as_ref()?.head;
+        let upto_offset = head.all.end.min(replica.shared.offsets().last_stable);
+        let check = RetentionCheck { upto_offset, ..check };
+        let start =
+            self.with_log(replica.group, |log| log.start_within(&check, keep_ms, keep_bytes))?;
+        let proposed = app.local_start(&replica.log).max(replica.leader.as_ref()?.eviction_start());
+        (head.generation == tiering.generation && start > proposed).then_some(start)
     }
 }

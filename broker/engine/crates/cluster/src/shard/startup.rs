@@ -152,7 +152,7 @@ impl Shard {
             let hard = HardState { term: state.term, vote: 0, ..hard };
             store.stage(group, Vec::new(), Some(hard)).map_err(|e| e.to_string())?;
         }
-        let salvaged = store.salvage(group, &markers, saved.deleted_before);
+        let salvaged = store.salvage(group, &markers, saved.unneeded_before());
         salvaged.map_err(|e| e.to_string())
     }
 

@@ -302,7 +302,13 @@ async fn loses_an_abort_marker(has_index: bool) {
         records.push(now_ms(), None, Some(if commit { b"committed" } else { b"aborted" }), &[]);
         leader.append(records.build().expect("builds"), options).await.expect("is appended");
         let coordinator_epoch = COORDINATOR_EPOCH;
-        let marker = Marker { producer_id: 7, producer_epoch: 0, commit, coordinator_epoch };
+        let marker = Marker {
+            producer_id: 7,
+            producer_epoch: 0,
+            commit,
+            coordinator_epoch,
+            decided_ms: None,
+        };
         leader.append(marker.batch(now_ms()), options).await.expect("is appended");
     }
     cluster.stop_all().await;

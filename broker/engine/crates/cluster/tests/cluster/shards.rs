@@ -77,8 +77,13 @@ fn replica(node: usize) -> NewReplica {
         internal: false,
         follower_reads: false,
     };
-    let settings =
-        ReplicaSettings { preferred: None, log: LogConfig::default(), config, goal: None };
+    let settings = ReplicaSettings {
+        preferred: None,
+        log: LogConfig::default(),
+        config,
+        goal: None,
+        tiering: Default::default(),
+    };
     NewReplica {
         group: GROUP,
         name: "test".into(),

@@ -213,7 +213,13 @@ fn load_batch(n: i32) -> Bytes {
         0 => BatchBuilder::new().producer(7, 0, 2 * round).transactional(),
         3 => {
             let commit = round % 2 == 0;
-            let marker = Marker { producer_id: 7, producer_epoch: 0, commit, coordinator_epoch: 0 };
+            let marker = Marker {
+                producer_id: 7,
+                producer_epoch: 0,
+                commit,
+                coordinator_epoch: 0,
+                decided_ms: None,
+            };
             return marker.batch(now_ms());
         }
         _ => BatchBuilder::new(),

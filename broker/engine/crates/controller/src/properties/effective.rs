@@ -92,6 +92,14 @@ pub struct TopicConfig {
     /// `None` retains the producer's compression.
     pub compression: Option<Compression>,
     pub schemas: SchemaValidation,
+    /// Local retention applies. Never set together with compaction.
+    pub is_tiered: bool,
+    /// Negative if local retention has no such limit.
+    pub local_retention_ms: i64,
+    pub local_retention_bytes: i64,
+    pub pauses_uploads: bool,
+    /// Tiered storage is off, and the records that are only in the bucket must go.
+    pub deletes_remote_records: bool,
 }
 
 impl Default for TopicConfig {
@@ -119,7 +127,17 @@ impl TopicConfig {
         let long = |key: &str| text(key).parse::<i64>().unwrap_or_else(|_| default_number(key));
         let internal = overrides.get("internal.segment.bytes").and_then(|text| text.parse().ok());
         let policy = value::items(text("cleanup.policy"));
+        let wants_tiering = match text("redpanda.storage.mode") {
+            "unset" => text("remote.storage.enable") == "true",
+            mode => mode == "tiered",
+        };
         TopicConfig {
+            is_tiered: wants_tiering && !policy.contains(&"compact"),
+            local_retention_ms: long("local.retention.ms"),
+            local_retention_bytes: long("local.retention.bytes"),
+            pauses_uploads: text("remote.log.copy.disable") == "true",
+            deletes_remote_records: !wants_tiering
+                && text("remote.log.delete.on.disable") == "true",
             retention_ms: long("retention.ms"),
             retention_bytes: long("retention.bytes"),
             segment_bytes: internal.unwrap_or_else(|| long("segment.bytes").unsigned_abs()),
@@ -229,6 +247,10 @@ pub struct ClusterConfig {
     pub group_consumer_migration_policy: String,
     pub log_cleaner_backoff_ms: i64,
     pub log_retention_check_interval_ms: i64,
+    pub upload_interval_ms: i64,
+    pub upload_bytes_per_second: u64,
+    pub remote_delete_delay_ms: i64,
+    pub deleted_topic_retention_ms: i64,
 }
 
 impl Default for ClusterConfig {
@@ -305,6 +327,10 @@ impl From<Overrides> for ClusterConfig {
             group_consumer_migration_policy: text("group.consumer.migration.policy").to_owned(),
             log_cleaner_backoff_ms: long("log.cleaner.backoff.ms"),
             log_retention_check_interval_ms: long("log.retention.check.interval.ms"),
+            upload_interval_ms: long("remote.upload.interval.ms"),
+            upload_bytes_per_second: long("remote.log.manager.copy.max.bytes.per.second") as u64,
+            remote_delete_delay_ms: long("remote.delete.delay.ms"),
+            deleted_topic_retention_ms: long("remote.deleted.topic.retention.ms"),
             overrides,
         }
     }

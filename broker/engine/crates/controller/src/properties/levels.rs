@@ -83,6 +83,11 @@ const NEW_IN_4: &[&str] = &[
     "partition.healing.enable",
     "partition.healing.max.down.percent",
     "producer.state.max.entries",
+    "redpanda.storage.mode",
+    "remote.delete.delay.ms",
+    "remote.deleted.topic.retention.ms",
+    "remote.log.manager.copy.max.bytes.per.second",
+    "remote.upload.interval.ms",
 ];
 
 /// Keys restricted to their default at level 1, in addition to all keys that have no effect.
@@ -90,6 +95,10 @@ const SETTABLE_SINCE_2: &[&str] = &[
     "auto.leader.rebalance.enable",
     "follower.replication.throttled.replicas",
     "leader.replication.throttled.replicas",
+    "local.retention.bytes",
+    "local.retention.ms",
+    "remote.log.copy.disable",
+    "remote.log.delete.on.disable",
 ];
 
 /// Checks that the key exists at this level.
@@ -106,7 +115,9 @@ pub(super) fn check(level: i32, property: &Property, value: String) -> Result<St
     let only_default = matches!(property.support, Support::NoEffect(_))
         || SETTABLE_SINCE_2.contains(&property.name);
     let is_empty_list = matches!(property.kind, ValueKind::AnyOf(_)) && value.is_empty();
-    match level < 2 && ((only_default && value != property.default) || is_empty_list) {
+    let enables_tiering = property.name == "remote.storage.enable" && value != property.default;
+    let needs_level_2 = (only_default && value != property.default) || is_empty_list;
+    match (level < 2 && needs_level_2) || (level < 4 && enables_tiering) {
         true => Err(upgrade_required(property.name)),
         false => Ok(value),
     }

@@ -303,6 +303,9 @@ impl Scope {
 
     fn unknown(self, key: &str) -> String {
         let shortened = value::shorten(key);
+        if let Some((_, hint)) = table::STORAGE_HINTS.iter().find(|(k, _)| key.starts_with(k)) {
+            return format!("{shortened} is not supported; {hint}");
+        }
         if matches!(self, Scope::Cluster | Scope::Node) {
             if let Some((_, canonical)) = table::ALTERNATIVE_KEYS.iter().find(|(k, _)| *k == key) {
                 return format!("{key} is not supported; set {canonical}");

@@ -27,8 +27,8 @@ const STRATEGIES: ValueKind = ValueKind::Choice(&[
     "RecordNameStrategy",
     "TopicRecordNameStrategy",
 ]);
-const NO_TIERS: Support = Support::OnlyDefault("remote storage is not implemented");
-const ALL_LOCAL: Support = Support::NoEffect("all data is on local disks");
+const NO_COPY_LAG: Support =
+    Support::NoEffect("records are uploaded within remote.upload.interval.ms");
 
 const fn topic(
     name: &'static str,
@@ -117,11 +117,11 @@ pub const TOPIC: &[Property] = &[
         "Leader replicas whose catch-up traffic is limited by leader.replication.throttled.rate: \
          partition:node,… or *."),
     topic("local.retention.bytes", "log.local.retention.bytes",
-        ValueKind::Long { min: -2, max: i64::MAX }, "-2", ALL_LOCAL,
-        "Bytes kept on local disk when older data is in remote storage."),
+        ValueKind::Long { min: -2, max: i64::MAX }, "-2", Support::Full,
+        "Bytes per partition that a tiered topic keeps on local disks, or -2 for retention.bytes."),
     topic("local.retention.ms", "log.local.retention.ms",
-        ValueKind::Long { min: -2, max: i64::MAX }, "-2", ALL_LOCAL,
-        "Time that data stays on local disk when older data is in remote storage."),
+        ValueKind::Long { min: -2, max: i64::MAX }, "-2", Support::Full,
+        "How long a tiered topic keeps records on local disks, or -2 for retention.ms."),
     topic("max.compaction.lag.ms", "log.cleaner.max.compaction.lag.ms", POSITIVE,
         "9223372036854775807", Support::Full,
         "Maximum time that a record remains ineligible for compaction."),
@@ -160,20 +160,26 @@ pub const TOPIC: &[Property] = &[
     topic_only("redpanda.leaders.preference", ValueKind::Racks, "none",
         "Preferred racks for partition leaders, such as 'racks:a,b'. Applies to partitions with \
          a replica in one of these racks."),
+    topic_only("redpanda.storage.mode", ValueKind::Choice(&["unset", "local", "tiered"]), "unset",
+        "'tiered' and 'local' are equivalent to remote.storage.enable true and false."),
     topic_only("redpanda.value.schema.id.validation", ValueKind::Bool, "false",
         "Equivalent to confluent.value.schema.validation."),
     topic_only("redpanda.value.subject.name.strategy", STRATEGIES, "TopicNameStrategy",
         "Equivalent to confluent.value.subject.name.strategy."),
-    topic("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", OR_UNLIMITED, "-1", ALL_LOCAL,
+    topic("remote.copy.lag.bytes", "log.remote.copy.lag.bytes", OR_UNLIMITED, "-1", NO_COPY_LAG,
         "Bytes of newer data after which a segment is copied to remote storage."),
-    topic("remote.copy.lag.ms", "log.remote.copy.lag.ms", OR_UNLIMITED, "0", ALL_LOCAL,
+    topic("remote.copy.lag.ms", "log.remote.copy.lag.ms", OR_UNLIMITED, "0", NO_COPY_LAG,
         "Age at which a segment is copied to remote storage."),
-    topic("remote.log.copy.disable", "remote.log.copy.disable", ValueKind::Bool, "false", ALL_LOCAL,
-        "Stops copying to remote storage."),
+    topic("remote.log.copy.disable", "remote.log.copy.disable", ValueKind::Bool, "false",
+        Support::Full,
+        "Whether uploads to the bucket are paused. Uploaded records remain readable."),
     topic("remote.log.delete.on.disable", "remote.log.delete.on.disable", ValueKind::Bool, "false",
-        ALL_LOCAL, "Deletes remote data when remote storage is turned off."),
-    topic("remote.storage.enable", "remote.storage.enable", ValueKind::Bool, "false", NO_TIERS,
-        "Keeps older data in remote storage."),
+        Support::Full,
+        "Whether the records that are only in the bucket are deleted while remote.storage.enable \
+         is false. It must be true to turn tiered storage off."),
+    topic("remote.storage.enable", "remote.storage.enable", ValueKind::Bool, "false", Support::Full,
+        "Whether uploaded records leave the local disks after local.retention.ms or \
+         local.retention.bytes. Compacted topics stay local. Topics are backed up either way."),
     topic("retention.bytes", "log.retention.bytes", OR_UNLIMITED, "-1", Support::Full,
         "Maximum bytes retained per partition, or -1 for no limit."),
     topic("retention.ms", "log.retention.ms", OR_UNLIMITED, "604800000", Support::Full,
@@ -389,6 +395,18 @@ pub const CLUSTER: &[Property] = &[
     cluster("producer.state.max.entries", COUNT, "1000000", Support::Full,
         "Maximum producers that a node remembers, counted once for each replica. Beyond it, the \
          partitions with the most producers forget those that were inactive the longest."),
+    cluster("remote.delete.delay.ms", ValueKind::Long { min: 1_000, max: MAX_I32 }, "3600000",
+        Support::Full,
+        "How long an object stays in the bucket after it was last needed, so that reads and \
+         restores in progress can finish."),
+    cluster("remote.deleted.topic.retention.ms", UNSIGNED, "86400000", Support::Full,
+        "How long a deleted topic can be restored from the bucket."),
+    cluster("remote.log.manager.copy.max.bytes.per.second", POSITIVE, "9223372036854775807",
+        Support::Full, "Maximum bytes per second that a node uploads to the bucket."),
+    cluster("remote.upload.interval.ms", ValueKind::Long { min: 1_000, max: MAX_I32 }, "300000",
+        Support::Full,
+        "The longest time that a record waits for its upload. Each interval costs three requests \
+         for every partition that has new records."),
     cluster("replica.alter.log.dirs.io.max.bytes.per.second", UNSIGNED, "9223372036854775807",
         Support::NoEffect("each node has a single data directory"),
         "Maximum bytes per second moved between log directories."),
@@ -430,6 +448,15 @@ pub const ALTERNATIVE_KEYS: &[(&str, &str)] = &[
     ("log.roll.jitter.hours", "log.roll.jitter.ms"),
 ];
 
+/// Prefixes of other brokers' tiered storage keys, each with what to do instead.
+pub const STORAGE_HINTS: &[(&str, &str)] = &[
+    ("cloud_storage_", "run: headrace storage set URL"),
+    ("redpanda.remote.recovery", "run: headrace topic restore NAME"),
+    ("redpanda.remote.", "set remote.storage.enable"),
+    ("remote.log.storage.", "run: headrace storage set URL"),
+    ("retention.local.target.", "set local.retention.ms or local.retention.bytes"),
+];
+
 /// Properties that cannot be overridden per node, because the controller reads them, they apply
 /// only when an internal topic is created, or all nodes must agree. Apache Kafka also rejects them
 /// per broker (`min.insync.replicas` since KIP-966).
@@ -469,6 +496,9 @@ pub const CLUSTER_WIDE: &[&str] = &[
     "partition.healing.delay.ms",
     "partition.healing.enable",
     "partition.healing.max.down.percent",
+    "remote.delete.delay.ms",
+    "remote.deleted.topic.retention.ms",
+    "remote.upload.interval.ms",
     "share.coordinator.state.topic.min.isr",
     "share.coordinator.state.topic.num.partitions",
     "share.coordinator.state.topic.replication.factor",

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use headrace_cluster::controller::command::NewTopic;
 use headrace_cluster::controller::{names, ControllerReply};
 use headrace_cluster::image::{Image, Topic};
-use headrace_cluster::{identity, Isolation, PartitionHandle};
+use headrace_cluster::{identity, Isolation, PartitionError, PartitionHandle};
 use headrace_groups::share::{DeadLetter, DeadLetterCause, StateKey};
 use headrace_wire::batch::HEADER_BYTES;
 use headrace_wire::records::{batches, BatchBuilder, Record, RecordIter};
@@ -82,8 +82,22 @@ impl ShareService {
             needs_key: topic.config.cleanup_policy.compact,
             max_bytes: topic.config.max_message_bytes as usize,
         };
+        let mut evicted = Vec::new();
+        let first = letters.first().map(|letter| letter.offset);
+        if let Some(offset) = first.filter(|&offset| copy && offset < handle.offsets().local_start)
+        {
+            match handle.read_remote(offset, BATCH_BYTES, Isolation::ReadUncommitted).await {
+                Ok(read) => {
+                    let count = letters.partition_point(|letter| letter.offset < read.next_offset);
+                    (letters, evicted) = (&letters[..count.max(1)], read.batches);
+                }
+                Err(PartitionError::OutOfRange { .. }) => letters = &letters[..1],
+                Err(error) => return (letters.len(), Err(Failure::Unavailable(error.to_string()))),
+            }
+        }
         loop {
-            let source = copy.then(|| Source { handle: handle.clone(), batch: None });
+            let evicted = evicted.clone();
+            let source = copy.then(|| Source { handle: handle.clone(), evicted, batch: None });
             let (template, pending) = (envelope.clone(), letters.to_vec());
             let build = move || template.build(&pending, source);
             let builder = self.disk.run(Ipv4Addr::UNSPECIFIED.into(), build).await;
@@ -244,6 +258,8 @@ impl Envelope {
 /// Reads a partition's records in ascending order, decoding each batch once.
 struct Source {
     handle: PartitionHandle,
+    /// Batches from the bucket, which take the place of the local log.
+    evicted: Vec<Bytes>,
     /// The last offset and the remaining records of the current batch.
     batch: Option<(i64, Peekable<RecordIter>)>,
 }
@@ -251,8 +267,14 @@ struct Source {
 impl Source {
     fn read(&mut self, offset: i64) -> Option<Record> {
         if self.batch.as_ref().is_none_or(|(last, _)| *last < offset) {
-            let read = self.handle.read_replica(offset, 1, Isolation::ReadUncommitted).ok()?;
-            let (header, batch) = read.batches.into_iter().flat_map(batches).next()?.ok()?;
+            let read = match self.evicted.is_empty() {
+                true => {
+                    self.handle.read_replica(offset, 1, Isolation::ReadUncommitted).ok()?.batches
+                }
+                false => self.evicted.clone(),
+            };
+            let mut read = read.into_iter().flat_map(batches).flatten();
+            let (header, batch) = read.find(|(header, _)| header.last_offset() >= offset)?;
             let records = RecordIter::new(header, &batch).ok()?;
             self.batch = Some((header.last_offset(), records.peekable()));
         }

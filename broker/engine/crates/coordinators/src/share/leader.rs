@@ -1,5 +1,6 @@
 //! The in-flight windows of share partitions that this node leads, and their persistence.
 
+use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -127,12 +128,10 @@ impl ShareService {
                     OffsetReset::Earliest => offsets.log_start,
                     OffsetReset::ByDuration { age_ms } => {
                         let since_ms = self.node.cluster_time().now_ms.saturating_sub(age_ms);
-                        let (log, isolation) = (handle.clone(), config.isolation);
-                        let find = move || {
-                            log.check_leader().and_then(|()| log.list_offset(since_ms, isolation))
-                        };
-                        let listed = self.disk.load(find);
-                        let listed = listed.await.map_err(|_| ErrorCode::UnknownServerError)?;
+                        handle.check_leader().map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+                        let on_disk = |find| self.disk.run(Ipv4Addr::UNSPECIFIED.into(), find);
+                        let listed =
+                            handle.find_timestamp(Some(since_ms), config.isolation, on_disk).await;
                         let listed = listed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
                         listed.map_or(offsets.high_watermark, |listed| listed.offset)
                     }

@@ -1,11 +1,13 @@
 //! A simulated environment: an in-memory disk, a manual clock and a seeded random generator.
 
+mod bucket;
 mod disk;
 mod file;
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 use std::sync::Arc;
 
+pub use bucket::{BucketFault, SimBuckets};
 pub use disk::{SimDisk, SimDiskStats};
 
 use crate::{Clock, Env, Random};

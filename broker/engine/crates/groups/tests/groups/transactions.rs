@@ -125,7 +125,13 @@ impl Harness {
     }
 
     fn end(&mut self, producer_id: i64, commit: bool) -> ErrorCode {
-        let marker = Marker { producer_id, producer_epoch: 1, commit, coordinator_epoch: 0 };
+        let marker = Marker {
+            producer_id,
+            producer_epoch: 1,
+            commit,
+            coordinator_epoch: 0,
+            decided_ms: None,
+        };
         match self.send(Request::EndTransaction {
             marker,
             transaction_v2: true,

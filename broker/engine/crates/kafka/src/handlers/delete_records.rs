@@ -74,7 +74,7 @@ fn submit(
 ) -> Deletion {
     cx.authorize(Operation::Delete, Resource::Topic(name))?;
     let topic = lookup::topic(image, false, name, Uuid::nil())?;
-    let group = lookup::replica_group(topic, partition.partition_index)?;
+    let group = lookup::open_group(topic, partition.partition_index)?;
     if topic.internal {
         return Err(ErrorCode::InvalidTopicException);
     }

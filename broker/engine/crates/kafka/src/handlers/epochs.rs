@@ -51,7 +51,7 @@ fn epoch_end(
         (Operation::ClusterAction, Resource::Cluster),
     ])?;
     let topic = lookup::topic(image, false, &requested.topic, Uuid::nil())?;
-    let group = lookup::replica_group(topic, partition.partition)?;
+    let group = lookup::open_group(topic, partition.partition)?;
     let handle = lookup::leader(cx, group, partition.current_leader_epoch)?;
     Ok(handle.epoch_end_offset(partition.leader_epoch))
 }

@@ -6,6 +6,9 @@
 //! A waiting fetch holds no response memory, and adds up the sizes of new batches without reading
 //! them. Once there are enough it takes a lease, which bounds the read and is released when the
 //! response has been written.
+//!
+//! A partition whose records are still being downloaded counts as having none, so a slow bucket
+//! delays no other partition.
 
 use std::future::{poll_fn, Future};
 use std::pin::Pin;
@@ -53,6 +56,8 @@ struct ResolvedPartition {
     is_mirror: bool,
     /// An offset, and the bytes from the fetch offset to it. Set by a read.
     counted: Option<(i64, usize)>,
+    /// The last read found its records neither on disk nor downloaded.
+    is_downloading: bool,
 }
 
 impl ResolvedPartition {
@@ -180,7 +185,8 @@ pub(crate) async fn fetch(cx: RequestContext, mut request: FetchRequest) -> Repl
             continue;
         };
         // The next iteration detects the timeout.
-        let _ = timeout_at(deadline, changed(&cx, watches, session_context.changed())).await;
+        let idle = session_context.changed();
+        let _ = timeout_at(deadline, changed(&cx, watches, idle, downloads(&topics))).await;
         let known = topics.len();
         topics.extend(sessions.take_changed(&mut session_context).into_iter().map(resolve));
         watches.extend(watch(&topics[known..]));
@@ -234,7 +240,7 @@ fn resolve(
         }
     };
     let partitions = std::mem::take(&mut data.partitions).into_iter().map(|params| {
-        let group = topic.and_then(|topic| lookup::replica_group(topic, params.partition));
+        let group = topic.and_then(|topic| lookup::open_group(topic, params.partition));
         let state = group.and_then(|group| lookup::replica(cx, group));
         let preferred_replica =
             state.as_ref().ok().and_then(|handle| preferred_read_replica(cx, image, handle, rack));
@@ -246,6 +252,7 @@ fn resolve(
             preferred_replica,
             allow_follower,
             counted: None,
+            is_downloading: false,
             is_mirror: topic.is_ok_and(|topic| topic.active_mirror().is_some()),
         }
     });
@@ -277,15 +284,28 @@ fn watch(topics: &[ResolvedTopic]) -> Watches {
     handles.flatten().map(PartitionHandle::offsets_changed).collect()
 }
 
-/// Waits until any partition's offsets change, `idle` completes or the connection closes.
+type Wait<'a> = Pin<Box<dyn Future<Output = ()> + Send + 'a>>;
+
+fn downloads(topics: &[ResolvedTopic]) -> Vec<Wait<'static>> {
+    let partitions = topics.iter().flat_map(|topic| &topic.partitions);
+    let download = |partition: &ResolvedPartition| -> Option<Wait<'static>> {
+        let handle = partition.state.as_ref().ok().filter(|_| partition.is_downloading)?;
+        Some(Box::pin(handle.clone().download(partition.params.fetch_offset)))
+    };
+    partitions.filter_map(download).collect()
+}
+
+/// Waits until any partition's offsets change, `idle` or a download completes, or the connection
+/// closes.
 async fn changed(
     cx: &RequestContext,
     watches: &mut [watch::Receiver<Offsets>],
     idle: impl Future<Output = ()> + Send,
+    downloads: Vec<Wait<'static>>,
 ) {
     let mut closing = cx.session.peer.closing.clone();
-    let mut waits: Vec<Pin<Box<dyn Future<Output = ()> + Send + '_>>> =
-        Vec::with_capacity(watches.len() + 2);
+    let mut waits: Vec<Wait<'_>> = downloads;
+    waits.reserve(watches.len() + 2);
     waits.push(Box::pin(idle));
     waits.push(Box::pin(async move {
         let _ = closing.wait_for(|&closing| closing).await;
@@ -389,6 +409,7 @@ async fn read_partition(
     capacity: usize,
     pass: &mut ReadPass,
 ) -> Result<(PartitionData, bool), ErrorCode> {
+    partition.is_downloading = false;
     let handle = partition.state.as_ref().map_err(|&error| error)?;
     let (params, offsets) = (&partition.params, handle.offsets());
     partition.check_position(&offsets)?;
@@ -418,20 +439,12 @@ async fn read_partition(
     if at_end || (capacity == 0 && !pass.first) {
         return Ok((data, !at_end));
     }
-    let (read, records) =
-        match file_range(cx, handle, params.fetch_offset, capacity, pass.isolation) {
-            Some((read, range)) => {
-                let records = Records::external(range.size_bytes());
-                pass.files.push(FileChunk::new(range, cx.broker.env.threads.clone()));
-                (read, records)
-            }
-            None => {
-                let read = cx.read(handle, params.fetch_offset, capacity, pass.isolation).await;
-                let mut read = read.map_err(|error| partition_error(error).code)?;
-                let records = Records::from(std::mem::take(&mut read.batches));
-                (read, records)
-            }
-        };
+    let Some((read, records)) =
+        read_records(cx, handle, params.fetch_offset, capacity, pass).await?
+    else {
+        (partition.is_downloading, partition.counted) = (true, None);
+        return Ok((data, false));
+    };
     let mut is_full = read.next_offset < end;
     partition.counted =
         Some((read.next_offset, records.len().max(if is_full { capacity } else { 0 })));
@@ -449,6 +462,27 @@ async fn read_partition(
     data.last_stable_offset = read.last_stable_offset;
     data.log_start_offset = read.log_start_offset;
     Ok((data, is_full))
+}
+
+/// Returns `None` while the records are being downloaded.
+async fn read_records(
+    cx: &RequestContext,
+    handle: &PartitionHandle,
+    offset: i64,
+    capacity: usize,
+    pass: &mut ReadPass,
+) -> Result<Option<(ReadResult, Records)>, ErrorCode> {
+    if let Some((read, range)) = file_range(cx, handle, offset, capacity, pass.isolation) {
+        let records = Records::external(range.size_bytes());
+        pass.files.push(FileChunk::new(range, cx.broker.env.threads.clone()));
+        return Ok(Some((read, records)));
+    }
+    let read = cx.read(handle, offset, capacity, pass.isolation).await;
+    let read = read.map_err(|error| partition_error(error).code)?;
+    Ok(read.map(|mut read| {
+        let records = Records::from(std::mem::take(&mut read.batches));
+        (read, records)
+    }))
 }
 
 /// Locates records that can be sent without a copy, unless a read would return many more.
@@ -526,6 +560,7 @@ mod tests {
     fn offsets() -> Offsets {
         Offsets {
             log_start: 10,
+            local_start: 10,
             high_watermark: 20,
             last_stable: 20,
             log_end: 25,

@@ -1,10 +1,11 @@
 //! ListOffsets: looks up offsets by timestamp or by one of Kafka's sentinel values.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use headrace_access::{Operation, Resource};
 use headrace_cluster::image::Image;
-use headrace_cluster::{Isolation, TimestampedOffset};
+use headrace_cluster::{Isolation, PartitionHandle, ReadResult, TimestampedOffset};
 use headrace_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
@@ -25,7 +26,7 @@ const EARLIEST: i64 = -2;
 /// The record with the largest timestamp (KIP-734).
 const MAX_TIMESTAMP: i64 = -3;
 const MAX_TIMESTAMP_SINCE: i16 = 7;
-/// The first local offset (KIP-405). Without tiered storage, this is the log start offset.
+/// The first local offset (KIP-405).
 const EARLIEST_LOCAL: i64 = -4;
 const EARLIEST_LOCAL_SINCE: i16 = 8;
 /// The last tiered offset (KIP-1005) and the first offset pending upload (KIP-1023).
@@ -38,6 +39,7 @@ const EARLIEST_PENDING_UPLOAD_SINCE: i16 = 11;
 /// lies 174 million years ahead, where brokers without the extension find no record.
 const LAG_FROM: i64 = 0x4C47 << 48;
 const LAG_FROM_MAX: i64 = LAG_FROM + (1 << 48) - 1;
+const LAG_DOWNLOAD_WAIT: Duration = Duration::from_millis(200);
 
 pub(crate) async fn list_offsets(
     cx: RequestContext,
@@ -112,7 +114,7 @@ async fn find(
 ) -> Result<Option<TimestampedOffset>, ErrorCode> {
     cx.authorize(Operation::Describe, Resource::Topic(&requested.name))?;
     let topic = lookup::topic(image, false, &requested.name, Uuid::nil())?;
-    let group = lookup::replica_group(topic, partition.partition_index)?;
+    let group = lookup::open_group(topic, partition.partition_index)?;
     let handle = match any_replica {
         true => lookup::replica(cx, group)?,
         false => lookup::leader(cx, group, partition.current_leader_epoch)?,
@@ -134,7 +136,10 @@ async fn find(
         LAG_FROM..=LAG_FROM_MAX => {
             let committed = partition.timestamp - LAG_FROM;
             let measured = match committed < end {
-                true => cx.on_disk(move || lag::measure(&handle, committed, end)).await,
+                true => {
+                    let evicted = first_evicted(&handle, committed.max(offsets.log_start)).await;
+                    cx.on_disk(move || lag::measure(&handle, committed, end, evicted)).await
+                }
                 false => Ok(Lag::default()),
             };
             let Lag { records, timestamp_ms } = measured.map_err(failed)?;
@@ -148,12 +153,37 @@ async fn find(
             let (offset, timestamp_ms) = (translation.offset, translation.is_pending.into());
             Ok(Some(TimestampedOffset { offset, timestamp_ms, epoch: offsets.epoch }))
         }
-        EARLIEST | EARLIEST_LOCAL => untimed(offsets.log_start, handle.log_start_epoch()),
-        MAX_TIMESTAMP => cx.on_disk(move || handle.max_timestamp()).await.map_err(failed),
-        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => Ok(None),
+        EARLIEST => untimed(offsets.log_start, handle.log_start_epoch()),
+        EARLIEST_LOCAL => untimed(offsets.local_start, handle.epoch_at(offsets.local_start)),
+        LATEST_TIERED | EARLIEST_PENDING_UPLOAD => {
+            Ok(upload_boundary(&handle, partition.timestamp).filter(|_| topic.is_tiered()))
+        }
         time => {
-            let listed = cx.on_disk(move || handle.list_offset(time, isolation)).await;
-            listed.map_err(failed)
+            let time = (time != MAX_TIMESTAMP).then_some(time);
+            Box::pin(handle.find_timestamp(time, isolation, |find| cx.on_disk(find)))
+                .await
+                .map_err(failed)
         }
     }
+}
+
+/// Returns the last uploaded offset or the one after it. As in Kafka, neither exists before the
+/// first upload.
+fn upload_boundary(handle: &PartitionHandle, timestamp: i64) -> Option<TimestampedOffset> {
+    let uploaded = handle.uploaded()?.head.all;
+    let offset = match timestamp {
+        LATEST_TIERED => uploaded.end - 1,
+        _ => uploaded.end.max(handle.offsets().log_start),
+    };
+    let epoch = handle.epoch_at(offset);
+    (uploaded.start < uploaded.end).then_some(TimestampedOffset { offset, timestamp_ms: -1, epoch })
+}
+
+/// Reads from the bucket if `offset` is only there. Lag is still reported while the bucket is slow.
+async fn first_evicted(handle: &PartitionHandle, offset: i64) -> Option<ReadResult> {
+    if offset >= handle.offsets().local_start {
+        return None;
+    }
+    let read = handle.read_remote(offset, lag::CHUNK_BYTES, Isolation::ReadCommitted);
+    Box::pin(tokio::time::timeout(LAG_DOWNLOAD_WAIT, read)).await.ok()?.ok()
 }

@@ -33,6 +33,12 @@ pub(super) fn replica_group(topic: &Topic, partition: i32) -> Result<ReplicaGrou
     metadata.map(|p| p.group).ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
+/// Like [`replica_group`], for requests that use the log. Clients retry while it is being restored.
+pub(super) fn open_group(topic: &Topic, partition: i32) -> Result<ReplicaGroupId, ErrorCode> {
+    let group = replica_group(topic, partition)?;
+    topic.active_restore().map_or(Ok(group), |_| Err(ErrorCode::KafkaStorageError))
+}
+
 /// Returns a partition's local replica.
 pub(super) fn replica(
     cx: &RequestContext,

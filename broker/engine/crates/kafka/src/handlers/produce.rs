@@ -148,7 +148,7 @@ fn check_topic<'i>(
             }
             (_, Err(code)) => return rejected((*code).into()),
         };
-        match lookup::replica_group(topic, partition.index) {
+        match lookup::open_group(topic, partition.index) {
             Ok(group) => PendingPartition {
                 index: partition.index,
                 group: Some(group),
@@ -213,6 +213,10 @@ fn check_batch<'i>(
         // The partition could mistake its batches for duplicates of another producer's.
         let reason = "this producer ID predates the cluster's first link; restart the producer";
         return Err(ApiError::new(ErrorCode::PolicyViolation, reason).into());
+    }
+    if handle.is_backlogged() {
+        let reason = "uploads of this tiered partition are behind, and a disk is nearly full";
+        return Err(ApiError::new(ErrorCode::KafkaStorageError, reason).into());
     }
     let link = cx.broker.links.partition(image, topic, index, &handle).map_err(partition_error)?;
     let checked = match batch_check::check(header, batch.clone(), target, now_ms) {

@@ -173,7 +173,7 @@ fn hint(
     code: ErrorCode,
 ) -> (i32, i32) {
     let group =
-        image.topic_by_id(topic).and_then(|topic| lookup::replica_group(topic, partition).ok());
+        image.topic_by_id(topic).and_then(|topic| lookup::open_group(topic, partition).ok());
     group.and_then(|group| hints.leader_after(cx, image, group, code)).unwrap_or((-1, -1))
 }
 
@@ -214,7 +214,7 @@ async fn find(
     let image = cx.image();
     let topic = lookup::topic(&image, true, &Str::default(), topic_id)?;
     cx.authorize(Operation::Read, Resource::Topic(&topic.name))?;
-    let handle = lookup::replica(cx, lookup::replica_group(topic, partition)?)?;
+    let handle = lookup::replica(cx, lookup::open_group(topic, partition)?)?;
     let key = StateKey { group: caller.key.group.clone(), topic: topic_id, partition };
     let share_partition =
         cx.broker.shares.leader_partition(&key, handle.clone(), &caller.config).await?;
@@ -347,7 +347,9 @@ async fn fetch(
             deadline = Instant::now();
         } else if readable {
             lease = cx.reserve_response_memory(limit).await;
-            let used = acquire(cx, caller, request, &ready, lease.bytes(), &mut builder).await;
+            let used =
+                acquire(cx, caller, request, &ready, lease.bytes(), (&mut builder, &mut waits))
+                    .await;
             lease.resize(used);
         }
         if ready.is_empty() && !partitions.is_empty() {
@@ -393,7 +395,7 @@ async fn acquire(
     request: &ShareFetchRequest,
     ready: &[(TopicIdPartition, Arc<LeaderPartition>, PartitionHandle)],
     limit: usize,
-    builder: &mut ResponseBuilder,
+    (builder, waits): (&mut ResponseBuilder, &mut Vec<Wait>),
 ) -> usize {
     let count = |number: i32| usize::try_from(number).unwrap_or(0).max(1);
     let mut remaining = count(request.max_records);
@@ -407,7 +409,7 @@ async fn acquire(
             strict: request.share_acquire_mode == RECORD_LIMIT,
             range_size: request.batch_size.max(1).unsigned_abs(),
         };
-        match acquire_from(cx, caller, share_partition, handle, limits, limit - used).await {
+        match acquire_from(cx, caller, share_partition, handle, limits, limit - used, waits).await {
             Ok(None) => {}
             Ok(Some(fetched)) => {
                 used += fetched.records.iter().map(Bytes::len).sum::<usize>();
@@ -431,6 +433,7 @@ async fn acquire_from(
     handle: &PartitionHandle,
     limits: AcquireLimits,
     max_bytes: usize,
+    waits: &mut Vec<Wait>,
 ) -> Result<Option<AcquiredBatches>, ErrorCode> {
     let Some(from) = share_partition.next_fetch() else { return Ok(None) };
     let isolation = caller.config.isolation;
@@ -439,7 +442,10 @@ async fn acquire_from(
     }
     let failed = |error| partition_error(error).code;
     handle.check_leader().map_err(failed)?;
-    let read = cx.read(handle, from, max_bytes, isolation).await.map_err(failed)?;
+    let Some(read) = cx.read(handle, from, max_bytes, isolation).await.map_err(failed)? else {
+        waits.push(Box::pin(handle.clone().download(from)));
+        return Ok(None);
+    };
     let mut candidates = Vec::new();
     for batch in read.batches.into_iter().flat_map(batches) {
         let (header, batch) = batch.map_err(|_| ErrorCode::CorruptMessage)?;

@@ -39,7 +39,7 @@ pub(crate) async fn write_txn_markers(
     let pending: Vec<_> = request
         .markers
         .iter()
-        .map(|marker| submit(&cx, &image, marker, &mut began_before, allowed))
+        .map(|marker| submit(&cx, &image, (marker, request.decided_ms), &mut began_before, allowed))
         .collect();
     let deadline = tokio::time::Instant::now() + WRITE_TIMEOUT;
     let mut markers = Vec::with_capacity(pending.len());
@@ -71,7 +71,7 @@ pub(crate) async fn write_txn_markers(
 fn submit(
     cx: &RequestContext,
     image: &Image,
-    requested: &WritableTxnMarker,
+    (requested, decided_ms): (&WritableTxnMarker, Option<i64>),
     began_before: &mut impl Iterator<Item = i64>,
     allowed: Result<(), ErrorCode>,
 ) -> Vec<Vec<BoxFuture<ErrorCode>>> {
@@ -80,6 +80,7 @@ fn submit(
         producer_epoch: requested.producer_epoch,
         commit: requested.transaction_result,
         coordinator_epoch: requested.coordinator_epoch,
+        decided_ms,
     };
     let transaction_v2 = requested.transaction_version >= TRANSACTION_V2;
     let topics = requested.topics.iter().map(|topic| {

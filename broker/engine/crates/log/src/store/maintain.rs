@@ -107,11 +107,15 @@ impl Log {
     /// therefore apply only when [`RetentionCheck::by_age`] is set, which gives consumers until the
     /// next such check, as in Apache Kafka.
     pub fn retention_start(&self, check: &RetentionCheck) -> i64 {
+        self.start_within(check, self.config.retention_ms, self.config.retention_bytes)
+    }
+
+    /// Like [`Log::retention_start`], with other limits. Negative ones are off.
+    pub fn start_within(&self, check: &RetentionCheck, keep_ms: i64, keep_bytes: i64) -> i64 {
         let mut start = check.deleted_before.max(self.start_offset());
-        let keep_ms = self.config.retention_ms;
         let check_age = keep_ms >= 0 && (check.by_age || keep_ms < SHORT_AGE_MS);
         let now_ms = check.now_ms.filter(|_| check_age);
-        let keep_bytes = u64::try_from(self.config.retention_bytes).ok();
+        let keep_bytes = u64::try_from(keep_bytes).ok();
         if now_ms.is_none() && keep_bytes.is_none() {
             return start;
         }

@@ -249,8 +249,13 @@ fn aborted_records_are_removed_and_supersede_nothing() {
     log.put(&[("a", Some("1")), ("", Some("no key"))]);
     let transactional = || BatchBuilder::new().producer(5, 0, 0).transactional();
     log.append(1, &batch(transactional(), &[("a", Some("2"))]));
-    let marker =
-        |commit| Marker { producer_id: 5, producer_epoch: 0, commit, coordinator_epoch: 0 };
+    let marker = |commit| Marker {
+        producer_id: 5,
+        producer_epoch: 0,
+        commit,
+        coordinator_epoch: 0,
+        decided_ms: None,
+    };
     log.append(1, &marker(false).batch(1_000));
     log.append(1, &batch(transactional(), &[("b", Some("1"))]));
     log.append(1, &marker(true).batch(1_000));

@@ -15,6 +15,7 @@ mod roles;
 mod schemas;
 mod signatures;
 mod size_cache;
+mod storage;
 mod transforms;
 mod users;
 mod verify;
@@ -47,6 +48,7 @@ pub struct Context {
     pub schemas: Arc<Schemas>,
     pub transforms: Transforms,
     pub links: headrace_links::Links,
+    pub backups: headrace_server::Backups,
     pub size_cache: Arc<SizeCache>,
     pub verifications: Arc<PausedVerifications>,
     /// The earliest expiry of a Kafka listener's certificate, in Unix seconds.
@@ -180,6 +182,10 @@ operations! {
     "link_rejoin" => link_owners::rejoin,
     "link_unmirrored" => link_owners::unmirrored,
     "link_call" => links::call,
+    "storage_set" => storage::set,
+    "storage_status" => storage::status,
+    "storage_flush" => storage::flush,
+    "storage_restore" => storage::restore,
     "kafka_request" => client::call,
     "produce" => client::produce,
     "fetch" => client::fetch,

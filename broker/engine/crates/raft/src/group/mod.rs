@@ -506,6 +506,11 @@ impl RaftGroup {
         self.propose_entries(vec![Payload::Start(offset).into_entry(0, 0)])
     }
 
+    /// Proposes a change to the partition's uploaded records and returns the entry's index.
+    pub fn propose_tier(&mut self, change: Bytes) -> Result<u64, ProposeError> {
+        self.propose_entries(vec![Payload::Tier(change).into_entry(0, 0)])
+    }
+
     /// Proposes an empty entry and returns its index. Once it commits, this peer is known to have
     /// been the leader at the time of the call.
     pub fn propose_barrier(&mut self) -> Result<u64, ProposeError> {

@@ -345,6 +345,7 @@ impl Transform {
         let node = &shared.deps.node;
         let image = node.image();
         let topic = image.topic(&program.workers.setup.input).filter(|_| should_run);
+        let topic = topic.filter(|topic| topic.active_restore().is_none());
         let partitions = topic.map_or(&[][..], |topic| &topic.partitions);
         let led: BTreeMap<i32, PartitionHandle> = (0..)
             .zip(partitions)

@@ -174,13 +174,10 @@ impl PartitionIo {
     }
 
     async fn read(&self, next: i64) -> Result<ReadResult, PartitionError> {
-        let isolation = Isolation::ReadCommitted;
-        if let Some(read) = self.handle.read_cached(next, READ_BYTES, isolation)? {
-            return Ok(read);
-        }
-        let handle = self.handle.clone();
-        let read = move || handle.read_replica(next, READ_BYTES, isolation);
-        self.deps.disk.run(DISK_CLIENT, read).await
+        self.deps
+            .disk
+            .read(DISK_CLIENT, &self.handle, (next, READ_BYTES), Isolation::ReadCommitted)
+            .await
     }
 
     /// Returns the current partition counts and size limits of the output topics.

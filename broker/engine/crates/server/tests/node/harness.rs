@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::{HostPort, Listener, Node, NodeConfig};
+use headrace_env::sim::SimBuckets;
 use headrace_env::{Clock, Env, OnClose, Socket};
 use headrace_server::{ListenerConfig, Server, ServerConfig};
 use headrace_sim_runtime::network::ip;
@@ -79,6 +80,12 @@ impl Machine {
     pub fn with_clock(clock: Arc<SkewedClock>) -> Machine {
         let mut machine = Machine::simulated();
         machine.env.clock = clock;
+        machine
+    }
+
+    pub fn with_buckets(buckets: &SimBuckets) -> Machine {
+        let mut machine = Machine::simulated();
+        machine.env.buckets = Arc::new(buckets.clone());
         machine
     }
 

@@ -14,7 +14,8 @@ use std::collections::{BTreeMap, VecDeque};
 use headrace_wire::{DecodeError, ErrorCode};
 
 use crate::api::{
-    Config, Description, Effect, Producer, Request, Response, Token, TransactionListing, WriteId,
+    Config, Description, Effect, Horizon, Producer, Request, Response, Token, TransactionListing,
+    WriteId,
 };
 use crate::records::{decode_key, encode_key, Record};
 use crate::state::{Metadata, State};
@@ -76,6 +77,7 @@ pub struct Coordinator {
     /// A lower bound on the next timeout or retry.
     next_timeout_ms: i64,
     next_expiry_ms: i64,
+    loaded_ms: i64,
 }
 
 impl Coordinator {
@@ -88,6 +90,7 @@ impl Coordinator {
             next_write: 1,
             effects: Vec::new(),
             next_timeout_ms: i64::MAX,
+            loaded_ms: now_ms,
             next_expiry_ms: now_ms.saturating_add(time::EXPIRY_INTERVAL_MS),
         }
     }
@@ -109,7 +112,7 @@ impl Coordinator {
     fn route(&mut self, now_ms: i64, token: Token, request: Request) {
         let id = request.transactional_id().unwrap_or_default();
         let error = match &request {
-            Request::Describe(_) | Request::List => None,
+            Request::Describe(_) | Request::List | Request::Horizon => None,
             _ if id.is_empty() || id.len() > MAX_ID_BYTES => Some(ErrorCode::InvalidRequest),
             _ => match self.transactions.get_mut(id) {
                 Some(txn) if txn.pending.is_some() && txn.waiting.len() < MAX_WAITING => {
@@ -157,6 +160,7 @@ impl Coordinator {
             }
             (None, Request::Describe(id)) => Some(self.describe(&id)),
             (None, Request::List) => Some(Response::List(self.list())),
+            (None, Request::Horizon) => Some(Response::Horizon(self.horizon(now_ms))),
         };
         if let Some(response) = response {
             self.effects.push(Effect::Reply { token, response });
@@ -186,6 +190,17 @@ impl Coordinator {
         listed.collect()
     }
 
+    fn horizon(&self, now_ms: i64) -> Horizon {
+        let states = self.transactions.values().flat_map(|txn| {
+            [Some(&txn.metadata), txn.pending.as_ref().and_then(|pending| pending.next.as_ref())]
+        });
+        let commits = states.flatten().filter(|metadata| metadata.state == State::PrepareCommit);
+        let unsettled_ms = commits.fold((now_ms, now_ms), |(from_ms, to_ms), metadata| {
+            (from_ms.min(metadata.update_ms), to_ms.max(metadata.update_ms))
+        });
+        Horizon { loaded_ms: self.loaded_ms, now_ms, unsettled_ms }
+    }
+
     /// Replays a record. Call in log order, before handling requests.
     ///
     /// # Errors
@@ -209,6 +224,7 @@ impl Coordinator {
     /// deadlines, but get at most one timeout from now.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
         assert!(self.writes.is_empty(), "loading must precede all writes");
+        self.loaded_ms = now_ms;
         // Times in the future come from a clock that was ahead.
         self.next_expiry_ms =
             self.next_expiry_ms.min(now_ms.saturating_add(time::EXPIRY_INTERVAL_MS));

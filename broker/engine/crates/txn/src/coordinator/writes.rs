@@ -161,6 +161,7 @@ impl Coordinator {
             transaction_v2: txn.metadata.client_version >= TRANSACTION_V2,
             partitions: txn.metadata.partitions.clone(),
             groups_below: txn.metadata.groups_below,
+            decided_ms: txn.metadata.update_ms,
         }));
     }
 

@@ -1,0 +1,298 @@
+//! The controller's part: saves the metadata, and takes the checkpoints that keep restored
+//! transactions whole.
+//!
+//! A checkpoint reads the transaction coordinators' horizons, then every high watermark, then the
+//! horizons again. A transaction that was decided outside the horizons has either all of its markers
+//! below those offsets, or none. The checkpoint is saved once the uploads have reached them.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use headrace_cluster::controller::names::TRANSACTION_STATE;
+use headrace_cluster::image::Image;
+use headrace_cluster::{NodeId, ReplicaGroupId};
+use headrace_tier::{Backup, Coverage};
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use crate::catalog::{Catalog, SAVE_INTERVAL};
+use crate::error::{unavailable, BackupError, Result};
+use crate::messages::{
+    CoordinatorHorizon, FlushProgress, FlushTicket, Flushed, Positions, Request,
+};
+use crate::service::{backoff, millis, Checkpoints, Service};
+use crate::sweep;
+use crate::tracking::is_uploaded;
+
+const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
+const FLUSH_WAIT: Duration = Duration::from_secs(3);
+
+type Horizons = BTreeMap<ReplicaGroupId, CoordinatorHorizon>;
+type Ends = BTreeMap<ReplicaGroupId, i64>;
+
+pub(crate) async fn run(service: Arc<Service>) {
+    loop {
+        let image = service.image_where(|image| image.storage().url.is_some()).await;
+        let Some(epoch) = service.controller_epoch() else {
+            sleep(LEADERSHIP_POLL).await;
+            continue;
+        };
+        let since_ms = service.now_ms();
+        // A new bucket in the same epoch must not complete the flushes of the old one.
+        service.checkpoints.send_modify(|state| {
+            let requested = if state.epoch == epoch { state.requested } else { 0 };
+            *state = Checkpoints { epoch, since_ms, requested, ..Default::default() };
+        });
+        let is_current = || {
+            let storage = service.node().image().storage().clone();
+            service.controller_epoch() == Some(epoch)
+                && (&storage.url, storage.generation)
+                    == (&image.storage().url, image.storage().generation)
+        };
+        let deposed = async {
+            while is_current() {
+                sleep(LEADERSHIP_POLL).await;
+            }
+        };
+        tokio::select! {
+            biased;
+            () = deposed => {}
+            () = lead(&service, &image, epoch) => {}
+        }
+    }
+}
+
+async fn lead(service: &Service, image: &Image, epoch: i32) {
+    let report = |error: Option<BackupError>| {
+        service.checkpoints.send_modify(|state| state.error = error.map(|e| e.to_string()));
+    };
+    let mut failures = 0;
+    let catalog = loop {
+        match Catalog::open(service, image, epoch).await {
+            Ok(catalog) => break catalog,
+            Err(error) => report(Some(error)),
+        }
+        sleep(backoff(failures)).await;
+        failures += 1;
+    };
+    service.checkpoints.send_modify(|state| state.checkpoint_ms = catalog.saved.checkpoint_ms);
+    let catalog = Mutex::new(catalog);
+    let save_changes = async {
+        loop {
+            report(catalog.lock().await.save(service, |_| {}).await.err());
+            let interval = millis(service.node().image().cluster().upload_interval_ms);
+            sleep(SAVE_INTERVAL.min(interval)).await;
+        }
+    };
+    let sweeps = sweep::cluster(service, &catalog);
+    tokio::join!(save_changes, take_checkpoints(service, &catalog), sweeps);
+}
+
+async fn take_checkpoints(service: &Service, catalog: &Mutex<Catalog>) {
+    let (mut changes, mut failures) = (service.checkpoints.subscribe(), 0);
+    loop {
+        let Checkpoints { requested, completed, .. } = *changes.borrow_and_update();
+        let interval = millis(service.node().image().cluster().upload_interval_ms);
+        match checkpoint(service, catalog, requested > completed).await {
+            Ok(checkpoint_ms) => {
+                failures = 0;
+                service.checkpoints.send_modify(|state| {
+                    (state.completed, state.checkpoint_ms) = (requested, Some(checkpoint_ms));
+                    state.waiting_for = None;
+                });
+                let is_requested = |state: &Checkpoints| state.requested > requested;
+                let _ = timeout(interval, changes.wait_for(is_requested)).await.is_ok();
+            }
+            Err(error) => {
+                wait_for(service, error.to_string());
+                sleep(backoff(failures).min(interval)).await;
+                failures += 1;
+            }
+        }
+    }
+}
+
+fn wait_for(service: &Service, obstacle: String) {
+    service.checkpoints.send_modify(|state| state.waiting_for = Some(obstacle));
+}
+
+fn name(image: &Image, group: ReplicaGroupId) -> String {
+    image
+        .group(group)
+        .map_or_else(String::new, |(topic, index, _)| format!("{}/{index}", topic.name))
+}
+
+/// Returns the time before which everything is saved. A flush also covers every transaction that
+/// was decided before it.
+async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool) -> Result<i64> {
+    let started_ms = service.now_ms();
+    let mut before = horizons(service).await?;
+    let decided_ms = before.values().map(|horizon| horizon.now_ms).max().filter(|_| is_flush);
+    let mut polls = 0;
+    while before.values().any(|horizon| Some(horizon.unsettled_ms.0) <= decided_ms) {
+        wait_for(service, "committed transactions are still writing their markers".to_owned());
+        sleep(Duration::from_millis(2 << polls.min(8))).await;
+        (before, polls) = (horizons(service).await?, polls + 1);
+    }
+    let image = service.current_image().await?;
+    let (ends, epochs) = high_watermarks(service, &image).await?;
+    let after = horizons(service).await?;
+    let run = |h: &CoordinatorHorizon| (h.group, h.epoch, h.loaded_ms);
+    let is_deposed = |h: &CoordinatorHorizon| epochs.get(&h.group) != Some(&h.epoch);
+    if !before.values().map(run).eq(after.values().map(run)) || before.values().any(is_deposed) {
+        return Err(unavailable("a transaction coordinator has changed"));
+    }
+    let from_ms = before.values().map(|horizon| horizon.unsettled_ms.0).min();
+    let to_ms = before.values().chain(after.values()).map(|horizon| horizon.unsettled_ms.1).max();
+    let coverage = |topic: &Arc<headrace_cluster::image::Topic>| {
+        let ends = topic.partitions.iter().map(|partition| ends[&partition.group]).collect();
+        (topic.id, Coverage { ends, unsettled_ms: from_ms.zip(to_ms) })
+    };
+    let mut coverages: BTreeMap<Uuid, Coverage> = image.topics().map(coverage).collect();
+    await_uploads(service, ends, &coverages).await?;
+    let amend = |backup: &mut Backup| {
+        backup.checkpoint_ms = Some(started_ms);
+        for topic in &mut backup.topics {
+            // A deleted topic keeps the last checkpoint that waited for its uploads.
+            if let Some(coverage) =
+                coverages.remove(&topic.id).filter(|_| topic.deleted_ms.is_none())
+            {
+                topic.coverage = coverage;
+            }
+        }
+    };
+    catalog.lock().await.save(service, amend).await?;
+    Ok(started_ms)
+}
+
+/// Returns the horizon of every transaction coordinator.
+async fn horizons(service: &Service) -> Result<Horizons> {
+    let image = service.current_image().await?;
+    let Some(topic) = image.topic(TRANSACTION_STATE) else { return Ok(Horizons::new()) };
+    let responses = service.ask_all::<Vec<CoordinatorHorizon>>(|_| Request::Horizons).await;
+    let mut all: Vec<_> = responses.into_values().flatten().flatten().collect();
+    all.sort_by_key(|horizon| horizon.epoch);
+    let horizons: Horizons = all.into_iter().map(|horizon| (horizon.group, horizon)).collect();
+    match topic.partitions.iter().find(|partition| !horizons.contains_key(&partition.group)) {
+        Some(partition) => {
+            Err(unavailable(format!("{} has no coordinator", name(&image, partition.group))))
+        }
+        None => Ok(horizons),
+    }
+}
+
+/// Returns each partition's high watermark and leader epoch. A majority in the leader's term proves
+/// that no later leader had committed anything at the time of the call.
+async fn high_watermarks(
+    service: &Service,
+    image: &Image,
+) -> Result<(Ends, BTreeMap<ReplicaGroupId, i32>)> {
+    let responses = service.ask_all::<Positions>(|_| Request::Positions).await;
+    let mut terms: BTreeMap<(ReplicaGroupId, NodeId), i32> = BTreeMap::new();
+    let mut led = Vec::new();
+    for (node, positions) in responses {
+        let positions = positions.unwrap_or_default();
+        terms.extend(positions.epochs.into_iter().map(|(group, term)| ((group, node), term)));
+        led.extend(positions.led);
+    }
+    led.sort_by_key(|&(_, epoch, ..)| epoch);
+    let (mut ends, mut epochs) = (Ends::new(), BTreeMap::new());
+    for (group, epoch, end, voters) in led {
+        let agreeing = voters.iter().filter(|&&node| terms.get(&(group, node)) == Some(&epoch));
+        if agreeing.count() > voters.len() / 2 {
+            ends.insert(group, end);
+            epochs.insert(group, epoch);
+        }
+    }
+    match image.partitions().find(|partition| !ends.contains_key(&partition.group)) {
+        Some(partition) => {
+            Err(unavailable(format!("{} has no leader", name(image, partition.group))))
+        }
+        None => Ok((ends, epochs)),
+    }
+}
+
+async fn await_uploads(
+    service: &Service,
+    mut waiting: Ends,
+    coverages: &BTreeMap<Uuid, Coverage>,
+) -> Result<()> {
+    let mut is_overtaken = false;
+    for polls in 0.. {
+        let image = service.node().image();
+        let is_needed = |group| image.group(group).is_some_and(|(topic, ..)| is_uploaded(topic));
+        waiting.retain(|&group, &mut end| end > 0 && is_needed(group));
+        let Some(&first) = waiting.keys().next() else { break };
+        let request = Request::Upload(waiting.iter().map(|(&group, &end)| (group, end)).collect());
+        let responses = service.ask_all::<Vec<Flushed>>(|_| request.clone()).await;
+        let mut obstacle =
+            format!("{} partitions are uploading, such as {}", waiting.len(), name(&image, first));
+        for Flushed { group, is_done, compacted, error } in
+            responses.into_values().flatten().flatten()
+        {
+            let Some((topic, index, _)) = image.group(group) else { continue };
+            if is_done {
+                let coverage = coverages.get(&topic.id).zip(compacted);
+                is_overtaken |=
+                    coverage.is_some_and(|(coverage, head)| !coverage.accepts(index, &head));
+                waiting.remove(&group);
+            } else if let Some(error) = error {
+                obstacle = format!("{}: {error}", name(&image, group));
+            }
+        }
+        if !waiting.is_empty() {
+            wait_for(service, obstacle);
+            sleep(Duration::from_millis(50 << polls.min(5))).await;
+        }
+    }
+    match is_overtaken {
+        true => Err(unavailable("compaction has overtaken the checkpoint")),
+        false => Ok(()),
+    }
+}
+
+/// Forwards a flush to the controller.
+pub(crate) async fn flush(service: &Service, ticket: Option<FlushTicket>) -> Result<FlushProgress> {
+    service.bucket(&service.node().image())?;
+    let response = match service.node().controller() {
+        Some(controller) => service.ask(controller, &Request::Flush(ticket)).await,
+        None => Err(unavailable("the cluster has no controller")),
+    };
+    if response.is_err() {
+        sleep(LEADERSHIP_POLL).await;
+    }
+    let pending = |error: BackupError| FlushProgress {
+        is_done: false,
+        ticket,
+        waiting_for: Some(error.to_string()),
+    };
+    Ok(response.unwrap_or_else(pending))
+}
+
+/// Runs on the controller.
+pub(crate) async fn await_flush(
+    service: &Service,
+    ticket: Option<FlushTicket>,
+) -> Result<FlushProgress> {
+    let epoch =
+        service.controller_epoch().filter(|&epoch| epoch == service.checkpoints.borrow().epoch);
+    let epoch = epoch.ok_or_else(|| unavailable("the controller is changing"))?;
+    let mut number =
+        ticket.filter(|ticket| ticket.epoch == epoch).map_or(0, |ticket| ticket.number);
+    service.checkpoints.send_modify(|state| {
+        if !(1..=state.requested).contains(&number) {
+            state.requested += 1;
+            number = state.requested;
+        }
+    });
+    let is_done = |state: &Checkpoints| state.epoch == epoch && state.completed >= number;
+    let mut changes = service.checkpoints.subscribe();
+    let _ = timeout(FLUSH_WAIT, changes.wait_for(is_done)).await.is_ok();
+    let state = changes.borrow().clone();
+    let ticket = Some(FlushTicket { epoch, number });
+    let waiting_for =
+        state.waiting_for.clone().or(state.error.clone()).filter(|_| !is_done(&state));
+    Ok(FlushProgress { is_done: is_done(&state), ticket, waiting_for })
+}

@@ -1,0 +1,100 @@
+//! Uploads partitions and metadata to the cluster's bucket, removes what is no longer needed, and
+//! restores topics and clusters. See the README for the invariants.
+
+mod catalog;
+mod checkpoint;
+mod error;
+mod messages;
+mod metrics;
+mod peers;
+mod probe;
+mod restore;
+mod scheduler;
+mod service;
+mod status;
+mod sweep;
+mod tracking;
+mod upload;
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headrace_coordinators::{Coordinators, ServiceDeps};
+
+pub use error::BackupError;
+pub use messages::{FlushProgress, FlushTicket};
+pub use probe::StorageCheck;
+pub use restore::{RestoreReport, RestoreRequest, RestoredTopicReport, TopicChoice};
+use service::Service;
+pub use status::{StorageStatus, TopicStorage};
+
+/// The backup service of one node. Cheap to clone.
+#[derive(Clone)]
+pub struct Backups(Arc<Service>);
+
+impl Backups {
+    /// Starts the background tasks, which are idle until the cluster has a bucket or a restore.
+    pub fn start(deps: &ServiceDeps, coordinators: Coordinators) -> Backups {
+        let service = Arc::new(Service::new(deps.clone(), coordinators));
+        service.spawn(scheduler::run(service.clone()));
+        service.spawn(checkpoint::run(service.clone()));
+        service.spawn(restore::run(service.clone()));
+        Backups(service)
+    }
+
+    /// Cancels all work without blocking.
+    pub fn shutdown(&self) {
+        self.0.stop.send_replace(true);
+    }
+
+    /// Returns whether a peer's frame is for [`Self::handle`].
+    pub fn accepts(frame: &[u8]) -> bool {
+        frame.starts_with(&messages::FRAME_KEY)
+    }
+
+    /// Responds to the backup service of another node.
+    ///
+    /// # Errors
+    /// If the request is malformed.
+    pub async fn handle(&self, frame: Bytes) -> Result<Bytes, String> {
+        peers::handle(&self.0, &frame).await
+    }
+
+    /// Probes a bucket from every live node and, unless this is a dry run, starts using it.
+    ///
+    /// # Errors
+    /// A node cannot use the bucket, or records would be left behind in the current one.
+    pub async fn set_bucket(
+        &self,
+        url: Option<String>,
+        dry_run: bool,
+    ) -> Result<StorageCheck, BackupError> {
+        probe::set_bucket(&self.0, url, dry_run).await
+    }
+
+    pub async fn status(&self) -> StorageStatus {
+        status::collect(&self.0).await
+    }
+
+    /// Requests a checkpoint of everything that is committed now, or continues to wait for one.
+    ///
+    /// # Errors
+    /// The cluster has no bucket.
+    pub async fn flush(&self, ticket: Option<FlushTicket>) -> Result<FlushProgress, BackupError> {
+        checkpoint::flush(&self.0, ticket).await
+    }
+
+    /// Plans a restore and, unless this is a dry run, starts it. Repeating a request is safe.
+    /// [`Self::status`] shows the progress.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn restore(&self, request: RestoreRequest) -> Result<RestoreReport, BackupError> {
+        restore::start(&self.0, request).await
+    }
+
+    /// Returns Prometheus text without the final `# EOF`.
+    pub fn metrics_text(&self) -> String {
+        metrics::text(&self.0)
+    }
+}

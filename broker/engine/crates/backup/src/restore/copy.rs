@@ -1,0 +1,227 @@
+//! Appends the uploaded batches to the restored partitions that this node leads.
+//!
+//! Every append is conditional on the leader epoch and the log end offset, so a copy can stop at any
+//! point, and the next leader continues from its own log end.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use headrace_cluster::controller::storage::StorageCommand;
+use headrace_cluster::image::{Image, RestoreSource};
+use headrace_cluster::{
+    Acks, AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle, ReplicaGroupId,
+};
+use headrace_tier::keys::PartitionKeys;
+use headrace_tier::Cut;
+use headrace_wire::batch::{self, BatchHeader};
+use headrace_wire::marker::Marker;
+use tokio::sync::Semaphore;
+use tokio::task::{AbortHandle, JoinSet};
+use tokio::time::{sleep, timeout};
+use uuid::Uuid;
+
+use super::reader::Reader;
+use crate::error::{unavailable, Result};
+use crate::service::{backoff, lock, Service};
+use crate::tracking::{is_uploaded, Replica};
+
+const TICK: Duration = Duration::from_millis(200);
+const APPEND_TIMEOUT: Duration = Duration::from_secs(60);
+const MAX_PENDING_BATCHES: usize = 512;
+const MAX_PENDING_BYTES: usize = 2 << 20;
+/// A tiered partition waits for its own uploads beyond this, because only they free its disks.
+const MAX_UNSAVED_BYTES: u64 = 512 << 20;
+
+pub(crate) async fn run(service: Arc<Service>) {
+    let permits = Arc::new(Semaphore::new(service.deps.env.threads.cores().max(4)));
+    let mut running: BTreeMap<ReplicaGroupId, (i32, AbortHandle)> = BTreeMap::new();
+    let (mut tasks, mut finished) = (JoinSet::new(), Vec::new());
+    let has_restore = |image: &Image| image.topics().any(|topic| topic.active_restore().is_some());
+    loop {
+        let image = service.node().image();
+        let before = std::mem::take(&mut running);
+        for topic in image.topics() {
+            let Some(restore) = topic.active_restore() else { continue };
+            for &index in &restore.pending {
+                let group = topic.partitions[index as usize].group;
+                let Some(handle) = service.node().partition(group) else { continue };
+                let (offsets, cut) = (handle.offsets(), restore.cuts.get(index as usize).copied());
+                if !offsets.is_leader {
+                    continue;
+                }
+                let task = before.get(&group).filter(|(epoch, _)| *epoch == offsets.epoch).cloned();
+                let replica = Replica { image: image.clone(), topic: topic.clone(), index, handle };
+                let (source, cut) = (restore.source.clone(), cut.unwrap_or_default());
+                let copy =
+                    Copy { service: service.clone(), replica, source, cut, epoch: offsets.epoch };
+                running.insert(
+                    group,
+                    task.unwrap_or_else(|| (offsets.epoch, tasks.spawn(copy.run(permits.clone())))),
+                );
+            }
+        }
+        let is_over =
+            |group, epoch: &i32| running.get(group).is_none_or(|(current, _)| current != epoch);
+        before
+            .iter()
+            .filter(|(group, (epoch, _))| is_over(group, epoch))
+            .for_each(|(_, (_, task))| task.abort());
+        lock(&service.restore_errors).retain(|group, _| running.contains_key(group));
+        finished.extend(std::iter::from_fn(|| tasks.try_join_next()).flatten());
+        if !finished.is_empty()
+            && service.command(StorageCommand::PartitionsRestored(finished.clone())).await.is_ok()
+        {
+            finished.clear();
+        }
+        if running.is_empty() && finished.is_empty() {
+            service.image_where(has_restore).await;
+        }
+        sleep(TICK).await;
+    }
+}
+
+struct Copy {
+    service: Arc<Service>,
+    replica: Replica,
+    source: RestoreSource,
+    cut: Cut,
+    epoch: i32,
+}
+
+impl Copy {
+    /// Retries until the partition is restored, and returns its topic ID and index.
+    async fn run(self, permits: Arc<Semaphore>) -> (Uuid, i32) {
+        let (handle, mut failures) = (&self.replica.handle, 0);
+        loop {
+            let (permit, end) = (permits.acquire().await, handle.offsets().log_end);
+            let Err(error) = Box::pin(self.attempt()).await else {
+                return (self.replica.topic.id, self.replica.index);
+            };
+            drop(permit);
+            failures = if handle.offsets().log_end > end { 1 } else { failures + 1 };
+            if u32::is_power_of_two(failures) {
+                tracing::warn!(partition = %handle.name(), %error, "a restore failed; retrying");
+            }
+            lock(&self.service.restore_errors).insert(handle.group(), error.to_string());
+            sleep(backoff(failures)).await;
+        }
+    }
+
+    async fn attempt(&self) -> Result<()> {
+        let (handle, cut) = (&self.replica.handle, self.cut);
+        let mut offsets = handle.offsets_changed();
+        let committed = offsets.wait_for(|offsets| offsets.high_watermark >= offsets.log_end);
+        let end = timeout(APPEND_TIMEOUT, committed)
+            .await
+            .map_err(unavailable)?
+            .map_err(unavailable)?
+            .log_end;
+        let mut log =
+            Appender { handle, epoch: self.epoch, end, pending: VecDeque::new(), bytes: 0 };
+        let RestoreSource { url, cluster, topic } = &self.source;
+        let keys =
+            PartitionKeys { cluster: *cluster, topic: *topic, partition: self.replica.index };
+        let mut start = cut.start;
+        if let Some(mut reader) =
+            Reader::open(self.service.node().remote().archive(url, keys), cut, end).await?
+        {
+            start = reader.start();
+            while let Some(batches) = reader.next().await? {
+                for (header, batch) in batches {
+                    log.append_at(&header, batch).await?;
+                }
+                lock(&self.service.restore_errors).remove(&handle.group());
+                self.await_uploads().await?;
+            }
+        }
+        log.skip_to(cut.end).await?;
+        log.drain(0).await?;
+        for producer in handle.producers().await?.iter().filter(|p| p.txn_start_offset.is_some()) {
+            let (producer_id, producer_epoch) = (producer.producer_id, producer.epoch);
+            let coordinator_epoch = producer.coordinator_epoch.max(0);
+            let abort = Marker {
+                producer_id,
+                producer_epoch,
+                commit: false,
+                coordinator_epoch,
+                decided_ms: None,
+            };
+            log.append(abort.batch(self.service.now_ms()), 1).await?;
+        }
+        log.drain(0).await?;
+        // A deposed leader, or one with write caching, must not report records that can be lost.
+        timeout(APPEND_TIMEOUT, handle.delete_records(start)).await.map_err(unavailable)??;
+        timeout(APPEND_TIMEOUT, handle.confirm_leadership(self.epoch))
+            .await
+            .map_err(unavailable)??;
+        let durable = async {
+            while handle.applied_end() < log.end {
+                sleep(TICK).await;
+            }
+        };
+        timeout(APPEND_TIMEOUT, durable).await.map_err(unavailable)
+    }
+
+    async fn await_uploads(&self) -> Result<()> {
+        loop {
+            let replica = Replica::of(&self.service.node().image(), self.replica.handle.clone());
+            let replica = replica.ok_or_else(|| unavailable("the topic was deleted"))?;
+            let is_evicted = replica.topic.is_tiered()
+                && is_uploaded(&replica.topic)
+                && replica.image.storage().url.is_some();
+            if !is_evicted || replica.unsaved_bytes() < MAX_UNSAVED_BYTES {
+                return Ok(());
+            }
+            sleep(TICK).await;
+        }
+    }
+}
+
+struct Appender<'a> {
+    handle: &'a PartitionHandle,
+    epoch: i32,
+    end: i64,
+    pending: VecDeque<(usize, BoxFuture<Result<Appended, PartitionError>>)>,
+    bytes: usize,
+}
+
+impl Appender<'_> {
+    /// Appends a batch at its offsets, unless the log has them.
+    async fn append_at(&mut self, header: &BatchHeader, batch: Bytes) -> Result<()> {
+        if header.base_offset < self.end {
+            return Ok(());
+        }
+        self.skip_to(header.base_offset).await?;
+        self.append(batch, header.next_offset() - header.base_offset).await
+    }
+
+    /// Fills offsets without records, as compaction leaves them.
+    async fn skip_to(&mut self, offset: i64) -> Result<()> {
+        while self.end < offset {
+            let count = i32::try_from(offset - self.end).unwrap_or(i32::MAX);
+            self.append(batch::emptied(0, 0, count).into(), count.into()).await?;
+        }
+        Ok(())
+    }
+
+    async fn append(&mut self, batch: Bytes, offsets: i64) -> Result<()> {
+        self.drain(MAX_PENDING_BATCHES).await?;
+        let options =
+            AppendOptions::new(Acks::All).in_epoch(self.epoch).at_end(Some(self.end)).mirrored();
+        (self.end, self.bytes) = (self.end + offsets, self.bytes + batch.len());
+        self.pending.push_back((batch.len(), Box::pin(self.handle.append(batch, options))));
+        Ok(())
+    }
+
+    /// Waits until at most `limit` appends are in flight.
+    async fn drain(&mut self, limit: usize) -> Result<()> {
+        while self.pending.len() > limit || self.bytes > MAX_PENDING_BYTES {
+            let Some((bytes, appended)) = self.pending.pop_front() else { break };
+            timeout(APPEND_TIMEOUT, appended).await.map_err(unavailable)??;
+            self.bytes -= bytes;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,217 @@
+//! Decides which manifest and offsets each partition is restored from.
+
+use headrace_cluster::controller::command::NewTopic;
+use headrace_cluster::controller::names;
+use headrace_cluster::controller::properties::{Overrides, TopicConfig};
+use headrace_cluster::controller::storage::RestoredTopic;
+use headrace_cluster::image::{Image, RestoreSource};
+use headrace_cluster::remote::Archive;
+use headrace_tier::{Coverage, Cut, Head, Manifest, Span, TopicBackup};
+use headrace_wire::marker::Marker;
+use headrace_wire::records::batches;
+use uuid::Uuid;
+
+use super::report::{RestoreRequest, RestoredTopicReport};
+use super::source::Source;
+use crate::error::{unavailable, Result};
+use crate::service::{try_all, Service};
+
+const CONCURRENT_PARTITIONS: usize = 32;
+
+#[derive(Clone)]
+pub(super) struct TopicPlan {
+    pub restored: RestoredTopic,
+    pub report: RestoredTopicReport,
+    pub warnings: Vec<String>,
+}
+
+pub(super) struct PartitionPlan {
+    pub cut: Cut,
+    pub head: Option<Head>,
+    pub warning: Option<String>,
+}
+
+/// Plans a topic under the name `name`. `properties` are the cluster's once its settings are
+/// restored, and `None` for a topic restore.
+pub(super) async fn topic(
+    service: &Service,
+    (image, source): (&Image, &Source),
+    request: &RestoreRequest,
+    (saved, name): (&TopicBackup, &str),
+    properties: Option<&Overrides>,
+) -> Result<TopicPlan> {
+    let until_ms = request.topic.as_ref().and_then(|choice| choice.until_ms);
+    let mut parts = partitions(service, source, saved, until_ms).await?;
+    let running = image.topic(name).and_then(|topic| topic.active_restore());
+    for (part, &cut) in parts.iter_mut().zip(running.iter().flat_map(|restore| restore.cuts.iter()))
+    {
+        part.cut = cut;
+    }
+    let properties = properties.unwrap_or(&image.cluster().overrides);
+    let mut configs = source.settings.topic_overrides(&saved.configs, properties);
+    configs.extend(request.configs.clone().into_iter().filter(|_| !names::is_system_topic(name)));
+    let config = TopicConfig::effective(&configs, properties);
+    let nodes = image.nodes().filter(|node| !node.decommissioning).count();
+    let replication_factor = saved.replication_factor.min(i16::try_from(nodes).unwrap_or(i16::MAX));
+    let heads = || parts.iter().filter_map(|part| part.head.as_ref());
+    let report = RestoredTopicReport {
+        name: name.to_owned(),
+        source_name: saved.name.clone(),
+        replication_factor,
+        is_tiered: config.is_tiered,
+        bytes: heads().map(|head| head.all.bytes).sum(),
+        offsets: parts.iter().map(|part| (part.cut.start, part.cut.end)).collect(),
+        newest_ms: heads().map(|head| head.all.newest_ms).max().filter(|&ms| ms >= 0),
+        aborts_transactions: parts.iter().any(PartitionPlan::aborts_transactions),
+    };
+    let mut warnings = Vec::from_iter(parts.iter().find_map(|part| part.warning.clone()));
+    let expired_ms = service.now_ms().saturating_sub(config.retention_ms);
+    let has_expired = |head: &Head| head.all.bytes > 0 && head.oldest.dated_ms < expired_ms;
+    if config.cleanup_policy.delete && config.retention_ms >= 0 && heads().any(has_expired) {
+        warnings.push("retention.ms will delete its oldest records; to keep them, add --config retention.ms=-1".into());
+    }
+    if replication_factor < saved.replication_factor {
+        warnings.push(format!(
+            "it gets {replication_factor} of its {} replicas, one per node",
+            saved.replication_factor
+        ));
+    }
+    if config.pauses_uploads {
+        warnings.push("its uploads were paused, so records may be missing".to_owned());
+    }
+    // Derived, so that a repeated cluster restore gives the topic the ID that its offsets have.
+    let topic_id = Uuid::from_u128(
+        saved.id.as_u128().wrapping_add(image.cluster_uuid().unwrap_or_default().as_u128()),
+    );
+    let topic = NewTopic {
+        partitions: saved.partitions,
+        replication_factor,
+        configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
+        ..NewTopic::with_defaults(name, topic_id)
+    };
+    let source =
+        RestoreSource { url: source.url.clone(), cluster: source.cluster, topic: saved.id };
+    let restored =
+        RestoredTopic { topic, source, cuts: parts.iter().map(|part| part.cut).collect() };
+    let warnings =
+        warnings.into_iter().map(|warning| format!("topic '{name}': {warning}")).collect();
+    Ok(TopicPlan { restored, report, warnings })
+}
+
+pub(super) async fn partitions(
+    service: &Service,
+    source: &Source,
+    saved: &TopicBackup,
+    until_ms: Option<i64>,
+) -> Result<Vec<PartitionPlan>> {
+    let coverage = std::sync::Arc::new(saved.coverage.clone());
+    let is_complete =
+        !TopicConfig::effective(&saved.configs, &source.settings.cluster).pauses_uploads;
+    let plan = |index| {
+        let (archive, coverage) = (source.archive(service, saved.id, index), coverage.clone());
+        let name = saved.name.clone();
+        async move {
+            let plan = partition(&archive, &coverage, is_complete, until_ms).await;
+            plan.map_err(|error| {
+                unavailable(format!("cannot plan the restore of {name}/{index}: {error}"))
+            })
+        }
+    };
+    try_all(CONCURRENT_PARTITIONS, (0..saved.partitions).map(plan).collect()).await
+}
+
+impl PartitionPlan {
+    fn aborts_transactions(&self) -> bool {
+        let Some((_, last_ms)) = self.head.as_ref().and_then(|head| head.all.commits_ms) else {
+            return false;
+        };
+        let Cut { covered_end, unsettled_ms, .. } = self.cut;
+        unsettled_ms.map_or(covered_end < self.cut.end, |(from_ms, _)| {
+            last_ms >= from_ms || covered_end == 0
+        })
+    }
+}
+
+/// Returns the newest manifest that the checkpoint accepts, or else the newest readable one. The
+/// flag tells whether anything was amiss.
+pub(super) async fn choose_manifest(
+    archive: &Archive,
+    is_acceptable: impl Fn(&Head) -> bool,
+) -> Result<Option<(Manifest, bool)>> {
+    let (mut fallback, mut damage) = (None, None);
+    for id in archive.store.list_ids(&archive.keys.manifests()).await?.into_iter().rev() {
+        match archive.read_manifest(id).await {
+            Ok((manifest, _)) if is_acceptable(&manifest.head) => {
+                return Ok(Some((manifest, damage.is_some())))
+            }
+            Ok((manifest, _)) => fallback = fallback.or(Some((manifest, true))),
+            Err(error) if error.is_damage() => damage = damage.or(Some(error)),
+            Err(error) => return Err(error.into()),
+        }
+    }
+    match damage.filter(|_| fallback.is_none()) {
+        Some(error) => Err(error.into()),
+        None => Ok(fallback),
+    }
+}
+
+async fn partition(
+    archive: &Archive,
+    coverage: &Coverage,
+    is_complete: bool,
+    until_ms: Option<i64>,
+) -> Result<PartitionPlan> {
+    let index = archive.keys.partition;
+    let (covered_end, unsettled_ms) = (coverage.end(index), coverage.unsettled_ms);
+    let mut cut = Cut { covered_end, unsettled_ms, until_ms, ..Cut::default() };
+    let chosen = choose_manifest(archive, |head| coverage.accepts(index, head)).await?;
+    let end = chosen.as_ref().map_or(0, |(manifest, _)| manifest.head.all.end);
+    let mut warning = (is_complete && end < covered_end).then(|| {
+        format!("partition {index} had {covered_end} offsets at the checkpoint, but the bucket has only {end}")
+    });
+    let Some((manifest, is_amiss)) = chosen else {
+        return Ok(PartitionPlan { cut, head: None, warning });
+    };
+    let Span { start, .. } = manifest.head.all;
+    (cut.manifest, cut.start, cut.stop, cut.end) = (Some(manifest.id), start, end, end);
+    if let Some(until_ms) = until_ms {
+        cut_at(archive, &manifest, &mut cut, until_ms).await?;
+        if until_ms < manifest.head.base.newest_ms {
+            warning = Some(
+                "it was compacted after that time, so keys that changed later may be missing"
+                    .into(),
+            );
+        }
+    }
+    if is_amiss && warning.is_none() {
+        warning = Some(format!("partition {index} has no intact manifest from its last checkpoint; check its newest records"));
+    }
+    Ok(PartitionPlan { cut, head: Some(manifest.head), warning })
+}
+
+/// Stops before the first later record, and ends after the last commit that is in time.
+async fn cut_at(
+    archive: &Archive,
+    manifest: &Manifest,
+    cut: &mut Cut,
+    until_ms: i64,
+) -> Result<()> {
+    let late = archive
+        .offset_for_timestamp(manifest, cut.start..cut.end, until_ms.saturating_add(1))
+        .await?;
+    let Some(stop) = late.map(|record| record.offset) else { return Ok(()) };
+    (cut.stop, cut.end) = (stop, stop);
+    let is_in_time = |span: &Span| {
+        span.end > stop && span.commits_ms.is_some_and(|(first_ms, _)| first_ms <= until_ms)
+    };
+    if let Some(located) = archive.find_last(manifest, is_in_time).await? {
+        for (header, batch) in batches(archive.clone().download(located).await?).flatten() {
+            let is_commit =
+                header.is_control() && Marker::parse(&header, &batch).is_ok_and(|m| m.commit);
+            if is_commit && header.max_timestamp_ms <= until_ms {
+                cut.end = cut.end.max(header.next_offset());
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,100 @@
+//! A restore's request and report.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use headrace_cluster::controller::storage::SavedSettings;
+use headrace_cluster::image::Image;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use uuid::Uuid;
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreRequest {
+    /// The default is this cluster's own bucket.
+    pub url: Option<String>,
+    /// Needed if several clusters have backups there.
+    pub cluster_uuid: Option<Uuid>,
+    /// Without a topic, the whole cluster is restored.
+    pub topic: Option<TopicChoice>,
+    /// Replace the saved configuration of every restored topic.
+    pub configs: BTreeMap<String, String>,
+    pub dry_run: bool,
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TopicChoice {
+    pub name: String,
+    pub new_name: Option<String>,
+    /// Needed if the backup has several topics of this name.
+    pub id: Option<Uuid>,
+    /// The last timestamp to restore.
+    pub until_ms: Option<i64>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct RestoreReport {
+    pub dry_run: bool,
+    pub url: String,
+    pub cluster_uuid: Uuid,
+    /// When the metadata was saved.
+    pub backup_ms: i64,
+    /// Everything that was committed before this time is restored.
+    pub checkpoint_ms: Option<i64>,
+    pub topics: Vec<RestoredTopicReport>,
+    /// The remaining counts are zero for a topic restore.
+    pub settings: usize,
+    pub users: usize,
+    pub acls: usize,
+    pub roles: usize,
+    pub quotas: usize,
+    pub groups: usize,
+    pub warnings: Vec<String>,
+}
+
+#[derive(Clone, Debug, Default, Serialize, JsonSchema)]
+pub struct RestoredTopicReport {
+    pub name: String,
+    pub source_name: String,
+    pub replication_factor: i16,
+    pub is_tiered: bool,
+    /// The size of its uploaded records.
+    pub bytes: u64,
+    /// The start and end offset of each partition.
+    pub offsets: Vec<(i64, i64)>,
+    /// The largest record timestamp in the bucket.
+    pub newest_ms: Option<i64>,
+    /// Whether it has commits that the last checkpoint does not cover, and that become aborts.
+    pub aborts_transactions: bool,
+}
+
+impl RestoreReport {
+    pub(super) fn describe_settings(&mut self, settings: &SavedSettings, image: &Image) {
+        let users: BTreeSet<&String> = settings.scram.iter().map(|((user, _), _)| user).collect();
+        (self.settings, self.users, self.acls) =
+            (settings.cluster.len(), users.len(), settings.acls.len());
+        (self.roles, self.quotas) = (settings.roles.len(), settings.quotas.len());
+        if image.storage().imported_cluster.is_none() {
+            let existing: BTreeSet<&String> = image.scram().keys().map(|(user, _)| user).collect();
+            let kept = users.intersection(&existing);
+            self.warnings.extend(
+                kept.map(|user| {
+                    format!("user '{user}' exists here and keeps its current password")
+                }),
+            );
+        }
+        let merged = settings.merged_properties(&image.cluster().overrides);
+        for (key, saved) in settings.cluster.iter().filter(|(key, _)| *key != "super.users") {
+            if let Some(value) = merged.get(key).filter(|value| *value != saved) {
+                self.warnings.push(format!("{key} stays '{value}'; the backup has '{saved}'"));
+            }
+        }
+        let links = settings.links.iter();
+        self.warnings.extend(
+            links.map(|link| {
+                format!("link '{link}' is not restored; its topics become ordinary ones")
+            }),
+        );
+    }
+}

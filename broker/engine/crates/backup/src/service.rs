@@ -1,0 +1,213 @@
+//! The state that the crate's tasks share.
+
+use std::collections::BTreeMap;
+use std::future::Future;
+use std::sync::atomic::AtomicU64;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use headrace_cluster::controller::storage::StorageCommand;
+use headrace_cluster::image::{Image, CONTROLLER_GROUP};
+use headrace_cluster::remote::Store;
+use headrace_cluster::{ControllerCommand, ControllerReply, Node, NodeId, ReplicaGroupId};
+use headrace_coordinators::{Coordinators, ServiceDeps};
+use headrace_tier::{Backup, ObjectId};
+use serde::de::DeserializeOwned;
+use tokio::sync::{watch, Notify, Semaphore};
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use uuid::Uuid;
+
+use crate::error::{unavailable, BackupError, Result};
+use crate::messages::{Request, FRAME_KEY};
+use crate::tracking::Tracked;
+
+/// The largest object, unless a single batch is larger. It takes one request.
+pub(crate) const OBJECT_BYTES: usize = 8 << 20;
+const MAX_JOBS: usize = 64;
+const MAX_SWEEPS: usize = 2;
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
+pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+pub(crate) fn millis(duration_ms: i64) -> Duration {
+    Duration::from_millis(duration_ms.max(0).unsigned_abs())
+}
+
+/// Returns the pause after a number of consecutive failures.
+pub(crate) fn backoff(failures: u32) -> Duration {
+    Duration::from_millis(250 << failures.min(6))
+}
+
+/// The controller's progress with checkpoints.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Checkpoints {
+    /// The controller epoch in which the flushes are numbered.
+    pub epoch: i32,
+    pub requested: u64,
+    pub completed: u64,
+    pub checkpoint_ms: Option<i64>,
+    /// When this node began to wait for its first checkpoint.
+    pub since_ms: i64,
+    pub waiting_for: Option<String>,
+    /// Why the metadata cannot be saved.
+    pub error: Option<String>,
+}
+
+pub(crate) struct Service {
+    pub deps: ServiceDeps,
+    pub coordinators: Coordinators,
+    pub stop: watch::Sender<bool>,
+    pub tracked: Mutex<BTreeMap<ReplicaGroupId, Tracked>>,
+    /// Makes the scheduler look at the partitions now.
+    pub wakeup: Notify,
+    /// Bounds the partitions that upload at once.
+    pub jobs: Semaphore,
+    /// One permit for each KiB of the objects that are being built or sent.
+    pub upload_memory: Arc<Semaphore>,
+    /// When the upload rate limit admits the next object.
+    pub next_upload: Mutex<Instant>,
+    pub sweeps: Semaphore,
+    pub swept_objects: AtomicU64,
+    /// The newest backup as sweeps last read it.
+    pub swept_backup: tokio::sync::Mutex<Option<(Instant, Arc<Backup>)>>,
+    pub checkpoints: watch::Sender<Checkpoints>,
+    /// Why a partition that this node restores makes no progress.
+    pub restore_errors: Mutex<BTreeMap<ReplicaGroupId, String>>,
+}
+
+impl Service {
+    pub fn new(deps: ServiceDeps, coordinators: Coordinators) -> Service {
+        let objects = (deps.env.threads.cores() / 2).clamp(2, 32);
+        Service {
+            deps,
+            coordinators,
+            stop: watch::Sender::new(false),
+            tracked: Mutex::default(),
+            wakeup: Notify::new(),
+            jobs: Semaphore::new(MAX_JOBS),
+            upload_memory: Arc::new(Semaphore::new(objects * (OBJECT_BYTES >> 10))),
+            next_upload: Mutex::new(Instant::now()),
+            sweeps: Semaphore::new(MAX_SWEEPS),
+            swept_objects: AtomicU64::new(0),
+            swept_backup: Default::default(),
+            checkpoints: watch::Sender::default(),
+            restore_errors: Mutex::default(),
+        }
+    }
+
+    pub fn node(&self) -> &Node {
+        &self.deps.node
+    }
+
+    pub fn now_ms(&self) -> i64 {
+        self.node().cluster_time().now_ms
+    }
+
+    /// Runs a task until the service stops.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let mut stop = self.stop.subscribe();
+        self.deps.runtime.spawn(async move {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|&is_stopped| is_stopped) => {}
+                () = task => {}
+            }
+        });
+    }
+
+    /// Waits until the metadata satisfies `condition`.
+    pub async fn image_where(&self, condition: impl Fn(&Image) -> bool) -> Arc<Image> {
+        let mut changes = self.node().image_changes();
+        loop {
+            let image = self.node().image();
+            if condition(&image) {
+                return image;
+            }
+            if changes.changed().await.is_err() {
+                return std::future::pending().await;
+            }
+        }
+    }
+
+    /// Returns the cluster's bucket and the UUID under which it writes.
+    pub fn bucket(&self, image: &Image) -> Result<(Store, Uuid)> {
+        let missing = "the cluster has no bucket; set one with: headrace storage set URL";
+        let bucket = image.storage().url.as_ref().zip(image.cluster_uuid());
+        let (url, cluster) = bucket.ok_or_else(|| BackupError::Conflict(missing.to_owned()))?;
+        Ok((self.node().remote().store(url), cluster))
+    }
+
+    pub fn new_id(&self, epoch: i32, revision: u64) -> ObjectId {
+        ObjectId { term: epoch.unsigned_abs(), revision, nonce: self.deps.env.random.next_u64() }
+    }
+
+    /// Returns this node's epoch as the controller.
+    pub fn controller_epoch(&self) -> Option<i32> {
+        let offsets = self.node().partition(CONTROLLER_GROUP)?.offsets();
+        offsets.is_leader.then_some(offsets.epoch)
+    }
+
+    pub async fn command(&self, command: StorageCommand) -> Result<ControllerReply> {
+        Ok(self.node().controller_request(ControllerCommand::Storage(command)).await?)
+    }
+
+    /// Returns metadata that has every change committed before the call.
+    pub async fn current_image(&self) -> Result<Arc<Image>> {
+        self.command(StorageCommand::PartitionsRestored(Vec::new())).await?;
+        Ok(self.node().image())
+    }
+
+    pub fn ask<T: DeserializeOwned>(
+        &self,
+        node: NodeId,
+        request: &Request,
+    ) -> impl Future<Output = Result<T>> + Send + 'static {
+        let is_probe = matches!(request, Request::ProbeWrite { .. } | Request::ProbeRead { .. });
+        let timeout = if is_probe { PROBE_TIMEOUT } else { REQUEST_TIMEOUT };
+        let mut frame = FRAME_KEY.to_vec();
+        serde_json::to_writer(&mut frame, request).expect("requests have only string keys");
+        let peers = self.deps.peers.clone();
+        async move {
+            let failed =
+                |error: &dyn std::fmt::Display| unavailable(format!("node {node}: {error}"));
+            let response = peers.send_frame(node, frame.into(), timeout).await;
+            serde_json::from_slice(&response.map_err(|e| failed(&e))?).map_err(|e| failed(&e))?
+        }
+    }
+
+    /// Sends each live node its request.
+    pub async fn ask_all<T: DeserializeOwned + Send + 'static>(
+        &self,
+        request: impl Fn(NodeId) -> Request,
+    ) -> BTreeMap<NodeId, Result<T>> {
+        let (image, mut requests) = (self.node().image(), JoinSet::new());
+        for node in image.nodes().map(|node| node.id).filter(|&id| self.node().is_alive(id)) {
+            let response = self.ask(node, &request(node));
+            requests.spawn(async move { (node, response.await) });
+        }
+        requests.join_all().await.into_iter().collect()
+    }
+}
+
+/// Runs up to `limit` tasks at a time, and returns their results in order or the first error.
+pub(crate) async fn try_all<T: Send + 'static>(
+    limit: usize,
+    tasks: Vec<impl Future<Output = Result<T>> + Send + 'static>,
+) -> Result<Vec<T>> {
+    let (mut waiting, mut running) = (tasks.into_iter().enumerate(), JoinSet::new());
+    let mut results = BTreeMap::new();
+    loop {
+        for (index, task) in waiting.by_ref().take(limit - running.len()) {
+            running.spawn(async move { (index, task.await) });
+        }
+        let Some(joined) = running.join_next().await else {
+            return Ok(results.into_values().collect());
+        };
+        let (index, result) = joined.map_err(unavailable)?;
+        results.insert(index, result?);
+    }
+}

@@ -1,0 +1,172 @@
+//! What a node remembers about the uploads of one of its replicas, and what is due for it.
+
+use std::sync::Arc;
+
+use headrace_cluster::controller::names::TRANSACTION_STATE;
+use headrace_cluster::image::{Image, Topic};
+use headrace_cluster::PartitionHandle;
+use headrace_tier::{Head, ObjectId, Uploaded};
+use tokio::task::AbortHandle;
+use tokio::time::Instant;
+
+/// This much waiting data starts an upload before its time.
+const DUE_BYTES: u64 = 32 << 20;
+/// A compacted partition is uploaded again once the bucket has twice its size, plus this.
+const REBASE_SLACK_BYTES: u64 = 64 << 10;
+/// Records that compaction removed leave the bucket after this time at the latest.
+const REBASE_AGE_MS: i64 = 86_400_000;
+
+#[derive(Default)]
+pub(crate) struct Tracked {
+    /// The running upload and its leader epoch.
+    pub job: Option<(i32, AbortHandle)>,
+    /// When the oldest record that is not uploaded was written.
+    pub unsaved_since_ms: Option<i64>,
+    /// Whether that time was observed. Otherwise the next upload reads it from the record.
+    pub is_since_known: bool,
+    /// A checkpoint waits for the records below this offset.
+    pub flush_to: i64,
+    /// A sweep has found objects that only a further revision can condemn.
+    pub needs_revision: bool,
+    pub revised_at: Option<Instant>,
+    pub failures: u32,
+    pub retry_at: Option<Instant>,
+    pub error: Option<String>,
+    /// The revision that the next sweep starts from, and since when it is committed.
+    pub sweep_base: Option<(Arc<Uploaded>, Instant)>,
+    pub sweep: Option<AbortHandle>,
+    pub swept: Option<(ObjectId, Instant)>,
+}
+
+impl Drop for Tracked {
+    fn drop(&mut self) {
+        self.job.iter().map(|(_, job)| job).chain(&self.sweep).for_each(AbortHandle::abort);
+    }
+}
+
+/// Returns whether new records of a topic go to the bucket. Open transactions are not restored, and
+/// a compacted topic would be uploaded many times over during its restore.
+pub(crate) fn is_uploaded(topic: &Topic) -> bool {
+    let is_restoring = topic.active_restore().is_some() && topic.config.cleanup_policy.compact;
+    !topic.config.pauses_uploads && &*topic.name != TRANSACTION_STATE && !is_restoring
+}
+
+/// A local replica, as of one version of the metadata.
+#[derive(Clone)]
+pub(crate) struct Replica {
+    pub image: Arc<Image>,
+    pub topic: Arc<Topic>,
+    pub index: i32,
+    pub handle: PartitionHandle,
+}
+
+impl Replica {
+    pub fn of(image: &Arc<Image>, handle: PartitionHandle) -> Option<Replica> {
+        let (topic, index, _) = image.group(handle.group())?;
+        Some(Replica { image: image.clone(), topic: topic.clone(), index, handle })
+    }
+
+    /// Returns the latest revision, if it is in the current bucket.
+    pub fn uploaded(&self) -> Option<Arc<Uploaded>> {
+        let generation = self.image.storage().generation;
+        self.handle.uploaded().filter(|uploaded| uploaded.head.generation == generation)
+    }
+
+    /// Returns the first offset that is neither uploaded nor deleted.
+    pub fn unsaved_from(&self) -> i64 {
+        let end = self.uploaded().map_or(0, |uploaded| uploaded.head.all.end);
+        end.max(self.handle.offsets().local_start)
+    }
+
+    pub fn has_unsaved(&self) -> bool {
+        self.unsaved_from() < self.handle.applied_end()
+    }
+
+    pub fn unsaved_bytes(&self) -> u64 {
+        match self.has_unsaved() {
+            true => self.handle.bytes_from(self.unsaved_from()),
+            false => 0,
+        }
+    }
+
+    /// Returns whether the bucket has every remaining record below `offset`.
+    pub fn is_saved_to(&self, offset: i64) -> bool {
+        self.uploaded().map_or(0, |uploaded| uploaded.head.all.end) >= offset
+    }
+
+    pub fn is_compacted(&self) -> bool {
+        let offsets = self.handle.offsets();
+        self.topic.config.cleanup_policy.compact && offsets.log_start == offsets.local_start
+    }
+
+    /// Returns whether the bucket holds much, or for long, what compaction has removed.
+    pub fn is_rebase_due(&self, head: &Head, now_ms: i64) -> bool {
+        let is_large = || head.all.bytes > 2 * self.handle.size_bytes() + REBASE_SLACK_BYTES;
+        let is_old = || {
+            let compacted_offset = self.handle.compacted_offset();
+            compacted_offset > head.base.end.max(self.handle.offsets().log_start)
+                && now_ms.saturating_sub(head.base.written_ms) > REBASE_AGE_MS
+        };
+        is_uploaded(&self.topic) && self.is_compacted() && (is_large() || is_old())
+    }
+
+    /// Returns the limits of retention for the records that are only in the bucket, if there are
+    /// any: the time before which they expire, and the size to keep there. `now_ms` is `None` while
+    /// the clock is unconfirmed.
+    pub fn remote_retention(&self, now_ms: Option<i64>) -> Option<(Option<i64>, i64)> {
+        let (config, offsets) = (&self.topic.config, self.handle.offsets());
+        let applies = config.cleanup_policy.delete && self.topic.active_restore().is_none();
+        (applies && offsets.log_start < offsets.local_start).then(|| {
+            let now_ms = now_ms.filter(|_| config.retention_ms >= 0);
+            let keep_bytes = match config.retention_bytes {
+                ..0 => -1,
+                limit => limit.saturating_sub_unsigned(self.unsaved_bytes()).max(0),
+            };
+            (now_ms.map(|now_ms| now_ms.saturating_sub(config.retention_ms)), keep_bytes)
+        })
+    }
+}
+
+impl Tracked {
+    /// Notes when records begin to wait. Followers do so too, for the day that they lead.
+    pub fn observe(&mut self, replica: &Replica, now_ms: i64) {
+        if replica.has_unsaved() {
+            self.unsaved_since_ms.get_or_insert(now_ms);
+        } else {
+            self.unsaved_since_ms = None;
+            // A replica that has just opened has not applied its log yet.
+            self.is_since_known |= replica.handle.applied_end() >= replica.handle.offsets().log_end;
+        }
+    }
+
+    /// Returns whether the leader should write a new revision.
+    pub fn is_due(&self, replica: &Replica, now_ms: i64, is_confirmed: bool) -> bool {
+        let (uploaded, offsets) = (replica.uploaded(), replica.handle.offsets());
+        let head = uploaded.as_ref().map(|uploaded| &uploaded.head);
+        let interval_ms = replica.image.cluster().upload_interval_ms;
+        let has_waited =
+            self.revised_at.is_none_or(|at| at.elapsed().as_millis() as i64 >= interval_ms);
+        let is_expired = head
+            .zip(replica.remote_retention(is_confirmed.then_some(now_ms)))
+            .is_some_and(|(head, (before_ms, keep_bytes))| {
+                head.all.bytes > 0 && head.oldest.is_expired(before_ms, keep_bytes, head.all.bytes)
+            });
+        let is_stale = head.is_some_and(|head| {
+            head.all.start < offsets.log_start || replica.is_rebase_due(head, now_ms)
+        });
+        if is_expired || self.needs_revision || (is_stale && has_waited) {
+            return true;
+        }
+        if !is_uploaded(&replica.topic) {
+            return false;
+        }
+        let is_late = |since_ms: i64| now_ms.abs_diff(since_ms) >= interval_ms.unsigned_abs();
+        // An upload of a compacted partition may start over, so each must double its size.
+        let compacted_bytes = head.filter(|_| replica.is_compacted()).map_or(0, |h| h.all.bytes);
+        let due_bytes = DUE_BYTES.min(4 * replica.topic.config.segment_bytes).max(compacted_bytes);
+        (!replica.is_saved_to(self.flush_to) && replica.handle.applied_end() >= self.flush_to)
+            || self.unsaved_since_ms.is_some_and(|since_ms| {
+                !self.is_since_known || is_late(since_ms) || replica.unsaved_bytes() >= due_bytes
+            })
+    }
+}

@@ -1,0 +1,317 @@
+//! Writes one revision of a partition: its new objects, then its manifest, then the Raft entry.
+
+use std::net::Ipv4Addr;
+use std::time::Duration;
+
+use bytes::Bytes;
+use headrace_cluster::remote::{Archive, RemoteError};
+use headrace_cluster::{Isolation, PartitionError, PartitionHandle};
+use headrace_tier::keys::PartitionKeys;
+use headrace_tier::{frame, Base, Manifest, ObjectBuilder, ObjectId, Pointer, Span, Uploaded};
+use headrace_wire::records::batches;
+use tokio::sync::OwnedSemaphorePermit;
+use tokio::task::JoinSet;
+use tokio::time::{timeout, Instant};
+
+use crate::error::{unavailable, Result};
+use crate::service::{lock, Service, OBJECT_BYTES};
+use crate::tracking::{is_uploaded, Replica};
+
+const BLOCKS_PER_OBJECT: usize = 8;
+/// A revision of a partition that is not compacted ends after this many objects.
+const OBJECTS_PER_REVISION: usize = 16;
+const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// The upload starts over if its manifest is missing or corrupt after this many failures.
+const FAILURES_BEFORE_RESTART: u32 = 3;
+
+struct Revision<'a> {
+    service: &'a Service,
+    replica: &'a Replica,
+    archive: Archive,
+    epoch: i32,
+    number: u64,
+    manifest: Manifest,
+    writes: JoinSet<Result<(), RemoteError>>,
+}
+
+/// Applies retention to a partition's objects, and uploads its new records.
+pub(crate) async fn revise(service: &Service, replica: &Replica, epoch: i32) -> Result<()> {
+    let (store, cluster) = service.bucket(&replica.image)?;
+    let keys = PartitionKeys { cluster, topic: replica.topic.id, partition: replica.index };
+    let archive = service.node().remote().archive(store.url(), keys);
+    date_unsaved_records(service, replica).await;
+    if replica.handle.uploaded().is_none() {
+        adopt_lost_manifest(replica, &archive, epoch).await?;
+    }
+    // Read before the manifest, so that this revision loses if another commits in between.
+    let number = replica.handle.uploaded().map_or(0, |u| u.manifest.id.revision) + 1;
+    let manifest = committed_manifest(service, replica, &archive).await?;
+    let writes = JoinSet::new();
+    let mut revision = Revision { service, replica, archive, epoch, number, manifest, writes };
+    revision.apply_retention().await?;
+    if is_uploaded(&replica.topic) {
+        revision.add_records().await?;
+    }
+    revision.commit().await
+}
+
+/// Estimates how long records have been waiting, if this process did not see them arrive.
+async fn date_unsaved_records(service: &Service, replica: &Replica) {
+    let group = replica.handle.group();
+    let is_known = lock(&service.tracked).get(&group).is_none_or(|tracked| tracked.is_since_known);
+    if is_known || !replica.has_unsaved() {
+        return;
+    }
+    let position = (replica.unsaved_from(), 1);
+    let (client, isolation) = (Ipv4Addr::UNSPECIFIED.into(), Isolation::ReadUncommitted);
+    let Ok(read) = service.deps.disk.read(client, &replica.handle, position, isolation).await
+    else {
+        return;
+    };
+    let first = read.batches.into_iter().flat_map(batches).flatten().next();
+    let written_ms = first.map(|(header, _)| header.max_timestamp_ms).filter(|&ms| ms >= 0);
+    if let Some(tracked) = lock(&service.tracked).get_mut(&group) {
+        let now_ms = service.now_ms();
+        tracked.unsaved_since_ms = Some(written_ms.unwrap_or(now_ms).min(now_ms));
+        tracked.is_since_known = true;
+    }
+}
+
+/// An only replica that has lost its state finds its evicted records again.
+async fn adopt_lost_manifest(replica: &Replica, archive: &Archive, epoch: i32) -> Result<()> {
+    let local_start = replica.handle.offsets().local_start;
+    if local_start == 0 {
+        return Ok(());
+    }
+    let Some(&id) = archive.store.list_ids(&archive.keys.manifests()).await?.last() else {
+        return Ok(());
+    };
+    let (Manifest { head, .. }, manifest) = archive.read_manifest(id).await?;
+    if head.generation == replica.image.storage().generation
+        && head.all.start < local_start
+        && (local_start..=replica.handle.applied_end()).contains(&head.all.end)
+    {
+        tracing::warn!(partition = %replica.handle.name(), %id, "adopting the bucket's manifest");
+        propose(&replica.handle, epoch, Uploaded { manifest, head }).await?;
+    }
+    Ok(())
+}
+
+/// Reads the manifest from the bucket, which proves that the bucket still has it.
+async fn committed_manifest(
+    service: &Service,
+    replica: &Replica,
+    archive: &Archive,
+) -> Result<Manifest> {
+    let offsets = replica.handle.offsets();
+    let empty =
+        Manifest::empty(archive.keys, replica.image.storage().generation, offsets.local_start);
+    let Some(uploaded) = replica.uploaded().filter(|u| u.head.all.end >= offsets.local_start)
+    else {
+        return Ok(empty);
+    };
+    let Pointer { id, size, crc } = uploaded.manifest;
+    let read = archive.store.document(&archive.keys.manifest(id), (size, crc)).await;
+    let failures = lock(&service.tracked).get(&replica.handle.group()).map_or(0, |t| t.failures);
+    match read {
+        Err(error) if error.is_damage() && offsets.log_start < offsets.local_start => {
+            let start = offsets.local_start;
+            Err(unavailable(format!(
+                "{error}; put it back, or delete the records below offset {start}"
+            )))
+        }
+        Err(error) if error.is_damage() && failures >= FAILURES_BEFORE_RESTART => {
+            let partition = replica.handle.name();
+            tracing::warn!(%partition, %error, "uploading the partition again from its start");
+            Ok(empty)
+        }
+        read => Ok(read?),
+    }
+}
+
+async fn propose(handle: &PartitionHandle, epoch: i32, uploaded: Uploaded) -> Result<()> {
+    let id = uploaded.manifest.id;
+    timeout(COMMIT_TIMEOUT, handle.commit_upload(epoch, uploaded.into()))
+        .await
+        .map_err(|_| PartitionError::TimedOut)??;
+    match handle.uploaded().is_some_and(|committed| committed.manifest.id == id) {
+        true => Ok(()),
+        false => Err(unavailable("the partition changed during the upload")),
+    }
+}
+
+async fn drop_oldest(
+    archive: &Archive,
+    manifest: &mut Manifest,
+    is_removed: impl Fn(&Span, u64) -> bool,
+) -> Result<()> {
+    while let Some(link) = manifest.drop_oldest(&is_removed) {
+        manifest.unfold(&*archive.page(&link).await?);
+    }
+    Ok(())
+}
+
+impl Revision<'_> {
+    fn new_id(&self) -> ObjectId {
+        self.service.new_id(self.epoch, self.number)
+    }
+
+    fn end(&self) -> i64 {
+        self.manifest.head.all.end
+    }
+
+    /// Objects leave the manifest only after the log start offset has passed them.
+    async fn apply_retention(&mut self) -> Result<()> {
+        let (handle, time) = (&self.replica.handle, self.service.node().cluster_time());
+        let limits = self.replica.remote_retention(time.is_confirmed.then_some(time.now_ms));
+        let offsets = handle.offsets();
+        let is_removed = |span: &Span, bytes| {
+            let is_expired =
+                |(before_ms, keep_bytes)| span.is_expired(before_ms, keep_bytes, bytes);
+            span.end <= offsets.log_start || limits.is_some_and(is_expired)
+        };
+        drop_oldest(&self.archive, &mut self.manifest, is_removed).await?;
+        let start = self.manifest.head.all.start;
+        if limits.is_some() && start > offsets.log_start {
+            timeout(COMMIT_TIMEOUT, handle.delete_records(start))
+                .await
+                .map_err(|_| PartitionError::TimedOut)??;
+        }
+        Ok(())
+    }
+
+    async fn add_records(&mut self) -> Result<()> {
+        let (handle, now_ms) = (&self.replica.handle, self.service.now_ms());
+        if !self.replica.is_compacted() {
+            return self.add_objects(OBJECTS_PER_REVISION, false).await.map(drop);
+        }
+        let _hold = handle.hold_tombstones();
+        let is_first = self.manifest.links.is_empty();
+        let is_rebase_due = is_first || self.replica.is_rebase_due(&self.manifest.head, now_ms);
+        // Compaction may have removed a tombstone, unless all new records are still there.
+        if !is_rebase_due && !self.add_objects(usize::MAX, true).await? {
+            return Ok(());
+        }
+        let (start, generation) = (handle.offsets().log_start, self.manifest.head.generation);
+        self.manifest = Manifest::empty(self.archive.keys, generation, start);
+        // A record is removed in favor of a later one. The last round therefore has no gaps.
+        let mut has_gaps = false;
+        while self.add_objects(usize::MAX, false).await? {
+            has_gaps = true;
+        }
+        let Span { end, newest_ms, commits_ms, .. } = self.manifest.head.all;
+        let commit_ms = commits_ms.map_or(-1, |(_, last_ms)| last_ms);
+        let (commit_ms, newest_ms) = if has_gaps { (commit_ms, newest_ms) } else { (-1, -1) };
+        let end = if has_gaps { end } else { start };
+        self.manifest.head.base = Base { end, commit_ms, newest_ms, written_ms: now_ms };
+        Ok(())
+    }
+
+    /// Uploads the applied records, in up to `limit` objects. Returns whether any record is missing
+    /// from them, in which case it `stops_at_gap` if asked to.
+    async fn add_objects(&mut self, limit: usize, stops_at_gap: bool) -> Result<bool> {
+        let (handle, mut has_gaps) = (&self.replica.handle, false);
+        let object_bytes = OBJECT_BYTES.min(self.replica.topic.config.segment_bytes as usize);
+        let (start, target) = (self.end(), handle.applied_end());
+        for _ in 0..limit {
+            if self.end() >= target {
+                break;
+            }
+            let memory = self.service.upload_memory.clone();
+            let permit = memory.acquire_many_owned((object_bytes >> 10) as u32).await;
+            let object = self.read_object(target, object_bytes).await?;
+            has_gaps |= object.has_gaps();
+            if has_gaps && stops_at_gap {
+                return Ok(true);
+            }
+            let (aborted, epochs) =
+                (handle.aborted(self.end(), object.end()), object.epochs.clone());
+            let (link, parts) = object.finish(self.new_id(), aborted);
+            let mut permit = permit.map_err(unavailable)?;
+            drop(
+                permit.split(
+                    permit.num_permits().saturating_sub((link.span.bytes >> 10) as usize + 1),
+                ),
+            );
+            self.pace(link.span.bytes).await;
+            self.write(link.id, parts, Some(permit))?;
+            let (service, epoch, number) = (self.service, self.epoch, self.number);
+            for (id, page) in self.manifest.push(link, &epochs, || service.new_id(epoch, number)) {
+                self.write(id, vec![page], None)?;
+            }
+        }
+        // The objects of an earlier revision may lack these, and so may those of an earlier round.
+        let aborted = handle.aborted(start, self.end()).into_iter();
+        let ended = start..self.end();
+        self.manifest
+            .late_aborts
+            .extend(aborted.filter(|txn| txn.1 < start && ended.contains(&txn.2)));
+        Ok(has_gaps)
+    }
+
+    async fn read_object(&self, target: i64, object_bytes: usize) -> Result<ObjectBuilder> {
+        let block_bytes = object_bytes / BLOCKS_PER_OBJECT;
+        let mut object = ObjectBuilder::new(self.end(), block_bytes, self.service.now_ms());
+        while object.end() < target
+            && (object.bytes() == 0 || object.bytes() + block_bytes <= object_bytes)
+        {
+            let (handle, from) = (self.replica.handle.clone(), object.end());
+            // Copying and checksums also stay off the network threads.
+            let read = move || {
+                let read = handle.read_replica(from, block_bytes, Isolation::ReadUncommitted)?;
+                for (header, batch) in read.batches.into_iter().flat_map(batches).flatten() {
+                    if header.next_offset() <= target {
+                        object.push(&header, &batch);
+                    }
+                }
+                Ok::<_, PartitionError>(object)
+            };
+            object = self.service.deps.disk.run(Ipv4Addr::UNSPECIFIED.into(), read).await?;
+            if object.end() <= from {
+                return Err(unavailable(format!("cannot read offset {from} of the local log")));
+            }
+        }
+        Ok(object)
+    }
+
+    async fn pace(&self, bytes: u64) {
+        let rate = self.replica.image.local_config().upload_bytes_per_second.max(1);
+        let start = {
+            let mut next = lock(&self.service.next_upload);
+            let start = (*next).max(Instant::now());
+            *next = start + Duration::from_secs_f64(bytes as f64 / rate as f64);
+            start
+        };
+        tokio::time::sleep_until(start).await;
+    }
+
+    /// Starts writing an object. Fails if an earlier write has.
+    fn write(
+        &mut self,
+        id: ObjectId,
+        parts: Vec<Bytes>,
+        permit: Option<OwnedSemaphorePermit>,
+    ) -> Result<()> {
+        while let Some(written) = self.writes.try_join_next() {
+            written.map_err(unavailable)??;
+        }
+        let (store, key) = (self.archive.store.clone(), self.archive.keys.object(id));
+        self.writes.spawn(async move {
+            let _permit = permit;
+            store.put(&key, parts).await
+        });
+        Ok(())
+    }
+
+    async fn commit(mut self) -> Result<()> {
+        while let Some(written) = self.writes.join_next().await {
+            written.map_err(unavailable)??;
+        }
+        let (id, handle) = (self.new_id(), &self.replica.handle);
+        self.manifest.seal(id, handle.offsets().log_start, self.service.now_ms());
+        let (content, crc) = frame::encode(&self.manifest);
+        let manifest = Pointer { id, size: content.len() as u32, crc };
+        self.archive.store.put(&self.archive.keys.manifest(id), vec![content]).await?;
+        propose(handle, self.epoch, Uploaded { manifest, head: self.manifest.head }).await
+    }
+}

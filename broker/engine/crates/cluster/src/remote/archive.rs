@@ -1,0 +1,135 @@
+//! One partition's objects: loads their documents and searches the tree of links.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use headrace_tier::frame::{self, Document};
+use headrace_tier::keys::PartitionKeys;
+use headrace_tier::{FormatError, Index, Link, Manifest, ObjectId, Page, Pointer, Span};
+
+use super::cache::{Cache, Key};
+use super::store::{RemoteError, Store};
+
+/// Cheap to clone. Its methods fail with [`RemoteError`].
+#[derive(Clone)]
+pub struct Archive {
+    pub store: Store,
+    pub keys: PartitionKeys,
+    pub(super) cache: Arc<Cache>,
+}
+
+/// A block of a records object.
+#[derive(Clone)]
+pub struct Located {
+    pub link: Link,
+    pub index: Arc<Index>,
+    pub block: usize,
+}
+
+impl Located {
+    pub fn span(&self) -> Span {
+        self.index.blocks[self.block].span
+    }
+
+    /// Returns the block's cache key and size.
+    pub(super) fn entry(&self) -> (Key, usize) {
+        ((self.link.id, Some(self.block)), self.span().bytes as usize)
+    }
+}
+
+impl Archive {
+    pub(super) fn new(store: Store, keys: PartitionKeys, cache: Arc<Cache>) -> Archive {
+        Archive { store, keys, cache }
+    }
+
+    async fn cached<D: Document + Send + Sync + 'static>(
+        &self,
+        key: String,
+        Pointer { id, size, crc }: Pointer,
+    ) -> Result<Arc<D>, RemoteError> {
+        let download = || {
+            let (store, key) = (self.store.clone(), key.clone());
+            async move { store.document(&key, (size, crc)).await }
+        };
+        let document = self.cache.get(((id, None), size as usize), download).await?;
+        self.cache.mark_used((id, None), false);
+        Ok(document)
+    }
+
+    pub async fn manifest(&self, pointer: Pointer) -> Result<Arc<Manifest>, RemoteError> {
+        self.cached(self.keys.manifest(pointer.id), pointer).await
+    }
+
+    /// Reads a manifest from the bucket itself, by its name alone.
+    pub async fn read_manifest(&self, id: ObjectId) -> Result<(Manifest, Pointer), RemoteError> {
+        let parse = |data: Bytes| match frame::decode::<Manifest>(&data)? {
+            (manifest, crc) if (manifest.id, manifest.partition) == (id, self.keys) => {
+                Ok((manifest, Pointer { id, size: data.len() as u32, crc }))
+            }
+            _ => Err(FormatError::Corrupt("it has the content of another object")),
+        };
+        self.store.get_checked(&self.keys.manifest(id), None, parse).await
+    }
+
+    pub async fn page(&self, &Link { id, size, crc, .. }: &Link) -> Result<Arc<Page>, RemoteError> {
+        self.cached(self.keys.object(id), Pointer { id, size, crc }).await
+    }
+
+    /// Returns the first block whose span `matches`. If a block matches, so must every span that
+    /// contains it.
+    pub async fn find(
+        &self,
+        manifest: &Manifest,
+        matches: impl Fn(&Span) -> bool,
+    ) -> Result<Option<Located>, RemoteError> {
+        self.search(manifest, matches, false).await
+    }
+
+    /// Like [`Self::find`], but returns the last one.
+    pub async fn find_last(
+        &self,
+        manifest: &Manifest,
+        matches: impl Fn(&Span) -> bool,
+    ) -> Result<Option<Located>, RemoteError> {
+        self.search(manifest, matches, true).await
+    }
+
+    async fn search(
+        &self,
+        manifest: &Manifest,
+        matches: impl Fn(&Span) -> bool,
+        is_backward: bool,
+    ) -> Result<Option<Located>, RemoteError> {
+        let mut stack = Vec::new();
+        let push = |stack: &mut Vec<Link>, links: &mut dyn Iterator<Item = &Link>| {
+            let from = stack.len();
+            stack.extend(links.filter(|link| matches(&link.span)));
+            if !is_backward {
+                stack[from..].reverse();
+            }
+        };
+        push(&mut stack, &mut manifest.links.iter());
+        while let Some(link) = stack.pop() {
+            if link.level > 0 {
+                let page = self.page(&link).await?;
+                push(&mut stack, &mut page.links.iter());
+                continue;
+            }
+            let pointer = Pointer { id: link.id, size: link.size, crc: link.crc };
+            let index: Arc<Index> = self.cached(self.keys.object(link.id), pointer).await?;
+            let mut blocks = (0..index.blocks.len()).filter(|&n| matches(&index.blocks[n].span));
+            if let Some(block) = if is_backward { blocks.next_back() } else { blocks.next() } {
+                return Ok(Some(Located { link, index, block }));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Downloads and verifies a block, without the cache.
+    pub async fn download(self, located: Located) -> Result<Bytes, RemoteError> {
+        let Located { link, index, block } = located;
+        let verify = |data: Bytes| index.blocks[block].verify(&data).map(|()| data);
+        let (key, range) = (self.keys.object(link.id), index.range(&link, block));
+        self.store.get_checked(&key, Some(range), verify).await
+    }
+}

@@ -1,0 +1,51 @@
+//! Statistics of an offset range, which let a search skip blocks, objects and pages.
+
+use serde::{Deserialize, Serialize};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Span {
+    pub start: i64,
+    /// Exclusive.
+    pub end: i64,
+    /// The size of the batches.
+    pub bytes: u64,
+    /// The largest timestamp of a client's record, or -1.
+    pub newest_ms: i64,
+    /// The time from which retention counts: `newest_ms` if that is plausible, else the upload.
+    pub dated_ms: i64,
+    /// The smallest and the largest timestamp of a commit marker.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub commits_ms: Option<(i64, i64)>,
+}
+
+impl Span {
+    pub fn empty(offset: i64) -> Span {
+        Span { start: offset, end: offset, bytes: 0, newest_ms: -1, dated_ms: -1, commits_ms: None }
+    }
+
+    /// Appends the span that follows this one.
+    #[must_use]
+    pub fn join(self, next: &Span) -> Span {
+        let commits = self.commits_ms.into_iter().chain(next.commits_ms);
+        Span {
+            start: self.start,
+            end: next.end,
+            bytes: self.bytes.saturating_add(next.bytes),
+            newest_ms: self.newest_ms.max(next.newest_ms),
+            dated_ms: self.dated_ms.max(next.dated_ms),
+            commits_ms: commits.reduce(|a, b| (a.0.min(b.0), a.1.max(b.1))),
+        }
+    }
+
+    pub(crate) fn of<'a>(start: i64, parts: impl IntoIterator<Item = &'a Span>) -> Span {
+        parts.into_iter().fold(Span::empty(start), Span::join)
+    }
+
+    /// Returns whether retention removes this span from the front of a log of `log_bytes`.
+    /// Negative limits are off.
+    pub fn is_expired(&self, before_ms: Option<i64>, keep_bytes: i64, log_bytes: u64) -> bool {
+        let remaining = log_bytes.saturating_sub(self.bytes);
+        before_ms.is_some_and(|before_ms| self.dated_ms < before_ms)
+            || u64::try_from(keep_bytes).is_ok_and(|keep| remaining >= keep)
+    }
+}
