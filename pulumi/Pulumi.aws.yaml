@@ -21,4 +21,6 @@ config:
     client_cidrs: [10.40.0.0/16]
     operator_cidrs: [10.40.0.0/16]
     data_volume: {size_gib: 200, iops: 3000, throughput_mib: 125}
+    # Back up all topics to a new S3 bucket, which `pulumi destroy` keeps:
+    # bucket: {create: true}
     retired: []

@@ -15,6 +15,7 @@ from pulumi import (
 )
 
 from headrace_infra import instance_types, outputs, plan, replacement, stops
+from headrace_infra.bucket import Bucket, BucketArgs, access_policy
 from headrace_infra.config import AwsSettings, Settings
 from headrace_infra.dns import Names, NamesArgs
 from headrace_infra.guard import Guard
@@ -90,7 +91,8 @@ class AwsHosts(ComponentResource):
             ),
             child,
         )
-        self._access = Access(name, AccessArgs(tags), child)
+        self.storage_url = self._storage_url(name)
+        self._access = self._access_by_role(name, roles)
         zones = {
             host.name: f"{args.region}{host.settings.zone}"
             for host in self._hosts
@@ -147,6 +149,27 @@ class AwsHosts(ComponentResource):
             for name, hosts in by_type.items()
         }
 
+    def _storage_url(self, name: str) -> Output[str] | None:
+        """Return the URL for `headrace storage set`, creating the bucket if needed."""
+        settings = self._aws.bucket
+        if settings is None:
+            return None
+        bucket = settings.name
+        if bucket is None:
+            args = BucketArgs(self._region, self._tags)
+            bucket = Bucket(name, args, ResourceOptions(parent=self)).name
+        prefix, region = settings.prefix or self._settings.name, settings.region or self._region
+        return Output.concat("s3://", bucket, f"/{prefix}?region={region}")
+
+    def _access_by_role(self, name: str, roles: list[outputs.Role]) -> dict[outputs.Role, Access]:
+        child = ResourceOptions(parent=self)
+        policy = access_policy(self._region, self.storage_url, self._aws.restore_from)
+        brokers = others = Access(name, AccessArgs(self._tags, policy), child)
+        if policy is not None and roles != ["broker"]:
+            # With the brokers' role, a Connect plugin could read every topic and delete the backup.
+            others = Access(f"{name}-service", AccessArgs(self._tags, holder="host"), child)
+        return {role: brokers if role == "broker" else others for role in roles}
+
     def _nodes(self, name: str, role: outputs.Role) -> Nodes:
         options = ResourceOptions(parent=self)
         if role != "broker":
@@ -164,10 +187,10 @@ class AwsHosts(ComponentResource):
             },
             security_group_ids=[self._security.groups[role].id, *self._aws.security_group_ids],
             keep_addresses=self._aws.keep_addresses,
-            profile=self._access.profile.name,
+            profile=self._access[role].profile.name,
             user_data=Output.from_input(self._aws.ssh_public_key).apply(user_data),
             tags=self._tags,
-            boot_dependencies=[r for r in (self.network, self._security, self._access) if r],
+            boot_dependencies=[r for r in (self.network, self._security, self._access[role]) if r],
             root_gib=_MONITOR_ROOT_GIB if role == "monitor" else None,
         )
         return Nodes(name, args, options)
@@ -242,7 +265,8 @@ class AwsHosts(ComponentResource):
             options = InvokeOutputOptions(parent=self)
             cidr = aws.ec2.get_vpc_output(id=self._vpc_id, opts=options).cidr_block
         access = {"method": "ssm", "user": _USER, "private_key_file": None, "region": self._region}
-        return plan.exports(self._settings, details, {"id": self._vpc_id, "cidr": cidr}, access)
+        exports = plan.exports(self._settings, details, {"id": self._vpc_id, "cidr": cidr}, access)
+        return exports if self.storage_url is None else {**exports, "storage_url": self.storage_url}
 
 
 def user_data(ssh_public_key: str) -> str:

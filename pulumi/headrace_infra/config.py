@@ -33,6 +33,10 @@ AMI = r"^ami-[0-9a-f]{8,17}$"
 _VPC_PREFIXES = range(16, 29)
 # The limit of a spread placement group.
 _MAX_NODES_PER_ZONE = 7
+# These become part of an IAM policy, so they must not admit wildcards.
+_BUCKET = r"[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]"
+_KEY_PART = r"[A-Za-z0-9_=-][A-Za-z0-9._=-]*"
+_REGION = r"[a-z0-9-]+"
 
 Cidr = Annotated[IPv4Network, Field(description="an IPv4 network in CIDR form")]
 
@@ -145,6 +149,26 @@ class Dns(_Strict):
     domain: Annotated[str | Output[str], _or_output(r"^[a-z0-9.-]+\.[a-z]+$")]
 
 
+class BucketSettings(_Strict):
+    """A new or existing S3 bucket for backups and tiered storage.
+
+    `prefix` defaults to the cluster's name, and `region` to the stack's.
+    """
+
+    create: bool = False
+    name: Annotated[str | Output[str], _or_output(f"^{_BUCKET}$")] | None = None
+    prefix: str | None = Field(default=None, pattern=f"^{_KEY_PART}(/{_KEY_PART})*$")
+    region: str | None = Field(default=None, pattern=f"^{_REGION}$")
+
+    @model_validator(mode="after")
+    def _check_source(self) -> Self:
+        if self.create == (self.name is not None):
+            raise ValueError("set either create: true or the name of an existing bucket")
+        if self.create and self.region is not None:
+            raise ValueError("region applies only to an existing bucket")
+        return self
+
+
 class AwsSettings(_Strict):
     """AWS settings. `retired` lists nodes whose deletion protection is disabled.
 
@@ -172,6 +196,11 @@ class AwsSettings(_Strict):
     data_volume: DataVolume = DataVolume()
     # Use local NVMe disks instead of EBS. They are faster but lose their data on every stop.
     instance_store: bool = False
+    bucket: BucketSettings | None = None
+    # The storage URL of another cluster, which the brokers can read in order to restore it.
+    restore_from: str | None = Field(
+        default=None, pattern=rf"^s3://{_BUCKET}(/{_KEY_PART})*/?(\?region={_REGION})?$"
+    )
     retired: tuple[str, ...] = ()
     replace: str | None = None
 
@@ -360,6 +389,7 @@ def _known_keys(parents: list[str]) -> list[str]:
         ("aws", "data_volume"): DataVolume,
         ("aws", "network"): OwnNetwork,
         ("aws", "dns"): Dns,
+        ("aws", "bucket"): BucketSettings,
         ("aws", "egress"): Egress,
         ("listeners",): ListenerSettings,
     }

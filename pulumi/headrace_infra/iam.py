@@ -1,4 +1,4 @@
-"""IAM role for the brokers, limited to Session Manager access."""
+"""IAM roles for the hosts, limited to Session Manager and the brokers' bucket."""
 
 import json
 from collections.abc import Mapping
@@ -21,10 +21,13 @@ _SESSION_ACTIONS = (
 @dataclass(frozen=True)
 class AccessArgs:
     tags: Mapping[str, Input[str]]
+    bucket_policy: Input[str] | None = None
+    # Used in resource names, so the default must not change.
+    holder: str = "broker"
 
 
 class Access(ComponentResource):
-    """The brokers' role and its instance profile."""
+    """A role and its instance profile."""
 
     def __init__(self, name: str, args: AccessArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Access", name, {}, opts)
@@ -45,17 +48,22 @@ class Access(ComponentResource):
                 {"Effect": "Allow", "Action": list(_SESSION_ACTIONS), "Resource": "*"},
             ],
         }
+        name = f"{name}-{args.holder}"
         self.role = aws.iam.Role(
-            f"{name}-broker",
+            name,
             assume_role_policy=json.dumps(trust),
-            description="Headrace brokers",
+            description=f"Headrace {args.holder}s",
             tags=args.tags,
             opts=child,
         )
         aws.iam.RolePolicy(
-            f"{name}-broker-session", role=self.role.id, policy=json.dumps(session), opts=child
+            f"{name}-session", role=self.role.id, policy=json.dumps(session), opts=child
         )
+        if args.bucket_policy is not None:
+            aws.iam.RolePolicy(
+                f"{name}-bucket", role=self.role.id, policy=args.bucket_policy, opts=child
+            )
         self.profile = aws.iam.InstanceProfile(
-            f"{name}-broker", role=self.role.name, tags=args.tags, opts=child
+            name, role=self.role.name, tags=args.tags, opts=child
         )
         self.register_outputs({"profile": self.profile.name})

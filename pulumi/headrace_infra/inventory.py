@@ -59,6 +59,8 @@ def hosts(stack: Outputs, ssh_config: Path, package: Path | None = None) -> dict
         group_vars["headrace_listeners"] = [
             listener.model_dump(mode="json", exclude_none=True) for listener in stack.listeners
         ]
+    if stack.storage_url:
+        group_vars["headrace_storage_url"] = stack.storage_url
     if stack.target == "aws":
         # Until the disk is mounted, data would land on the root disk.
         group_vars["headrace_data_mount"] = _DATA_MOUNT

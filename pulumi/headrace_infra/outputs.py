@@ -103,6 +103,7 @@ class Outputs(_Output):
     access: Access
     service_hosts: tuple[ServiceHost, ...] = ()
     listeners: tuple[Listener, ...] = ()
+    storage_url: str | None = None
 
     @property
     def all_hosts(self) -> tuple[Node, ...]:

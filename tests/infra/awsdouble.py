@@ -28,7 +28,7 @@ from pulumi.runtime.proto import plugin_pb2, provider_pb2, provider_pb2_grpc
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-EC2, IAM, ROUTE53 = map(boto3.client, ("ec2", "iam", "route53"))
+EC2, IAM, ROUTE53, S3 = map(boto3.client, ("ec2", "iam", "route53", "s3"))
 
 
 @dataclass(frozen=True)
@@ -277,6 +277,31 @@ def record(action: str, inputs: dict) -> tuple[str, dict]:
     return inputs["name"], {}
 
 
+def bucket(name: str, _inputs: dict) -> tuple[str, dict]:
+    physical_name, location = unique(name), {"LocationConstraint": S3.meta.region_name}
+    S3.create_bucket(Bucket=physical_name, CreateBucketConfiguration=location)
+    return physical_name, {"bucket": physical_name}
+
+
+def bucket_setting(kind: str, arguments: Callable[[dict], dict]) -> Handlers:
+    def create(_name: str, inputs: dict) -> tuple[str, dict]:
+        getattr(S3, f"put_{kind}")(Bucket=inputs["bucket"], **arguments(inputs))
+        return inputs["bucket"], {}
+
+    return Handlers(create, lambda id_, _: getattr(S3, f"delete_{kind}")(Bucket=id_))
+
+
+def public_access_block(inputs: dict) -> dict:
+    flags = {key[0].upper() + key[1:]: value for key, value in inputs.items() if key != "bucket"}
+    return {"PublicAccessBlockConfiguration": flags}
+
+
+def encryption(inputs: dict) -> dict:
+    algorithm = inputs["rules"][0]["applyServerSideEncryptionByDefault"]["sseAlgorithm"]
+    rules = [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": algorithm}}]
+    return {"ServerSideEncryptionConfiguration": {"Rules": rules}}
+
+
 def ec2_filters(args: dict) -> list[dict]:
     return [{"Name": entry["name"], "Values": entry["values"]} for entry in args["filters"]]
 
@@ -394,6 +419,15 @@ HANDLERS = {
         ("policy",),
     ),
     "aws:iam/instanceProfile:InstanceProfile": Handlers(profile, drop_profile),
+    "aws:s3/bucket:Bucket": Handlers(bucket, lambda id_, _: S3.delete_bucket(Bucket=id_)),
+    "aws:s3/bucketPolicy:BucketPolicy": bucket_setting(
+        "bucket_policy", lambda inputs: {"Policy": inputs["policy"]}
+    ),
+    "aws:s3/bucketPublicAccessBlock:BucketPublicAccessBlock": bucket_setting(
+        "public_access_block", public_access_block
+    ),
+    "aws:s3/bucketServerSideEncryptionConfiguration:BucketServerSideEncryptionConfiguration":
+        bucket_setting("bucket_encryption", encryption),
     "aws:ebs/volume:Volume": Handlers(
         volume,
         lambda id_, _: EC2.delete_volume(VolumeId=id_),

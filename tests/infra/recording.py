@@ -21,6 +21,7 @@ with warnings.catch_warnings():
     import pulumi_aws
 
     _LOADED = (pulumi_aws.ebs.Volume, pulumi_aws.ec2.Vpc, pulumi_aws.iam.Role, pulumi_aws.vpc)
+    _LOADED += (pulumi_aws.s3.Bucket,)
 
 
 @dataclass(frozen=True)

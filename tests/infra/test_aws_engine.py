@@ -26,12 +26,13 @@ pytestmark = pytest.mark.hosts
 class Stack:
     """A temporary Pulumi project. `change` rewrites its stack configuration."""
 
-    def __init__(self, directory: Path, image: str) -> None:
+    def __init__(self, directory: Path, image: str, name: str = NAME) -> None:
         self._directory = directory
+        self._name = name
         self.use_program(paths.PROJECT_DIRECTORY)
         self._aws = {"ssh_public_key": "ssh-ed25519 AAAAC3Nz", "ami": image, "keep_addresses": True}
         self.change(NODES)
-        self.pulumi("stack", "init", NAME)
+        self.pulumi("stack", "init", name)
 
     def use_program(self, program: Path) -> None:
         self._program = program
@@ -45,7 +46,8 @@ class Stack:
             "headrace:nodes": nodes,
             "headrace:aws": {**self._aws, **aws},
         }
-        (self._directory / f"Pulumi.{NAME}.yaml").write_text(yaml.safe_dump({"config": config}))
+        file = self._directory / f"Pulumi.{self._name}.yaml"
+        file.write_text(yaml.safe_dump({"config": config}))
 
     def pulumi(self, *arguments: str) -> str:
         process = self.run(*arguments)
@@ -55,7 +57,7 @@ class Stack:
     def run(self, *arguments: str) -> subprocess.CompletedProcess[str]:
         command = ["pulumi", *arguments, "--non-interactive"]
         if arguments[0] != "stack":
-            command += ["--stack", NAME]
+            command += ["--stack", self._name]
         return subprocess.run(
             command,
             cwd=self._directory,
@@ -344,6 +346,25 @@ def test_a_cluster_is_destroyed_only_after_it_was_retired(stack, ec2):
     assert machines(ec2) == {}
     assert disks(ec2) == {}
     assert all(vpc["IsDefault"] for vpc in ec2.describe_vpcs()["Vpcs"])
+
+
+def test_a_bucket_replaces_nothing_and_outlives_the_stack(images, tmp_path):
+    stack, s3 = Stack(tmp_path, images[0], "bucket"), boto3.client("s3")
+    nodes = {"a1": {"zone": "a"}, "w1": {"zone": "a", "role": "connect"}}
+    stack.change(nodes, retired=list(nodes))
+    stack.pulumi("up", "--yes", "--skip-preview")
+    stack.change(nodes, retired=list(nodes), bucket={"create": True})
+    changes = releasedprogram.changes(stack.pulumi("preview", "--json"))
+    # The Connect host gets an instance profile without access to the bucket.
+    assert {change for change in changes if change[0] != "create"} == {("update", "Instance")}
+    stack.pulumi("up", "--yes", "--skip-preview")
+    url = stack.pulumi("stack", "output", "storage_url", "--stack", "bucket").strip()
+    stack.pulumi("destroy", "--yes", "--skip-preview")
+    (name,) = [entry["Name"] for entry in s3.list_buckets()["Buckets"]]
+    assert url == f"s3://{name}/hr?region={REGION}"
+    assert "aws:SecureTransport" in s3.get_bucket_policy(Bucket=name)["Policy"]
+    assert all(s3.get_public_access_block(Bucket=name)["PublicAccessBlockConfiguration"].values())
+    assert s3.get_bucket_encryption(Bucket=name)["ServerSideEncryptionConfiguration"]["Rules"]
 
 
 def test_documented_commands_work_with_a_bare_python(ec2, tmp_path):

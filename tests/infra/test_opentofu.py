@@ -34,11 +34,14 @@ VARIANTS = {
         "egress": [{"cidr": "10.70.0.0/16", "ports": [9096]}],
         "dns": {"zone_id": "Z1", "domain": "example.com"},
         "data_volume": {"kms_key_id": "arn:aws:kms:eu-central-1:123456789012:key/1"},
+        "bucket": {"create": True},
     },
     "own_vpc": {
         "network": {"vpc_id": "vpc-1", "subnets": {"a": "subnet-1"}},
         "instance_store": True,
         "instance_type": "i4i.xlarge",
+        "bucket": {"name": "backups"},
+        "restore_from": "s3://old/hr?region=eu-west-1",
     },
 }
 
@@ -82,6 +85,9 @@ def resources() -> dict[str, dict]:
                 if kind == "PlacementGroup":
                     # Pulumi generates this required argument.
                     inputs["name"] = resource.name
+                if kind == "BucketServerSideEncryptionConfiguration":
+                    # Pulumi pluralizes the names of repeated blocks.
+                    inputs["rule"] = inputs.pop("rules")
                 translated.setdefault(type_, {})[f"{variant}_{resource.name}"] = translate(inputs)
     return translated
 
