@@ -1,6 +1,13 @@
 ---
-# Restores the output of backup.yml to the same or another cluster. Nothing is deleted. Users that
-# are not defined in the inventory need new passwords.
+# With headrace_restore_from, restores a lost cluster and its records from a bucket. --check is a
+# dry run, and a rerun resumes. The first command installs empty hosts without creating topics.
+#
+#   ansible-playbook ansible/site.yml -i inventories/production --skip-tags cluster,verify,connect
+#   ansible-playbook ansible/restore.yml -i inventories/production -e headrace_restore_from=URL
+#   ansible-playbook ansible/site.yml -i inventories/production
+#
+# Otherwise, restores the output of backup.yml to the same or another cluster. Nothing is deleted.
+# Users that are not defined in the inventory need new passwords.
 #
 #   ansible-playbook ansible/restore.yml -i inventories/production -e headrace_backup_folder=/srv/backup
 
@@ -18,7 +25,7 @@
       changed_when: false
       check_mode: false
 
-- name: Restore cluster metadata
+- name: Restore the cluster
   hosts: headrace
   become: true
   gather_facts: false
@@ -29,10 +36,19 @@
     __headrace_backup_path: >-
       {{ [playbook_dir if [playbook_dir, __headrace_backup_setting] | path_join is exists
           else '.' | realpath, __headrace_backup_setting | expanduser] | path_join }}
+    # An incomplete request must not import a file instead, which would overwrite offsets.
+    __headrace_restore_uses_bucket: >-
+      {{ headrace_restore_from is defined or headrace_restore_cluster_id is defined }}
   tasks:
+    - name: Restore from a bucket
+      ansible.builtin.include_role:
+        name: headrace_restore
+      when: __headrace_restore_uses_bucket
+
     - name: Import the backup
       ansible.builtin.command:
         argv: [headrace, cluster, restore, "-"]
         stdin: "{{ lookup('ansible.builtin.file', __headrace_backup_path ~ '/cluster.yaml') }}"
       changed_when: true
       run_once: true
+      when: not __headrace_restore_uses_bucket

@@ -23,7 +23,7 @@ KEYWORDS = {
     "name", "when", "register", "loop", "loop_control", "until", "retries", "delay", "vars",
     "block", "rescue", "always", "become", "changed_when", "failed_when", "check_mode",
     "environment", "delegate_to", "run_once", "tags", "no_log", "diff", "ignore_unreachable",
-    "any_errors_fatal",
+    "any_errors_fatal", "ignore_errors",
 }  # fmt: skip
 
 
@@ -356,6 +356,7 @@ def test_a_lost_host_only_stops_port_detection_if_no_other_is_configured(tmp_pat
 def test_tasks_that_handle_secrets_do_not_print_them():
     secret = re.compile(
         r"_password\b|_receivers\b|ca\.key|access_desired|monitoring_user\b|install_proxy_env"
+        r"|{{ headrace_storage_credentials"
     )
     checked = 0
     for path in TASK_FILES:

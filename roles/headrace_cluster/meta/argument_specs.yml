@@ -1,7 +1,7 @@
 ---
 argument_specs:
   main:
-    short_description: Applies the cluster configuration, links and topics defined in the inventory
+    short_description: Applies the cluster configuration, bucket, links and topics defined in the inventory
     description:
       - Never restarts brokers or deletes topics. Settings that are not listed keep their values.
       - Never switches, pauses or deletes a link.
@@ -26,3 +26,9 @@ argument_specs:
           Cluster links by name, each with `from` (the source's bootstrap servers), `topics` and
           `exclude` (lists of patterns), `standby`, `acls`, `quotas` and `client_config` (the
           content of a client properties file for the source).
+      headrace_cluster_storage_url:
+        type: str
+        default: "{{ headrace_storage_url | default('', true) | trim }}"
+        description: >-
+          The bucket for backups and tiered storage, as in `headrace storage set`. If it is empty,
+          the cluster keeps its bucket.

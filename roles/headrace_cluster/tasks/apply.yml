@@ -1,6 +1,11 @@
 ---
+- name: Set the bucket
+  # Comes first, because tiered topics need it.
+  ansible.builtin.import_tasks: bucket.yml
+  when: headrace_cluster_storage_url != ''
+
 - name: Apply the cluster configuration
-  # Comes first, so that new topics inherit it.
+  # Comes before topics, so that new ones inherit it.
   ansible.builtin.command:
     argv: >-
       {{ ['headrace', 'cluster', 'apply', '-', '--format=json']
@@ -22,7 +27,14 @@
   headrace_topic:
     topics: "{{ headrace_cluster_topics }}"
   register: __headrace_cluster_topics
+  failed_when: __headrace_cluster_topics is failed and not __headrace_cluster_topics_await_bucket
   when: headrace_cluster_topics | length > 0
+
+- name: Warn about topics that only the real run can validate
+  ansible.builtin.debug:
+    msg: "WARNING: topics cannot be previewed until the bucket is set"
+  changed_when: true
+  when: __headrace_cluster_topics_await_bucket
 
 - name: Report the changes
   ansible.builtin.debug:
@@ -33,3 +45,8 @@
          + (__headrace_cluster_links.stdout | default('{}') | from_json).changes | default([])
          + __headrace_cluster_topics.changes | default([]) }}
   when: __headrace_cluster_changes | length > 0
+
+- name: Fail if the bucket cannot be used
+  ansible.builtin.fail:
+    msg: "{{ __headrace_cluster_bucket_error }}"
+  when: __headrace_cluster_bucket.rc | default(0) != 0

@@ -101,6 +101,12 @@
     - headrace_configure_data_directory != '/var/lib/headrace/data'
       or headrace_data_mount | default('') == '/var/lib/headrace/data'
 
+- name: Give the broker access to the cluster's bucket
+  ansible.builtin.include_tasks: bucket.yml
+  when:
+    - __headrace_configure_state.stdout_lines[0] == 'installed'
+    - headrace_configure_storage_url != '' or headrace_storage_credentials is defined
+
 - name: Remove the unpacked package
   ansible.builtin.file:
     path: "{{ headrace_configure_package_directory }}/unpacked"

@@ -20,3 +20,7 @@ headrace_node_properties:
   min_insync_replicas: 2
   # Metrics contain topic and group names. monitoring.yml creates a user for Prometheus.
   admin: {metrics_login: true}
+
+# Back up all topics to a bucket. Hosts without a cloud identity also need
+# headrace_storage_credentials.
+# headrace_storage_url: s3://acme-backups/stream?region=eu-central-1

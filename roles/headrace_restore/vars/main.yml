@@ -1,0 +1,14 @@
+---
+__headrace_restore_command: >-
+  {{ ['headrace', 'cluster', 'restore', '--from=' ~ headrace_restore_from, '--format=json']
+     + (['--cluster-id=' ~ headrace_restore_cluster_id] if headrace_restore_cluster_id else [])
+     + headrace_restore_topic_config.items() | map('join', '=')
+       | map('regex_replace', '^', '--config=') | list }}
+__headrace_restore_report: >-
+  {{ (__headrace_restore_plan if ansible_check_mode else __headrace_restore_started).stdout | from_json }}
+__headrace_restore_pending: >-
+  {{ (__headrace_restore_status.stdout | from_json).topics | selectattr('restoring_partitions') | list }}
+# The dry run precedes the step that sets the bucket.
+__headrace_restore_warnings: >-
+  {{ __headrace_restore_report.warnings | reject('search', 'this cluster has no bucket') | list
+     if headrace_restore_storage_url else __headrace_restore_report.warnings }}
