@@ -31,6 +31,7 @@ ALL = (
     *("--set", "security.superuserSecret=root,security.users.ann.passwordSecret.name=ann"),
     *("--set", "topics.orders.partitions=3,external.sourceRanges={10.0.0.0/8}"),
     *("--set", "links.old.from=kafka:9093,links.old.clientConfigSecret.name=old-kafka"),
+    *("--set", "bucket.url=s3://acme/prod,bucket.credentialsSecret.name=keys"),
 )
 # API groups of third-party custom resources.
 CRD_GROUPS = {"cert-manager.io", "monitoring.coreos.com"}
@@ -395,6 +396,31 @@ def test_releases_under_one_prometheus_alert_separately(helm, tmp_path):
     subprocess.run([promtool, "test", "rules", tmp_path / "suite.yml"], check=True)
 
 
+def test_the_job_gets_the_bucket_and_brokers_get_rotated_credentials(helm):
+    url = "s3://acme/prod?region=auto&endpoint=https://store.example.com"
+    objects = render(helm, *values(bucket={"url": url}))
+    assert stateful_set(objects) == stateful_set(render(helm)), "the URL restarts no pod"
+    assert url in [o["data"].get("bucket-url") for o in of_kind(objects, "ConfigMap")]
+    objects = render(helm, *values(bucket={"credentialsSecret": {"name": "keys", "key": "aws"}}))
+    file = Path(yaml.safe_load(config(objects))["headrace"]["storage_credentials_file"])
+    pod = pod_specs(objects)[0]
+    assert {"name": "bucket", "mountPath": str(file.parent)} in pod["containers"][0]["volumeMounts"]
+    (secret,) = [volume["secret"] for volume in pod["volumes"] if volume["name"] == "bucket"]
+    assert (secret["secretName"], secret["items"]) == ("keys", [{"key": "aws", "path": file.name}])
+
+
+def test_only_brokers_get_the_cloud_identity(helm):
+    def identity(role: str) -> list[dict]:
+        return render(helm, *values(serviceAccount={"annotations": {"role": role}}))
+
+    objects = identity("a")
+    accounts = {o["metadata"]["name"]: o["metadata"] for o in of_kind(objects, "ServiceAccount")}
+    broker, *jobs = (accounts[pod["serviceAccountName"]] for pod in pod_specs(objects))
+    assert broker["annotations"] == {"role": "a"}
+    assert {"role" in job["annotations"] for job in jobs} == {False}
+    assert stateful_set(identity("b")) != stateful_set(objects), "pods get it at their creation"
+
+
 def test_node_port_hosts_can_be_named_in_the_certificate(helm):
     external = {"type": "NodePort", "nodeHost": "{node}.example.com"}
     objects = render(helm, *ALL, *values(external=external, tls={"dnsNames": ["*.example.com"]}))
@@ -450,6 +476,9 @@ def test_kubernetes_quantities_are_parsed():
         ("links.old.from=a,links.old.client_config=password", "client_config"),
         ("links.a/b.from=a", "a/b"),
         ("tls.secretName=a,links.old.from=a", "requires security.superuserSecret"),
+        ("tls.secretName=a,bucket.url=s3://acme", "requires security.superuserSecret"),
+        ("bucket.url=s3://key:secret@acme", "does not match pattern"),
+        ("serviceAccount.annotations.a=b,podTemplate.spec.serviceAccountName=c", "annotate that"),
         ("security.superuserSecret=a", "requires tls"),
         ("tls.secretName=a,topics.orders.partitions=3", "requires security.superuserSecret"),
         ("tls.secretName=a,security.superuserSecret=a,security.absent={User:admin}", "manages"),

@@ -17,6 +17,21 @@ storage:
   # system.
   className: ""
 
+# Object storage for backups and tiered storage (docs/operate/tiered-storage.md).
+bucket:
+  # Example: s3://acme-backups/prod?region=eu-central-1. Removing it leaves the cluster's bucket set.
+  url: ""
+  # A Secret with the credentials file; `key` defaults to credentials. Changed content needs no
+  # restart. Leave it empty to use the pod's identity. Example: {name: headrace-bucket}
+  credentialsSecret: {}
+
+# The brokers' service account, which has the name of the release.
+serviceAccount:
+  # Implied by annotations and by rack.nodeLabel.
+  create: false
+  # A change restarts the brokers. Example: {eks.amazonaws.com/role-arn: "arn:aws:iam::…"}
+  annotations: {}
+
 image:
   repository: headrace
   # Defaults to the chart's appVersion.
@@ -32,7 +47,8 @@ image:
 # clusterProperties.
 config: {}
 
-# A job applies clusterProperties, topics, links and security after each install and upgrade.
+# A job applies bucket.url, clusterProperties, topics, links and security after each install and
+# upgrade.
 # Removing an entry leaves it unchanged in the cluster. Example: {log.retention.ms: 3d}
 clusterProperties: {}
 

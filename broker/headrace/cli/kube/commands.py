@@ -32,11 +32,14 @@ if TYPE_CHECKING:
 
 app = command_group("Run Kubernetes hooks (used by the Helm chart).")
 NEXT_CONFIG = "HEADRACE_NEXT_CONFIG"
+STORAGE = "/v1/storage"
 # Exceeds both a pod's grace period and the time that a changed Secret takes to reach the pods.
 STALL_TIMEOUT_S = 900.0
 POLL_INTERVAL_S = 2.0
 # Creating a link includes its first sync with the source.
 LINK_TIMEOUT_S = 90.0
+# Setting a bucket includes requests to it from every node.
+PROBE_TIMEOUT_S = 300.0
 
 NameOption = Annotated[str, typer.Option(help="StatefulSet name.")]
 NamespaceOption = Annotated[str, typer.Option(help="Namespace of the StatefulSet.")]
@@ -128,6 +131,9 @@ def apply(
     access_reconciler = security.Reconciler(api, dry_run=False)
     access_reconciler.apply(access)
     changes = access_reconciler.changes
+    # Tiered topics need the bucket.
+    if (url_file := directory / "bucket-url").exists():
+        changes = changes + _set_bucket(admin, url_file.read_text().strip())
     # Links precede topics, because a link cannot mirror a topic that already exists.
     if link_specs:
         link_api = AdminApi(Target([admin]), LINK_TIMEOUT_S)
@@ -162,6 +168,15 @@ def start(
         arguments = (name, password_file, load(find_config()).headrace.data_directory)
         threading.Thread(target=follow_secret, args=arguments, daemon=True).start()
     start_node(fmt=fmt)
+
+
+def _set_bucket(admin: str, url: str) -> list[str]:
+    api = AdminApi(Target([admin]), PROBE_TIMEOUT_S)
+    # Skip the probe if possible, so that an outage of the store does not fail an upgrade.
+    if api.get(STORAGE)["url"] == url:
+        return []
+    check = api.put(STORAGE, {"url": url})
+    return [] if check["url"] == check["previous_url"] else [f"set bucket {check['url']}"]
 
 
 def _rack(host: str, label: str) -> str:

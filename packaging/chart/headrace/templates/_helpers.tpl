@@ -52,6 +52,11 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if .Values.tls.secretName }}{{ .Values.tls.secretName }}{{ else if .Values.tls.issuerRef }}{{ .Release.Name }}-tls{{ end }}
 {{- end }}
 
+{{/* Not empty if the brokers need their own service account. */}}
+{{- define "headrace.hasServiceAccount" -}}
+{{- if or (.Values.rack).nodeLabel (.Values.serviceAccount).create (.Values.serviceAccount).annotations }}true{{ end }}
+{{- end }}
+
 {{/* The next two are empty without a connection to the cluster, as under Argo CD. */}}
 {{- define "headrace.runsVersion02" -}}
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
@@ -117,6 +122,9 @@ helm.sh/chart: {{ printf "%s-%s" .Chart.Name .Chart.Version | replace "+" "_" }}
 {{- if $tls }}
 {{- $_ := set $config "tls" (dict "certificate" "/etc/headrace-tls/tls.crt" "key" "/etc/headrace-tls/tls.key" "ca" "/etc/headrace-tls/ca.crt") }}
 {{- $_ := set $config "rpc_tls" .Values.tls.betweenNodes }}
+{{- end }}
+{{- if ((.Values.bucket).credentialsSecret).name }}
+{{- $_ := set $config "storage_credentials_file" "/etc/headrace-bucket/credentials" }}
 {{- end }}
 {{- dict "headrace" (mergeOverwrite $config (deepCopy .Values.config)) | toYaml | include "headrace.restoreInt64" }}
 {{- end }}

@@ -19,6 +19,7 @@ securityContext:
 {{- $tls := include "headrace.tlsSecret" . }}
 {{- $rackLabel := (.Values.rack).nodeLabel }}
 {{- $superuser := (.Values.security).superuserSecret }}
+{{- $bucketSecret := (.Values.bucket).credentialsSecret | default dict }}
 {{- $fixedUser := not (.Capabilities.APIVersions.Has "security.openshift.io/v1") }}
 {{- if kindIs "bool" .Values.fixedUser }}{{ $fixedUser = .Values.fixedUser }}{{ end -}}
 metadata:
@@ -28,11 +29,15 @@ metadata:
     # The configuration is part of the pod, so a container that restarts in the middle of a rollout
     # reads the one that belongs to its image.
     headrace/node-config: {{ include "headrace.config" . | toJson }}
+    {{- with (.Values.serviceAccount).annotations }}
+    # A cloud injects the identity only when it creates the pod.
+    headrace/service-account: {{ toJson . | sha256sum | trunc 16 | quote }}
+    {{- end }}
 spec:
   # Allows time to obtain the restart permit and transfer partition leadership.
   terminationGracePeriodSeconds: 330
   automountServiceAccountToken: {{ not (empty $rackLabel) }}
-  {{- if $rackLabel }}
+  {{- if include "headrace.hasServiceAccount" . }}
   serviceAccountName: {{ .Release.Name }}
   {{- end }}
   enableServiceLinks: false
@@ -139,6 +144,10 @@ spec:
         {{- if .Values.connectSecret }}
         - {name: connect, mountPath: /etc/headrace-connect}
         {{- end }}
+        {{- if $bucketSecret.name }}
+        # Without subPath, which would not receive rotated keys.
+        - {name: bucket, mountPath: /etc/headrace-bucket}
+        {{- end }}
         {{- if $tls }}
         - {name: tls, mountPath: /etc/headrace-tls}
         {{- end }}
@@ -159,6 +168,15 @@ spec:
     - name: connect
       # Brokers must start without it.
       secret: {secretName: {{ . | quote }}, defaultMode: 0440, optional: true}
+    {{- end }}
+    {{- with $bucketSecret.name }}
+    - name: bucket
+      # Brokers must start without it.
+      secret:
+        secretName: {{ . | quote }}
+        items: [{key: {{ $bucketSecret.key | default "credentials" | quote }}, path: credentials}]
+        defaultMode: 0440
+        optional: true
     {{- end }}
     - name: run
       emptyDir: {medium: Memory, sizeLimit: 1Mi}

@@ -1,4 +1,4 @@
-{{- /* After an install or upgrade: apply cluster properties, links, topics, users, ACLs and quotas. */ -}}
+{{- /* After an install or upgrade: apply the bucket, cluster properties, links, topics, users, ACLs and quotas. */ -}}
 
 {{- define "headrace.applyRules" -}}
 - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [{{ .Release.Name }}]}
@@ -56,11 +56,11 @@ spec:
 {{- end }}
 {{- $links = append $links $entry }}
 {{- end }}
-{{- if or $security $links .Values.topics .Values.clusterProperties }}
+{{- if or $security $links .Values.topics .Values.clusterProperties (.Values.bucket).url }}
 {{- if (.Values.security).superuserSecret }}
 {{- if hasKey $security "superusers" }}{{ $_ := set $security "superusers" (append $security.superusers "admin") }}{{ end }}
 {{- else if include "headrace.tlsSecret" . }}
-{{- fail "with TLS, applying topics, links, clusterProperties or security requires security.superuserSecret" }}
+{{- fail "with TLS, applying topics, links, bucket.url, clusterProperties or security requires security.superuserSecret" }}
 {{- end }}
 # Not a hook: Argo CD starts a sync only when a regular resource has changed.
 apiVersion: v1
@@ -76,6 +76,9 @@ metadata:
 data:
   cluster.json: | {{- dict "properties" (.Values.clusterProperties | default dict) "topics" (.Values.topics | default dict) | toPrettyJson | include "headrace.restoreInt64" | nindent 4 }}
   security.json: | {{- toPrettyJson $security | include "headrace.restoreInt64" | nindent 4 }}
+  {{- with (.Values.bucket).url }}
+  bucket-url: {{ quote . }}
+  {{- end }}
   {{- with $links }}
   links.json: | {{- dict "links" . | toPrettyJson | nindent 4 }}
   {{- end }}

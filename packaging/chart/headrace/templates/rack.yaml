@@ -1,12 +1,5 @@
 {{- if (.Values.rack).nodeLabel }}
 {{- $account := (.Values.podTemplate.spec).serviceAccountName }}
-{{- if not $account }}
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: {{ .Release.Name }}
-  labels: {{- include "headrace.labels" . | nindent 4 }}
-{{- end }}
 {{- if dig "createClusterRole" true .Values.rack }}
 {{- $name := printf "headrace:%s:%s" .Release.Namespace .Release.Name }}
 ---

@@ -13,6 +13,10 @@
 {{- end }}
 {{- end }}
 
+{{- if and (.Values.serviceAccount).annotations (.Values.podTemplate.spec).serviceAccountName }}
+{{- fail "serviceAccount.annotations does not apply to podTemplate.spec.serviceAccountName; annotate that account instead" }}
+{{- end }}
+
 {{- with .Values.security }}
 {{- if .superuserSecret }}
 {{- if not (include "headrace.tlsSecret" $) }}
