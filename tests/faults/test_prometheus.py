@@ -293,6 +293,8 @@ def test_dashboard_agrees_with_the_health_overview(prometheus, cluster):
     queries = {
         panel["title"]: panel["targets"][0]["expr"] for panel in panels if "targets" in panel
     }
+    # This cluster has no bucket.
+    queries = {title: query for title, query in queries.items() if "headrace_storage_" not in query}
     for title, query in queries.items():
         for phase in prometheus.phases:
             values = [value for value in prometheus.seen(query, phase) if value >= 0]

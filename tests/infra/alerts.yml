@@ -267,3 +267,36 @@ tests:
             value: 1
           - labels: '{alertname="HeadraceConnectorIdle", connector="idle"}'
             value: 1
+  - name: stalled uploads alert once, also if their leader or the controller changes
+    interval: 1m
+    input_series:
+      - series: headrace_storage_unsaved_seconds{host="a"}
+        values: 1000+60x2 0x8
+      - series: headrace_storage_unsaved_seconds{host="b"}
+        values: 0x3 1240+60x7
+      - series: headrace_storage_checkpoint_age_seconds{host="a"}
+        values: 2000+60x2 stale
+      - series: headrace_storage_checkpoint_age_seconds{host="b"}
+        values: _x4 2240+60x7
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceUploadsBehind", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+      - expr: count(ALERTS{alertname="HeadraceBackupStale", alertstate="firing"})
+        eval_time: 6m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+  - name: the default upload interval causes no alert
+    interval: 1m
+    input_series:
+      - series: headrace_storage_unsaved_seconds{host="a"}
+        values: 0+60x5 0+60x5 0+60x5
+      - series: headrace_storage_checkpoint_age_seconds{host="a"}
+        values: 60+60x5 60+60x5 60+60x5
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"HeadraceUploadsBehind|HeadraceBackupStale"})
+        eval_time: 17m
+        exp_samples: []

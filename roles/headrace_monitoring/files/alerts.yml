@@ -212,6 +212,32 @@ groups:
           description: >-
             A failover would lose the records that are not copied yet. Run `headrace link status
             {{ $labels.link }}` for the lag of each topic.
+      - alert: HeadraceUploadsBehind
+        # Three times the default of remote.upload.interval.ms. A change of leader leaves a gap in
+        # the series, which must not restart the timer.
+        expr: >-
+          max by (cluster, namespace, kafka_cluster)
+          (max_over_time(headrace_storage_unsaved_seconds[2m])) > 900
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: Records have waited {{ $value | humanizeDuration }} for their upload
+          description: >-
+            They are not backed up, and tiered topics cannot free disk space. Run `headrace storage
+            status` for the topic and the error, and check the store and its credentials.
+      - alert: HeadraceBackupStale
+        expr: >-
+          max by (cluster, namespace, kafka_cluster)
+          (max_over_time(headrace_storage_checkpoint_age_seconds[2m])) > 1800
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          summary: The last complete backup is {{ $value | humanizeDuration }} old
+          description: >-
+            A restore would abort the transactions that were committed since then. Run `headrace
+            storage status` for the cause, such as an offline partition or a failing upload.
       - alert: HeadraceRecordsLost
         expr: sum by (cluster, namespace, kafka_cluster) (headrace_replicas_with_lost_offsets) > 0
         labels:
