@@ -29,7 +29,18 @@ if TYPE_CHECKING:
 SERIAL = itertools.count()
 ADMIN_SECONDS = 60
 # Directories with modules that run for about a minute.
-SLOW = {"admin", "cli", "clients", "docs", "faults", "infra", "links", "proxy", "registry"}
+SLOW = {
+    "admin",
+    "cli",
+    "clients",
+    "docs",
+    "faults",
+    "infra",
+    "links",
+    "proxy",
+    "registry",
+    "storage",
+}
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

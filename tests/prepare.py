@@ -11,6 +11,7 @@ sys.path[:0] = [str(TESTS.parent / directory) for directory in SOURCES]
 import connectworker  # noqa: E402
 import generate  # noqa: E402
 import kubeschema  # noqa: E402
+import objectstores  # noqa: E402
 import rustclient  # noqa: E402
 from javatools import JavaTools  # noqa: E402
 from nodetools import axe_source, node_modules  # noqa: E402
@@ -30,6 +31,7 @@ def download() -> None:
     for project in ("clients/kafkajs", "console/openid-provider"):
         node_modules(TESTS / project)
     axe_source()
+    objectstores.install_seaweedfs()
     connectworker.download()
     for version in (kubeschema.OLDEST, kubeschema.NEWEST):
         kubeschema.definitions(f"v{version}")
