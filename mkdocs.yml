@@ -54,6 +54,7 @@ nav:
       - Scaling: operate/scaling.md
       - Rolling restarts and upgrades: operate/rolling.md
       - Upgrade notes: operate/upgrade-notes.md
+      - Tiered storage: operate/tiered-storage.md
       - Backup and restore: operate/backup.md
       - Disaster recovery: operate/disaster-recovery.md
   - Troubleshoot:
@@ -102,3 +103,4 @@ nav:
           - decisions/0021-one-owner-for-linked-state.md
           - decisions/0022-listed-node-certificates.md
           - decisions/0023-one-admin-layer.md
+          - decisions/0024-tiered-storage.md

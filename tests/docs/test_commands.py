@@ -151,6 +151,10 @@ TESTED_ELSEWHERE = {
         "the audit log is empty",
         "clients/test_access.py::test_audit_log_records_principal_and_operation",
     ),
+    "tiered-storage.md: ": (
+        "needs a bucket and a second cluster",
+        "storage/test_restore.py::test_destroyed_cluster_is_restored",
+    ),
     "tuning.md: sudo headrace tune all": (
         "changes the settings of the host",
         "tuner/test_tuner.py::test_apply_tunes_all_and_a_second_run_changes_nothing",
