@@ -29,6 +29,7 @@ PATHS = [
     "/transactions",
     "/quotas",
     "/transforms",
+    "/storage",
     "/links",
     "/create-topic",
     "/access/user",

@@ -27,6 +27,7 @@ from headrace.console.pages import (
     records,
     schemas,
     sign_in,
+    storage,
     topic_changes,
     topics,
     transactions,
@@ -85,6 +86,7 @@ PAGES = (
     links,
     access,
     sign_in,
+    storage,
 )
 
 

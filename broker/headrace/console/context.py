@@ -51,6 +51,7 @@ MENU = {
     "Cluster": {
         "/nodes": "Nodes",
         "/partitions": "Partitions",
+        "/storage": "Tiered storage",
         "/links": "Links",
         "/properties": "Cluster config",
     },

@@ -18,6 +18,7 @@ SECTIONS = {
     "Consumer groups": r"^consumer\.",
     "Share groups": r"^share\.(?!coordinator)",
     "Streams groups": r"^streams\.",
+    "Tiered storage": r"remote\.|local\.retention|storage\.mode",
     "Retention and compaction": r"^(log\.)?(retention|delete\.ret)|clean|compaction",
     "Replication and durability": r"replica|leader|flush|caching|balancer|partition\.move",
     "Records and compression": r"message|compression",
@@ -33,6 +34,7 @@ CHOICES = {
     "cleanup.policy": ("delete", "compact", "compact,delete"),
     "compression.type": ("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
     "message.timestamp.type": ("CreateTime", "LogAppendTime"),
+    "redpanda.storage.mode": ("unset", "local", "tiered"),
 }
 # Listed with the cluster's properties, but set for one node at a time.
 PER_NODE = frozenset({"controller.voter"})
