@@ -78,6 +78,10 @@ TESTED_ELSEWHERE = {
         HOSTS,
         "e2e/test_cluster.py::test_a_second_run_changes_nothing",
     ),
+    "install.md: ansible-playbook ansible/site.yml -i inventories/production --skip-tags": (
+        HOSTS,
+        "infra/test_restore_host.py::test_the_documented_commands_restore_a_destroyed_cluster",
+    ),
     "install.md: headrace cluster health": (
         HOSTS,
         "package/test_other_systems.py::test_debian_13",
