@@ -123,7 +123,8 @@ def describe_restore(
     ]
     summary.append(("transactions", _transactions(topics)))
     if choice and choice["until_ms"] is not None:
-        summary.append(("until", _time(choice["until_ms"])))
+        until = _time(choice["until_ms"])
+        summary.append(("until", f"{until}; later records and commits are left out"))
     headers = ("TOPIC", "PARTITIONS", "REPLICAS", "OFFSETS", "IN BUCKET", "NEWEST IN BUCKET")
     lines = [f"warning: {escape(warning)}" for warning in report["warnings"]]
     if choice and not _offset_count(topics[0]):
