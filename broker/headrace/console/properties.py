@@ -34,7 +34,6 @@ CHOICES = {
     "cleanup.policy": ("delete", "compact", "compact,delete"),
     "compression.type": ("producer", "uncompressed", "gzip", "snappy", "lz4", "zstd"),
     "message.timestamp.type": ("CreateTime", "LogAppendTime"),
-    "redpanda.storage.mode": ("unset", "local", "tiered"),
 }
 # Listed with the cluster's properties, but set for one node at a time.
 PER_NODE = frozenset({"controller.voter"})
