@@ -36,7 +36,6 @@ def test_unsupported_features_are_found():
     inventory = Inventory("a:1", "id", [1, 2], {1: range(13)})
     inventory.topics = {
         "plain": Topic({0: 1}, 3, overrides(SUPPORTED), 5000, 15_000),
-        "kafka-tiered": Topic({0: 1}, 3, overrides({"remote.storage.enable": "true"})),
         "tiered": Topic({0: 1}, 3, {"confluent.tier.enable": Config("true", False)}),
         "old": Topic({0: 1}, 3, overrides({"message.format.version": "0.10.2-IV0"})),
         "small": Topic({0: 1}, 3, overrides({"segment.bytes": "1000"})),
@@ -81,7 +80,7 @@ def test_unsupported_features_are_found():
         "quota_rejected": ["client-id-prefix"],
     }
     assert by_code(report["warnings"]) == {
-        "tiered_storage": ["kafka-tiered", "tiered"],
+        "tiered_storage": ["tiered"],
         "legacy_message_format": ["old"],
         "sasl_mechanism": [],
         "broker_plugins": ["create.topic.policy.class.name"],
@@ -101,8 +100,16 @@ def test_unsupported_features_are_found():
     (rejected,) = (w for w in report["warnings"] if w["code"] == "default_rejected")
     assert "unclean" in rejected["message"]
     groups = {"classic": 1}
-    assert report["compatible"] == {"topics": 4, "groups_by_type": groups, "acls": 1, "quotas": 1}
+    assert report["compatible"] == {"topics": 3, "groups_by_type": groups, "acls": 1, "quotas": 1}
     assert report["data"]["is_lower_bound"]
+
+
+def test_tiered_topic_is_not_blocked_by_the_lack_of_a_bucket():
+    inventory = Inventory("a:1", "id", [1], {})
+    inventory.topics = {"tiered": Topic({0: 1}, 3, overrides({"remote.storage.enable": "true"}))}
+    report = asdict(build(inventory))
+    assert not report["blockers"]
+    assert by_code(report["warnings"]) == {"tiered_storage": ["tiered"]}
 
 
 def test_5000_topics_with_hostile_names_fit_on_one_page():
