@@ -65,11 +65,8 @@
         state: absent
       when: headrace_remove_data | bool and __headrace_remove_dpkg.rc != 0
 
-    - name: Remove the package cache and the unit's drop-in files
+    - name: Remove the package cache and the unit's drop-in file
       ansible.builtin.file:
         path: "{{ item }}"
         state: absent
-      loop:
-        - /var/cache/headrace-install
-        - /etc/systemd/system/headrace.service.d/data-mount.conf
-        - /etc/systemd/system/headrace.service.d/storage.conf
+      loop: [/var/cache/headrace-install, /etc/systemd/system/headrace.service.d/data-mount.conf]

@@ -16,8 +16,7 @@ from singlehost import newest_package, single_host
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1500)]
 NAME = "headrace-test-restore"
 ADDRESS = "10.88.233.31"
-# The unit can write under /usr only through ReadWritePaths.
-BUCKET = "/usr/local/share/backup"
+BUCKET = "/srv/backup"
 CREDENTIALS = "/etc/headrace/storage-credentials"
 SECRET = "bucket-s3cret"
 TOPICS = {"clicks": {"partitions": 1, "config": {"remote.storage.enable": True}}}

@@ -1,10 +1,9 @@
 ---
-# Check mode provides neither the package, the credentials nor the directory that a probe may need.
+# Check mode provides neither the package nor the credentials that a probe may need.
 __headrace_cluster_defers_probe: >-
   {{ ansible_check_mode
      and (__headrace_install_needed | default(false) | bool
-          or __headrace_configure_credentials | default({}) is changed
-          or __headrace_configure_bucket_access | default({}) is changed) }}
+          or __headrace_configure_credentials | default({}) is changed) }}
 __headrace_cluster_bucket_error: >-
   headrace_storage_url cannot be used:
   {{ __headrace_cluster_bucket.stderr | default('', true) or __headrace_cluster_bucket.msg }}

@@ -23,4 +23,3 @@ headrace_configure_console_port: "{{ headrace_console_port | default(8080) }}"
 headrace_configure_properties: "{{ headrace_node_properties | default({}) }}"
 headrace_configure_package_directory: /var/cache/headrace-install
 headrace_configure_tuners: "{{ headrace_tuners | default({}) }}"
-headrace_configure_storage_url: "{{ headrace_storage_url | default('', true) | trim }}"

@@ -111,10 +111,6 @@ argument_specs:
         type: dict
         default: "{{ headrace_tuners | default({}) }}"
         description: Settings for the `tuner:` section, for example tune_network.
-      headrace_configure_storage_url:
-        type: str
-        default: "{{ headrace_storage_url | default('', true) | trim }}"
-        description: The cluster's bucket. If it is a directory, the service gets access to it.
       headrace_storage_credentials:
         type: raw
         no_log: true

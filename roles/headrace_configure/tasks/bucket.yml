@@ -25,37 +25,3 @@
     path: "{{ __headrace_configure_credentials_file }}"
     state: absent
   when: headrace_storage_credentials is defined and not headrace_storage_credentials
-
-- name: Create the unit's drop-in directory
-  ansible.builtin.file:
-    path: "{{ __headrace_configure_bucket_drop_in | dirname }}"
-    state: directory
-    mode: "0755"
-  when: __headrace_configure_bucket_directory != ''
-
-- name: Give the broker access to the storage directory
-  # headrace_roll restarts a broker that is older than this file.
-  ansible.builtin.copy:
-    content: |
-      # Written by Ansible: edit the inventory, not this file.
-      [Unit]
-      RequiresMountsFor="{{ __headrace_configure_bucket_directory | replace('%', '%%') }}"
-      [Service]
-      ReadWritePaths="-{{ __headrace_configure_bucket_directory | replace('%', '%%') }}"
-    dest: "{{ __headrace_configure_bucket_drop_in }}"
-    mode: "0644"
-  register: __headrace_configure_bucket_access
-  when: __headrace_configure_bucket_directory != ''
-
-- name: Remove the access to a former storage directory
-  # Without a URL, the cluster keeps the location that it has.
-  ansible.builtin.file:
-    path: "{{ __headrace_configure_bucket_drop_in }}"
-    state: absent
-  register: __headrace_configure_former_access
-  when: headrace_configure_storage_url != '' and __headrace_configure_bucket_directory == ''
-
-- name: Reload systemd # noqa: no-handler
-  ansible.builtin.systemd_service:
-    daemon_reload: true
-  when: __headrace_configure_bucket_access is changed or __headrace_configure_former_access is changed

@@ -101,11 +101,11 @@
     - headrace_configure_data_directory != '/var/lib/headrace/data'
       or headrace_data_mount | default('') == '/var/lib/headrace/data'
 
-- name: Give the broker access to the cluster's bucket
+- name: Give the broker the credentials for the cluster's bucket
   ansible.builtin.include_tasks: bucket.yml
   when:
     - __headrace_configure_state.stdout_lines[0] == 'installed'
-    - headrace_configure_storage_url != '' or headrace_storage_credentials is defined
+    - headrace_storage_credentials is defined
 
 - name: Remove the unpacked package
   ansible.builtin.file:

@@ -110,9 +110,3 @@ __headrace_configure_content: >-
 __headrace_configure_credentials_file: >-
   {{ headrace_configure_properties.storage_credentials_file
      | default(headrace_configure_file | dirname ~ '/storage-credentials', true) }}
-__headrace_configure_bucket_drop_in: /etc/systemd/system/headrace.service.d/storage.conf
-# Empty unless the storage URL is a path or a file URL.
-__headrace_configure_bucket_directory: >-
-  {{ headrace_configure_storage_url if headrace_configure_storage_url is match('/')
-     else headrace_configure_storage_url | urlsplit('path') | replace('+', '%2B') | urldecode
-     if headrace_configure_storage_url is match('(?i)file:') else '' }}

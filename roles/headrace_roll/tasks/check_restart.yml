@@ -26,9 +26,6 @@
         echo staged as planned
       fi
       if newer "$config"; then echo the configuration is newer than the process; fi
-      if newer /etc/systemd/system/headrace.service.d/storage.conf; then
-        echo the storage directory is newer than the process
-      fi
       if newer "$packages/installed"; then echo the package is newer than the process; fi
       if test -e {{ headrace_roll_mark | quote }}; then echo an earlier restart was interrupted; fi
   register: __headrace_roll_state
@@ -43,8 +40,6 @@
     __headrace_roll_reasons: >-
       {{ (['the package differs'] if __headrace_roll_new_package else [])
          + (['the configuration differs'] if __headrace_roll_new_config else [])
-         + (['the storage directory differs']
-            if ansible_check_mode and __headrace_configure_bucket_access | default({}) is changed else [])
          + __headrace_roll_lines[1:] | reject('match', 'staged|bake')
          + (['restart requested'] if headrace_roll_force | bool else []) }}
     __headrace_roll_owed_seconds: >-
