@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use headrace_env::sim::BucketFault;
 use headrace_env::Clock;
 use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sample};
@@ -72,6 +73,10 @@ faults! {
     LoseRack,
     /// Stops a node for long enough that the others take over its replicas.
     LongOutage,
+    /// Some or all of the cluster's requests to the bucket suffer one kind of `BucketFault`.
+    BadBucket,
+    /// The same for the requests of one node.
+    BadBucketOnOneNode,
 }
 
 impl Fault {
@@ -90,6 +95,7 @@ enum Repair {
     DiskSpeed(usize),
     DiskHealth(usize),
     Reads(usize),
+    Bucket(usize),
 }
 
 pub struct Faults {
@@ -108,6 +114,7 @@ pub struct Faults {
     /// initial node IDs, so that scenario leaves it off.
     pub keeps_three_replicas: bool,
     has_replaced_disk: bool,
+    has_bucket: bool,
     /// When each node's last fault ends. A node that has lost data never counts as healthy again.
     disturbed_until_ms: Vec<u64>,
     max_interval_ms: u64,
@@ -134,6 +141,7 @@ impl Faults {
             spares_majority: !scatters && one_in(4),
             keeps_three_replicas: false,
             has_replaced_disk: false,
+            has_bucket: false,
             disturbed_until_ms: vec![now_ms(); nodes],
             max_interval_ms: pick(&[3_000, 8_000, 20_000]),
             next_ms: now_ms() + between(0, 3_000),
@@ -148,6 +156,14 @@ impl Faults {
         self.scattered.is_some()
             || (self.enabled.len() < ALL.len()
                 && self.enabled.contains(&Fault::DamageFilesElsewhere))
+    }
+
+    /// Allows the faults of a bucket, and often adds them.
+    pub fn include_bucket(&mut self) {
+        self.has_bucket = true;
+        if one_in(2) && !self.enabled.contains(&Fault::BadBucket) {
+            self.enabled.push(Fault::BadBucket);
+        }
     }
 
     pub fn are_over(&self) -> bool {
@@ -174,6 +190,7 @@ impl Faults {
                 }
                 Repair::DiskHealth(node) if machines[node].sim.disk.power_is_off() => return true,
                 Repair::DiskHealth(node) => machines[node].sim.disk.heal(),
+                Repair::Bucket(node) => machines[node].bucket.set_fault(None, 1),
                 Repair::Reads(node) => {
                     machines[node].unreadable_from_ms = None;
                     machines[node].sim.disk.set_unreadable(None)
@@ -230,6 +247,8 @@ impl Faults {
                 }
             }
             Fault::LoseRack => self.lose_rack(machines, network, node, end_ms),
+            Fault::BadBucket => self.disturb_bucket(machines, &hosts, end_ms),
+            Fault::BadBucketOnOneNode => self.disturb_bucket(machines, &hosts[..1], end_ms),
             Fault::PowerLossEverywhere => {
                 machines.iter_mut().for_each(|machine| machine.stop(Stop::PowerLoss))
             }
@@ -237,6 +256,15 @@ impl Faults {
                 disturb(fault, machines, node, hosts[0] == self.unlucky_node, end_ms)
                     .map(|repair| (end_ms, repair)),
             ),
+        }
+    }
+
+    fn disturb_bucket(&mut self, machines: &[Machine], hosts: &[Host], end_ms: u64) {
+        let (fault, one_in) = (pick(&BucketFault::ALL), pick(&[1, 1, 2, 8]));
+        tracing::warn!(?fault, one_in, ?hosts, "disturbing the bucket");
+        for node in hosts.iter().map(|&host| usize::from(host)) {
+            machines[node].bucket.set_fault(Some(fault), one_in);
+            self.repairs.push((end_ms, Repair::Bucket(node)));
         }
     }
 
@@ -289,6 +317,9 @@ impl Faults {
             }
             fault @ (Fault::BitRotElsewhere | Fault::DamageFilesElsewhere | Fault::LongOutage) => {
                 (fault, true)
+            }
+            Fault::BadBucket | Fault::BadBucketOnOneNode if !self.has_bucket => {
+                (Fault::Kill, false)
             }
             fault => (fault, fault.destroys_data()),
         }
@@ -364,7 +395,7 @@ impl Faults {
 
     fn record_disturbance(&mut self, fault: Fault, node: usize, end_ms: u64) {
         let (nodes, until_ms) = match fault {
-            Fault::CutClient => return,
+            Fault::CutClient | Fault::BadBucket | Fault::BadBucketOnOneNode => return,
             // The old ID never returns. The new one is another member of the same groups.
             Fault::ReplaceDisk => {
                 (self.has_replaced_disk, self.disturbed_until_ms[node]) = (true, end_ms);

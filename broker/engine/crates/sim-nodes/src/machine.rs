@@ -11,7 +11,7 @@ use headrace_cluster::{
     ControllerCommand, HostPort, Listener, Node, NodeConfig, ReplicaGroupId, VerificationStatus,
     DAMAGE_ACTIONS,
 };
-use headrace_env::sim::SimEnv;
+use headrace_env::sim::{SimBuckets, SimEnv};
 use headrace_env::{Disk, Env, Random, Threads};
 use headrace_server::{Links, ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
 use headrace_sim_runtime::network::{ip, Host, SimNetwork};
@@ -21,6 +21,7 @@ use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use crate::damage::{self, Damage, DATA_DIR};
+use crate::storage::{BucketAccess, Endpoint};
 
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
@@ -73,6 +74,8 @@ pub struct Machine {
     pub rack: usize,
     network: SimNetwork,
     pub sim: SimEnv,
+    pub bucket: BucketAccess,
+    pub endpoint: Endpoint,
     /// The longest time that a disk operation takes.
     pub disk_latency_ms: Arc<AtomicU64>,
     running: Option<Running>,
@@ -98,7 +101,12 @@ pub struct Machine {
 
 impl Machine {
     /// The cluster's seeds are the three hosts from `first_seed`.
-    pub fn new(host: Host, first_seed: Host, network: &SimNetwork) -> Machine {
+    pub fn new(
+        host: Host,
+        first_seed: Host,
+        network: &SimNetwork,
+        buckets: &SimBuckets,
+    ) -> Machine {
         let address = |host: Host| HostPort { host: ip(host).to_string(), port: RPC_PORT };
         let kafka = Listener { name: "kafka".into(), host: ip(host).to_string(), port: KAFKA_PORT };
         let properties = CLUSTER_PROPERTIES.iter().map(|&(key, value)| (key.into(), value.into()));
@@ -128,6 +136,8 @@ impl Machine {
             rack: host.into(),
             network: network.clone(),
             sim: SimEnv::new(random().next_u64()),
+            bucket: BucketAccess::new(buckets),
+            endpoint: Endpoint::default(),
             disk_latency_ms: Arc::new(AtomicU64::new(NORMAL_DISK_LATENCY_MS)),
             running: None,
             start_error: None,
@@ -149,6 +159,17 @@ impl Machine {
 
     pub fn set_property(&mut self, key: &str, value: u64) {
         self.config.cluster_properties.insert(key.to_owned(), value.to_string());
+    }
+
+    pub fn set_storage_cache_bytes(&mut self, bytes: usize) {
+        self.config.storage_cache_bytes = bytes;
+    }
+
+    /// Makes this new machine a cluster of its own, in the middle of a run.
+    pub fn start_alone(&mut self) {
+        self.config.seeds.truncate(1);
+        self.config.empty_seed_starts_cluster = true;
+        self.sim.clock.advance_ms(now_ms() as u32);
     }
 
     pub fn node(&self) -> Option<&Node> {
@@ -266,6 +287,7 @@ impl Machine {
             self.network.set_power(self.host, false);
             self.lost_page_cache = true;
         }
+        self.endpoint.set(None);
         self.running = None;
         match stop {
             Stop::PowerLoss => self.sim.disk.crash(random()),
@@ -298,6 +320,7 @@ impl Machine {
         let latency = move || Duration::from_millis(between(0, latency_ms.load(Ordering::Relaxed)));
         let env = Env {
             network: self.network.interface(self.host),
+            buckets: Arc::new(self.bucket.clone()),
             threads: Threads::Simulated(Arc::new(latency)),
             ..self.sim.env.clone()
         };
@@ -314,6 +337,7 @@ impl Machine {
         let terminate = Arc::new(Notify::new());
         handle.spawn(answer_schema_lookups(server.schemas()));
         let links = server.links();
+        self.endpoint.set(Some((server.backups(), handle.clone())));
         let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
         self.lost_page_cache = false;
         let temporary_files = BTreeMap::new();

@@ -11,6 +11,7 @@ mod recorder;
 mod replicas;
 mod scatter;
 mod second_node;
+mod storage;
 mod witness;
 mod world;
 

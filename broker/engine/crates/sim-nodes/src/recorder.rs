@@ -13,6 +13,7 @@ struct State {
     last_time: Time,
     last_id: u64,
     faults_ended: bool,
+    has_tiering: bool,
     deleted_before: BTreeMap<String, i64>,
     /// The new ID of each host that has replaced its node. Other nodes have their host's number.
     new_ids: BTreeMap<Host, i32>,
@@ -132,6 +133,14 @@ impl Recorder {
 
     pub fn probed_ms(&self, partition: i32) -> u64 {
         self.state().probed_ms.get(&partition).copied().unwrap_or(0)
+    }
+
+    pub fn enable_tiering(&self) {
+        self.state().has_tiering = true;
+    }
+
+    pub fn has_tiering(&self) -> bool {
+        self.state().has_tiering
     }
 
     pub fn end_faults(&self) {

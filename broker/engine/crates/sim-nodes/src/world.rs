@@ -3,12 +3,15 @@
 use std::collections::BTreeSet;
 use std::future::Future;
 use std::ops::Range;
+use std::sync::mpsc;
 
 use headrace_cluster::image::Partition;
 use headrace_cluster::{Node, ReplicaGroupId};
+use headrace_env::sim::SimBuckets;
+use headrace_env::Random;
 use headrace_sim_runtime::network::{Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
-use headrace_sim_runtime::system::{advance_ms, now_ms, one_in, pick};
+use headrace_sim_runtime::system::{advance_ms, now_ms, one_in, pick, random};
 use tokio::task::JoinHandle;
 
 use crate::clients::admin::Reduction;
@@ -17,19 +20,24 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::recorder::Recorder;
 use crate::second_node::SecondNode;
+use crate::storage::Storage;
 use crate::witness::Witness;
 use crate::{operator, placement, replicas};
 
 pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
-const RECOVERY_LIMIT_MS: u64 = 120_000;
+pub const RECOVERY_LIMIT_MS: u64 = 120_000;
 /// The longest that a partition may be unavailable while at most one node or rack is unhealthy.
 const OUTAGE_LIMIT_MS: u64 = 15_000;
 const SHUTDOWN_LIMIT_MS: u64 = 12_000;
 const FIRST_CLIENT_HOST: Host = 100;
 
+/// A running client that ends with a result.
+pub struct Request<T>((&'static str, JoinHandle<()>), mpsc::Receiver<T>);
+
 pub struct World {
     pub network: SimNetwork,
+    pub buckets: SimBuckets,
     pub machines: Vec<Machine>,
     pub client_hosts: Vec<Host>,
     pub recorder: Recorder,
@@ -43,11 +51,14 @@ pub struct World {
 impl World {
     /// `clusters` lists the hosts of each cluster, consecutively from 0.
     pub fn new(recorder: Recorder, clusters: &[Range<Host>]) -> World {
-        let network = SimNetwork::default();
+        let (network, buckets) = (SimNetwork::default(), SimBuckets::new(random().next_u64()));
         let hosts = clusters.iter().flat_map(|hosts| hosts.clone().map(|host| (host, hosts.start)));
         World {
-            machines: hosts.map(|(host, first)| Machine::new(host, first, &network)).collect(),
+            machines: hosts
+                .map(|(host, first)| Machine::new(host, first, &network, &buckets))
+                .collect(),
             network,
+            buckets,
             clients: Process::start(),
             client_hosts: Vec::new(),
             recorder,
@@ -60,6 +71,7 @@ impl World {
     /// Returns a description of the run, or the reason why it could not finish.
     pub fn run(&mut self) -> Result<String, String> {
         placement::configure(&mut self.machines);
+        let storage = (!one_in(4)).then(|| Storage::configure(&mut self.machines));
         self.wait("the cluster did not start", World::unhealthy_node)?;
         self.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
         let hosts = 0..self.machines.len() as Host;
@@ -67,10 +79,44 @@ impl World {
         let features = self.spawn("setup", hosts.clone(), clients::admin::prepare_features);
         self.wait_for_clients(&[setup, features])?;
 
+        let tiering = storage.as_ref().map(|storage| {
+            storage.enable(self, hosts.clone(), pick(&[0, 0, FAULT_PHASE_MS * 2 / 3]))
+        });
+        let commands = storage.as_ref().map(|storage| storage.start_commands(self));
+        let faults = self.run_workload(storage.is_some())?;
+        tiering.map(|task| self.response(task)).transpose()?;
+        let evidence = storage.zip(commands).map(|(storage, all)| storage.audit(self, all));
+        let evidence = evidence.transpose()?;
+        self.wait("the partitions did not settle", World::unsettled_partition)?;
+        // A replica can be wrong only in memory, or only on disk.
+        self.audit()?;
+        faults.kill_all(&mut self.machines);
+        self.recover_offline_groups(&faults.second_node)?;
+        self.wait("the cluster did not restart", World::unhealthy_node)?;
+        self.audit()?;
+        for group in self.groups() {
+            let verification = self.machines[0].verify(group, true).ok_or("node 0 has stopped")?;
+            self.wait_for_clients(&[("verify", verification)])?;
+        }
+        self.wait("the cluster did not recover", World::unhealthy_node)?;
+        let actions: BTreeSet<_> = self.machines.iter().flat_map(Machine::damage_actions).collect();
+        let (nodes, Faults { injected, enabled, .. }) = (self.machines.len(), faults);
+        let mut text =
+            format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}");
+        text += if self.has_healed { ", healed" } else { "" };
+        Ok(text + &evidence.map_or(Ok(String::new()), |evidence| evidence.check(self))?)
+    }
+
+    /// Runs the clients and the faults, and waits until the cluster has settled.
+    fn run_workload(&mut self, has_bucket: bool) -> Result<Faults, String> {
+        let hosts = 0..self.machines.len() as Host;
         let workload = clients::workload().into_iter();
         let running: Vec<_> =
             workload.map(|(name, run)| self.spawn(name, hosts.clone(), run)).collect();
         let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
+        if has_bucket {
+            faults.include_bucket();
+        }
         // The probes start later than `faults`, which therefore never cuts them off.
         hosts.clone().for_each(|host| drop(self.spawn("probe", host..host + 1, probe::run)));
         let end_ms = now_ms() + FAULT_PHASE_MS;
@@ -100,21 +146,7 @@ impl World {
         };
         self.wait("the partitions did not settle", unsettled)?;
         self.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
-        // A replica can be wrong only in memory, or only on disk.
-        self.audit()?;
-        faults.kill_all(&mut self.machines);
-        self.recover_offline_groups(&faults.second_node)?;
-        self.wait("the cluster did not restart", World::unhealthy_node)?;
-        self.audit()?;
-        for group in self.groups() {
-            let verification = self.machines[0].verify(group, true).ok_or("node 0 has stopped")?;
-            self.wait_for_clients(&[("verify", verification)])?;
-        }
-        self.wait("the cluster did not recover", World::unhealthy_node)?;
-        let actions: BTreeSet<_> = self.machines.iter().flat_map(Machine::damage_actions).collect();
-        let (nodes, Faults { injected, enabled, .. }) = (self.machines.len(), faults);
-        let healed = if self.has_healed { ", healed" } else { "" };
-        Ok(format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}{healed}"))
+        Ok(faults)
     }
 
     /// Runs until all faults are over. Fails if a healthy majority makes no progress.
@@ -212,6 +244,40 @@ impl World {
             self.recorder.clone(),
         );
         (name, self.clients.handle().spawn(run(client)))
+    }
+
+    /// Starts a client of the only cluster, for [`World::response`].
+    pub fn request<F>(
+        &mut self,
+        name: &'static str,
+        run: impl FnOnce(Client) -> F,
+    ) -> Request<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        self.request_on(name, 0..self.machines.len() as Host, run)
+    }
+
+    pub fn request_on<F>(
+        &mut self,
+        name: &'static str,
+        nodes: Range<Host>,
+        run: impl FnOnce(Client) -> F,
+    ) -> Request<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (sender, result) = mpsc::channel();
+        let task = self.spawn(name, nodes, |client| {
+            let work = run(client);
+            async move { drop(sender.send(work.await)) }
+        });
+        Request(task, result)
+    }
+
+    pub fn response<T>(&mut self, Request(task, result): Request<T>) -> Result<T, String> {
+        self.wait_for_clients(&[task])?;
+        result.try_recv().map_err(|error| error.to_string())
     }
 
     /// Lets delayed writes take effect, which would otherwise change a log during its audit.

@@ -8,7 +8,7 @@ use headrace_cluster::DAMAGE_ACTIONS;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_sim-nodes");
 const DEFAULT_SEEDS: u64 = 24;
-/// A run of this length must reach every decision of the damage policy.
+/// A run of this length must reach every decision of the damage policy, and every kind of restore.
 const LONG_RUN_SEEDS: usize = 2_000;
 
 fn variable(name: &str) -> Option<u64> {
@@ -44,11 +44,24 @@ fn simulate_seeds(scenario: &[&str], divisor: u64) -> Vec<String> {
     summaries.into_inner().unwrap()
 }
 
+/// Returns whether a summary has a number other than 0 before `unit`.
+fn is_counted(summary: &str, unit: &str) -> bool {
+    summary.match_indices(unit).any(|(at, _)| !summary[..at].ends_with(" 0"))
+}
+
 #[test]
 fn random_faults_violate_no_guarantee() {
     let summaries = simulate_seeds(&[], 1);
     let has_healed = summaries.iter().any(|text| text.contains(", healed"));
     assert!(has_healed || summaries.len() < LONG_RUN_SEEDS, "no seed healed a node");
+    for goal in [" evicted records", " records of a topic", " commits aborted"] {
+        let has_reached = summaries.iter().any(|text| is_counted(text, goal));
+        assert!(has_reached || summaries.len() < LONG_RUN_SEEDS, "no seed reports any{goal}");
+    }
+    for goal in ["restored after a disaster", "restored after a flush"] {
+        let has_reached = summaries.iter().any(|text| text.contains(goal));
+        assert!(has_reached || summaries.len() < LONG_RUN_SEEDS, "no seed {goal}");
+    }
     for action in DAMAGE_ACTIONS {
         let count = summaries.iter().filter(|text| text.contains(&format!("{action:?}"))).count();
         match action {

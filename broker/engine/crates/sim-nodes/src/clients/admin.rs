@@ -11,16 +11,18 @@ use headrace_wire::messages::alter_partition_reassignments::{
 };
 use headrace_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use headrace_wire::messages::delete_records::{DeleteRecordsPartition, DeleteRecordsTopic};
+use headrace_wire::messages::delete_topics::DeleteTopicState;
 use headrace_wire::messages::incremental_alter_configs::{AlterConfigsResource, AlterableConfig};
 use headrace_wire::messages::{
     AlterPartitionReassignmentsRequest, CreateTopicsRequest, DeleteRecordsRequest,
-    IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
+    DeleteTopicsRequest, IncrementalAlterConfigsRequest, IncrementalAlterConfigsResponse,
 };
 use headrace_wire::ErrorCode;
 
 use super::connection::{error_code, Coordinator};
 use super::{
-    consumer, probe, share_group, Client, TopicPartition, RETENTION_BYTES, TABLE, TOPICS, VALIDATED,
+    consumer, probe, share_group, Client, TopicPartition, EVENTS, RETENTION_BYTES, TABLE, TOPICS,
+    VALIDATED,
 };
 
 const TOPIC_RESOURCE: i8 = 2;
@@ -78,6 +80,30 @@ pub async fn prepare_features(mut client: Client) {
     create_topic(&mut client, probe::TOPIC, probe::PARTITIONS, &[]).await;
     for setting in [("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "10")] {
         configure(&mut client, (GROUP_RESOURCE, share_group::GROUP), setting).await;
+    }
+}
+
+/// Gives the uncompacted topics so little local retention that most reads need the bucket.
+pub async fn enable_tiering(client: &mut Client) {
+    for name in [EVENTS, VALIDATED] {
+        let (ms, bytes) = ("local.retention.ms", "local.retention.bytes");
+        let limit = pick(&[(ms, "1"), (ms, "5000"), (bytes, "1"), (bytes, "4000")]);
+        for setting in [limit, ("remote.storage.enable", "true")] {
+            configure(client, (TOPIC_RESOURCE, name), setting).await;
+        }
+    }
+    client.recorder.enable_tiering();
+}
+
+pub async fn delete_topic(client: &mut Client, name: &str) {
+    let topics = vec![DeleteTopicState { name: Some(name.into()), ..Default::default() }];
+    let request = DeleteTopicsRequest { topics, timeout_ms: 1_000, ..Default::default() };
+    loop {
+        let response = client.call(client.any_node(), 6, &request).await;
+        match response.map(|response| error_code(response.responses[0].error_code)) {
+            Some(ErrorCode::None | ErrorCode::UnknownTopicOrPartition) => return,
+            _ => client.backoff().await,
+        }
     }
 }
 

@@ -13,6 +13,8 @@ use headrace_wire::ErrorCode;
 
 use super::{Client, TopicPartition, RETENTION_BYTES, VALIDATED};
 
+pub(super) const EARLIEST: i64 = -2;
+
 /// Follows all partitions, and sometimes reads old records again.
 pub async fn run(mut client: Client, read_committed: bool) {
     let mut positions: BTreeMap<TopicPartition, i64> = BTreeMap::new();
@@ -106,23 +108,29 @@ pub(super) async fn high_watermark(client: &mut Client, partition: TopicPartitio
     Some(fetch(client, leader, partition, &mut read, 1).await?.high_watermark)
 }
 
-/// Records what retention has deleted. The audit checks that it has kept enough.
-async fn follow_retention(client: &mut Client, partition: TopicPartition) -> Option<()> {
-    let earliest = ListOffsetsPartition {
-        partition_index: partition.index,
-        timestamp: -2,
-        ..Default::default()
-    };
-    let topics = vec![ListOffsetsTopic { name: partition.name(), partitions: vec![earliest] }];
+pub(super) async fn list_offset(
+    client: &mut Client,
+    partition: TopicPartition,
+    timestamp: i64,
+) -> Option<i64> {
+    let query =
+        ListOffsetsPartition { partition_index: partition.index, timestamp, ..Default::default() };
+    let topics = vec![ListOffsetsTopic { name: partition.name(), partitions: vec![query] }];
     let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
     let leader = client.leader(partition).await;
-    let start = client.call(leader, 7, &request).await?.topics.pop()?.partitions.pop()?.offset;
+    let listed = client.call(leader, 8, &request).await?.topics.pop()?.partitions.pop()?;
+    (listed.error_code == 0).then_some(listed.offset)
+}
+
+/// Records what retention has deleted. The audit checks that it has kept enough.
+async fn follow_retention(client: &mut Client, partition: TopicPartition) -> Option<()> {
+    let start = list_offset(client, partition, EARLIEST).await?;
     let is_new = start > client.recorder.first_kept(&partition.to_string());
     is_new.then(|| client.recorder.begin_deletion("retention", partition.to_string(), start))
 }
 
 /// Fetches from `read.to` and extends `read`.
-async fn fetch(
+pub(super) async fn fetch(
     client: &mut Client,
     node: i32,
     partition: TopicPartition,

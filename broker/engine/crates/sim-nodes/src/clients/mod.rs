@@ -12,6 +12,7 @@ pub mod offsets;
 pub mod probe;
 mod producer;
 mod share_group;
+pub mod stored;
 mod topic_churn;
 mod transactional;
 

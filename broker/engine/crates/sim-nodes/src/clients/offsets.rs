@@ -129,7 +129,7 @@ pub async fn audit(mut client: Client) {
     }
 }
 
-fn fetch_request(group: &str) -> OffsetFetchRequest {
+pub(super) fn fetch_request(group: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic {
         name: EVENTS.into(),
         partition_indexes: (0..TOPICS[0].1).collect(),

@@ -10,11 +10,14 @@ use uuid::Uuid;
 use super::{admin, producer, Client};
 
 const TOPIC: &str = "scratch";
+const TIERED: &[(&str, &str)] =
+    &[("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.ms", "100")];
 
 pub async fn run(mut client: Client) {
     loop {
         let is_last_round = client.recorder.faults_ended();
-        admin::create_topic(&mut client, TOPIC, 1, &[]).await;
+        let configs = if client.recorder.has_tiering() { TIERED } else { &[] };
+        admin::create_topic(&mut client, TOPIC, 1, configs).await;
         client.backoff().await;
         let Some((topic_id, leader)) = client.locate(TOPIC).await else { continue };
         let written = producer::write(&mut client, leader, (topic_id, 0), topic_id.as_bytes());
@@ -34,7 +37,13 @@ async fn check(client: &mut Client, topic_id: Uuid, offset: i64) -> Option<()> {
     let (_, leader) = client.locate(TOPIC).await?;
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
-    let request = FetchRequest { max_bytes: 1 << 20, topics, ..Default::default() };
+    let request = FetchRequest {
+        max_wait_ms: 500,
+        min_bytes: 1,
+        max_bytes: 1 << 20,
+        topics,
+        ..Default::default()
+    };
     let data = client.call(leader, 13, &request).await?.responses.pop()?.partitions.pop()?;
     let records = read_all(data.records?.into_bytes()).expect("valid records");
     for (expected, record) in (0..).zip(&records) {

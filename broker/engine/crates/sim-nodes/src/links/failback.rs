@@ -82,6 +82,9 @@ fn fork(world: &mut World, standby: &Operator, action: Transition) -> Result<Fau
     let mut running: Vec<_> = writers.map(|(name, run)| world.spawn(name, SOURCE, run)).collect();
     running.push(world.spawn("source-group", SOURCE, offsets::run_standalone));
     let mut faults = Faults::new(world.machines.len(), world.client_hosts.clone());
+    if world.recorder.has_tiering() {
+        faults.include_bucket();
+    }
     let (end_ms, cut_ms) = (now_ms() + FAULT_PHASE_MS, now_ms() + between(2_000, 25_000));
     let mut routes =
         Vec::from_iter(SOURCE.flat_map(|a| TARGET.flat_map(move |b| [(a, b), (b, a)])));

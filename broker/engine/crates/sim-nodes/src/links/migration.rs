@@ -33,6 +33,9 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let moving = |client| moving_group::run(client, [SOURCE, TARGET], Arc::clone(&view));
     running.push(world.spawn("moving", SOURCE, moving));
     let mut faults = Faults::new(world.machines.len(), world.client_hosts.clone());
+    if world.recorder.has_tiering() {
+        faults.include_bucket();
+    }
     let (end_ms, mut next_action_ms) = (now_ms() + FAULT_PHASE_MS, 0);
     let mut version = 0;
     while now_ms() < end_ms || !faults.are_over() {

@@ -1,0 +1,190 @@
+//! A run's bucket: its settings, the operator's commands during the faults, and the audits.
+
+mod admin;
+mod bucket;
+mod expected;
+mod restores;
+
+use std::ops::Range;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::Arc;
+
+use headrace_env::sim::SimBuckets;
+use headrace_sim_runtime::network::Host;
+use headrace_sim_runtime::system::{now_ms, one_in, pick, sleep_between};
+
+use crate::clients::{self, stored, Client, EVENTS, TOPICS};
+use crate::machine::Machine;
+use crate::world::{Request, World, FAULT_PHASE_MS, RECOVERY_LIMIT_MS};
+use admin::Admin;
+pub use admin::Endpoint;
+pub use bucket::BucketAccess;
+use bucket::Objects;
+use expected::{Moment, Restored};
+
+/// When the last completed flush began.
+type Flushed = Arc<AtomicU64>;
+/// A topic and its number of partitions.
+type Topic = (&'static str, i32);
+
+pub struct Storage {
+    admin: Admin,
+    /// The most backups that are written while one waits for its sweep, and two more.
+    max_backups: usize,
+    flushed: Flushed,
+}
+
+/// What the operator does during the faults.
+pub struct Commands {
+    flushes: Request<()>,
+    restore: Request<(Topic, Moment)>,
+    disaster: Request<Option<(Objects, Moment)>>,
+}
+
+/// What remains to be checked once the source's history is complete.
+pub struct Evidence {
+    evicted_records: usize,
+    topic: (Restored, Moment),
+    buckets: Vec<(&'static str, Objects, Moment)>,
+}
+
+impl Storage {
+    /// Chooses the settings of a cluster that has not started yet.
+    pub fn configure(machines: &mut [Machine]) -> Storage {
+        let (interval_ms, delay_ms) = (pick(&[1_000, 3_000, 8_000]), pick(&[1_000, 1_000, 2_000]));
+        let (deleted_ms, has_tiny_cache) = (pick(&[0, 3_000]), one_in(3));
+        for machine in machines.iter_mut() {
+            machine.set_property("remote.upload.interval.ms", interval_ms);
+            machine.set_property("remote.delete.delay.ms", delay_ms);
+            machine.set_property("remote.deleted.topic.retention.ms", deleted_ms);
+            if has_tiny_cache {
+                machine.set_storage_cache_bytes(256 << 10);
+            }
+        }
+        let max_backups = 4 + (2 * delay_ms / interval_ms) as usize;
+        Storage { admin: Admin::new(machines), max_backups, flushed: Flushed::default() }
+    }
+
+    pub fn set_bucket(&self, world: &mut World, hosts: Range<Host>) -> Request<()> {
+        let admin = self.admin.clone();
+        world.request_on("storage", hosts, |_| async move { admin.set_bucket().await })
+    }
+
+    /// Sets the bucket after a delay, and then turns on tiering.
+    pub fn enable(&self, world: &mut World, hosts: Range<Host>, max_delay_ms: u64) -> Request<()> {
+        let admin = self.admin.clone();
+        world.request_on("storage", hosts, |mut client| async move {
+            sleep_between(0, max_delay_ms).await;
+            admin.set_bucket().await;
+            clients::admin::enable_tiering(&mut client).await;
+        })
+    }
+
+    pub fn start_commands(&self, world: &mut World) -> Commands {
+        let state = || (self.admin.clone(), self.flushed.clone());
+        let (buckets, flushed) = (world.buckets.clone(), self.flushed.clone());
+        Commands {
+            flushes: world.request("flush", |client| run_flushes(client, state())),
+            restore: world.request("restore", |client| restore_topic(client, state())),
+            disaster: world.request("disaster", |client| copy_bucket(client, buckets, flushed)),
+        }
+    }
+
+    /// Runs after the faults. Leaves a flushed bucket without orphans.
+    pub fn audit(&self, world: &mut World, commands: Commands) -> Result<Evidence, String> {
+        world.response(commands.flushes)?;
+        let (topic, moment) = world.response(commands.restore)?;
+        let disaster = world.response(commands.disaster)?;
+        let (state, buckets) = ((self.admin.clone(), self.flushed.clone()), world.buckets.clone());
+        let task = world.request("final flush", |mut client| async move {
+            flush(&client, &state).await;
+            let copy = snapshot(&client, &buckets, &state.1);
+            let evicted_records = stored::check_lookups(&mut client).await;
+            (copy, evicted_records, stored::read_topic(&mut client, restores::COPY, topic).await)
+        });
+        let (flushed, evicted_records, reads) = world.response(task)?;
+        self.await_sweeps(world)?;
+        let buckets = [("a disaster", disaster), ("a flush", one_in(2).then_some(flushed))];
+        let named = |(name, copy): (_, Option<_>)| copy.map(|(objects, at)| (name, objects, at));
+        Ok(Evidence {
+            evicted_records,
+            topic: (Restored { reads, ..Restored::default() }, moment),
+            buckets: buckets.into_iter().filter_map(named).collect(),
+        })
+    }
+
+    /// Waits until the bucket has exactly the objects that the cluster needs.
+    fn await_sweeps(&self, world: &mut World) -> Result<(), String> {
+        let deadline_ms = now_ms() + RECOVERY_LIMIT_MS;
+        loop {
+            let nodes: Vec<_> = world.machines.iter().filter_map(Machine::node).collect();
+            let find = |objects: &mut Objects| bucket::orphans(objects, &nodes, self.max_backups);
+            let orphans = world.buckets.with_objects(find)?;
+            if orphans.is_empty() && !world.buckets.has_late_writes() {
+                return Ok(());
+            }
+            tracing::debug!(count = orphans.len(), first = orphans.first(), "waiting for sweeps");
+            if now_ms() >= deadline_ms {
+                return Err(format!("{} orphans remain: {:?}", orphans.len(), orphans.first()));
+            }
+            world.idle(500);
+        }
+    }
+}
+
+impl Evidence {
+    /// Checks the restores, and describes what the run has reached. The source no longer runs.
+    pub fn check(self, source: &World) -> Result<String, String> {
+        let (restored, moment) = &self.topic;
+        expected::verify(&source.recorder, restored, *moment)
+            .map_err(|why| format!("the topic restore is wrong: {why}"))?;
+        let copied: usize = restored.reads.iter().map(|read| read.records.len()).sum();
+        let mut text = format!(", read {} evicted records", self.evicted_records);
+        text += &format!(", restored {copied} records of a topic");
+        for (name, objects, moment) in self.buckets {
+            let aborted = restores::cluster(&source.recorder, &objects, moment)
+                .map_err(|why| format!("the restore after {name} is wrong: {why}"))?;
+            text += &format!(", restored after {name} with {aborted} commits aborted");
+        }
+        Ok(text)
+    }
+}
+
+async fn flush(client: &Client, (admin, flushed): &(Admin, Flushed)) {
+    let start = client.recorder.now();
+    admin.flush().await;
+    flushed.store(start, Ordering::Relaxed);
+}
+
+async fn run_flushes(client: Client, state: (Admin, Flushed)) {
+    let (end_ms, max_pause_ms) = (now_ms() + FAULT_PHASE_MS, pick(&[3_000, 30_000]));
+    while now_ms() < end_ms {
+        sleep_between(0, max_pause_ms.min(end_ms - now_ms())).await;
+        flush(&client, &state).await;
+    }
+}
+
+async fn restore_topic(mut client: Client, (admin, flushed): (Admin, Flushed)) -> (Topic, Moment) {
+    sleep_between(0, FAULT_PHASE_MS).await;
+    let topic = pick(&[(EVENTS, TOPICS[0].1), pick(&TOPICS)]);
+    let flushed = flushed.load(Ordering::Relaxed);
+    restores::topic(&mut client, &admin, topic.0).await;
+    (topic, Moment { flushed, copied: client.recorder.now() })
+}
+
+fn snapshot(client: &Client, buckets: &SimBuckets, flushed: &Flushed) -> (Objects, Moment) {
+    let moment = Moment { flushed: flushed.load(Ordering::Relaxed), copied: client.recorder.now() };
+    (buckets.with_objects(|objects| objects.clone()), moment)
+}
+
+/// Returns what a disaster at a random time would leave, unless that is before the first backup.
+async fn copy_bucket(
+    client: Client,
+    buckets: SimBuckets,
+    flushed: Flushed,
+) -> Option<(Objects, Moment)> {
+    sleep_between(0, FAULT_PHASE_MS).await;
+    let (objects, moment) = snapshot(&client, &buckets, &flushed);
+    let has_backup = objects.keys().any(|key| key.contains("/backups/"));
+    (has_backup || moment.flushed > 0).then_some((objects, moment))
+}
