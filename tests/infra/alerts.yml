@@ -289,6 +289,22 @@ tests:
         exp_samples:
           - labels: '{}'
             value: 1
+  - name: damage in the bucket and a copy of the cluster are reported at once
+    interval: 1m
+    input_series:
+      - series: headrace_storage_damaged_partitions{host="a"}
+        values: 0 2
+      - series: headrace_storage_contested{host="b"}
+        values: 0 1
+    promql_expr_test:
+      - expr: count(ALERTS{alertname=~"HeadraceBucket.*"})
+        eval_time: 0m
+        exp_samples: []
+      - expr: count(ALERTS{alertname=~"HeadraceBucket.*", alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - labels: '{}'
+            value: 2
   - name: the default upload interval causes no alert
     interval: 1m
     input_series:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import base64
 import contextlib
+import os
 import shutil
 import signal
 import subprocess
@@ -136,9 +137,11 @@ def objects(directory: Path) -> dict[Path, tuple[int, bytes]]:
 def interrupt_failing_restore(cli: Operator, source: Path, ids: dict[str, str]) -> None:
     """Keep the topics of the registry and the transforms closed for a while, and press Ctrl-C."""
     names = ("_schemas", "_headrace_transforms")
-    held = [source / "topics" / ids[name] / "0/objects" for name in names]
-    for directory in held:
-        directory.rename(directory.with_name("held"))
+    saved = {}
+    for name in names:
+        saved |= objects(source / "topics" / ids[name] / "0/objects")
+    for path, (_, data) in saved.items():
+        path.write_bytes(bytes(len(data)))
     command = [sys.executable, "-m", "headrace", "cluster", "restore", "--from", source.parent]
     environment = cli.environment | {"PYTHONPATH": str(ROOT / "broker")}
     with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True) as process:
@@ -149,8 +152,9 @@ def interrupt_failing_restore(cli: Operator, source: Path, ids: dict[str, str]) 
     assert process.returncode == 130
     eventually(lambda: "1 record left, failing" in cli("storage", "status"), "_schemas fails")
     assert "unavailable" in cli("registry", "subject", "list", status=3)
-    for directory in held:
-        directory.with_name("held").rename(directory)
+    for path, (modified_ns, data) in saved.items():
+        path.write_bytes(data)
+        os.utime(path, ns=(modified_ns, modified_ns))
 
 
 @pytest.mark.parametrize(

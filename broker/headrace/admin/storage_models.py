@@ -50,6 +50,8 @@ class TopicStorage(ResponseModel):
     unsaved_age_ms: int | None = Field(description="The age of the oldest of those records.")
     unsaved_partition: int | None = Field(description="The partition of that record.")
     error: str | None = Field(description="Why an upload or the restore is failing.")
+    damaged_partitions: int = Field(description="Partitions with evicted records that are missing.")
+    restore_skipped_records: int = Field(description="The offsets that `skip_damaged` left empty.")
     restoring_partitions: int = Field(description="Clients can use the topic once this is 0.")
     restore_remaining_records: int = Field(description="The offsets that remain to be restored.")
 
@@ -63,7 +65,7 @@ class StorageStatus(ResponseModel):
         description="The age of the last checkpoint. A restore aborts later transactions."
     )
     waiting_for: str | None = Field(description="What the next checkpoint is waiting for.")
-    error: str | None = Field(description="Why the cluster's metadata cannot be saved.")
+    error: str | None = Field(description="A failure that affects the whole backup.")
     topics: list[TopicStorage] = Field(
         description="The topics that the caller may describe. Failing ones come first, then those "
         "being restored, then those with the oldest record that is not uploaded."
@@ -114,6 +116,9 @@ class RestoreRequest(RequestModel):
     topic: TopicChoice | None = Field(default=None, description="Default: the whole cluster.")
     configs: dict[str, str] = Field(
         default={}, description="Overrides that replace the saved ones in every restored topic."
+    )
+    skip_damaged: StrictBool = Field(
+        default=False, description="Leave out the records of missing and corrupt objects."
     )
     dry_run: StrictBool = Field(default=False, description="Only plan the restore.")
 

@@ -55,6 +55,7 @@ class Storage:
         topic: models.TopicChoice | None,
         configs: dict[str, str],
         *,
+        skip_damaged: bool,
         dry_run: bool,
     ) -> models.RestoreReport:
         """Plan and start the restore of a topic or, without one, of a whole cluster."""
@@ -63,6 +64,7 @@ class Storage:
             cluster_uuid=cluster_uuid,
             topic=topic,
             configs=configs,
+            skip_damaged=skip_damaged,
             dry_run=dry_run,
             timeout_s=PLANNING_TIMEOUT_S,
         )

@@ -238,6 +238,24 @@ groups:
           description: >-
             A restore would abort the transactions that were committed since then. Run `headrace
             storage status` for the cause, such as an offline partition or a failing upload.
+      - alert: HeadraceBucketDamaged
+        expr: sum by (cluster, namespace, kafka_cluster) (headrace_storage_damaged_partitions) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: The bucket lacks records of {{ $value }} tiered partitions
+          description: >-
+            They are no longer on the disks. `headrace storage status` names the offsets. Put the
+            objects back from the store's versions, and check its lifecycle rules.
+      - alert: HeadraceBucketContested
+        expr: max by (cluster, namespace, kafka_cluster) (headrace_storage_contested) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: A copy of this cluster writes to its bucket
+          description: >-
+            Stop the cluster that was started from copied disks. Until then, a restore may read
+            the copy's records, and nothing is deleted from the bucket.
       - alert: HeadraceRecordsLost
         expr: sum by (cluster, namespace, kafka_cluster) (headrace_replicas_with_lost_offsets) > 0
         labels:

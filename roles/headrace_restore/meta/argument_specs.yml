@@ -18,6 +18,10 @@ argument_specs:
         type: dict
         default: {}
         description: "Overrides for every restored topic, for example `retention.ms: -1`."
+      headrace_restore_skip_damaged:
+        type: bool
+        default: false
+        description: Leave out the records of missing and corrupt objects.
       headrace_restore_storage_url:
         type: str
         default: "{{ headrace_storage_url | default('', true) }}"

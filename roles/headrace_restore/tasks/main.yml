@@ -21,7 +21,8 @@
         that: __headrace_restore_plan.rc == 0
         fail_msg: >-
           Nothing was changed: {{ __headrace_restore_error
-          | replace('--cluster-id', 'headrace_restore_cluster_id') }}{{
+          | replace('--cluster-id', 'headrace_restore_cluster_id')
+          | replace('--skip-damaged', 'headrace_restore_skip_damaged=true') }}{{
           '. Prepare empty hosts with: site.yml --skip-tags cluster,verify,connect'
           if 'needs an empty cluster' in __headrace_restore_error else '' }}
         quiet: true

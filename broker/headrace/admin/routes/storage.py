@@ -83,14 +83,19 @@ async def restore_from_storage(body: RestoreRequest, state: State) -> RestoreRep
     Requires a superuser. Planning can take minutes. The restore has finished once no topic in
     `GET /v1/storage` has `restoring_partitions`. Repeating the request is safe.
     """
-    topic = cast("models.TopicChoice | None", body.model_dump()["topic"])
     if body.dry_run:
         audit.discard()
     if body.topic:
         audit.add_resource("topic", body.topic.new_name or body.topic.name, body.topic.model_dump())
     report = await state.cluster.storage.restore(
-        body.url, body.cluster_uuid, topic, body.configs, dry_run=body.dry_run
+        body.url,
+        body.cluster_uuid,
+        cast("models.TopicChoice | None", body.model_dump()["topic"]),
+        body.configs,
+        skip_damaged=body.skip_damaged,
+        dry_run=body.dry_run,
     )
     details = {"url": report["url"], "configs": body.configs, "topics": len(report["topics"])}
+    details["skip_damaged"] = body.skip_damaged
     audit.add_resource("backup", report["cluster_uuid"], details)
     return RestoreReport.model_validate(report)

@@ -483,6 +483,7 @@ TopicSort: TypeAlias = Literal["name", "partitions", "trouble", "size", "written
 
 
 class TopicStorage(TypedDict):
+    damaged_partitions: int
     error: str | None
     is_paused: bool
     is_tiered: bool
@@ -492,6 +493,7 @@ class TopicStorage(TypedDict):
     partitions: int
     remote_only_records: int
     restore_remaining_records: int
+    restore_skipped_records: int
     restoring_partitions: int
     unsaved_age_ms: int | None
     unsaved_bytes: int

@@ -809,6 +809,7 @@ class Operations(ABC):
         cluster_uuid: str | None = None,
         configs: dict[str, str],
         dry_run: bool,
+        skip_damaged: bool | None = None,
         topic: TopicChoice | None = None,
         url: str | None = None,
         timeout_s: float = TIMEOUT_S,
@@ -816,7 +817,7 @@ class Operations(ABC):
         result: RestoreReport = await self.call(
             "storage_restore",
             {"configs": configs, "dry_run": dry_run}
-            | _given(cluster_uuid=cluster_uuid, topic=topic, url=url),
+            | _given(cluster_uuid=cluster_uuid, skip_damaged=skip_damaged, topic=topic, url=url),
             timeout_s,
         )
         return result

@@ -182,6 +182,7 @@ def restore(
     ] = None,
     cluster_id: from_bucket.ClusterIdOption = None,
     configs: from_bucket.ConfigsOption = None,
+    skip_damaged: from_bucket.SkipDamagedOption = False,
     dry_run: from_bucket.PlanOption = False,
     no_wait: from_bucket.NoWaitOption = False,
     admin: AdminOption = None,
@@ -209,14 +210,16 @@ def restore(
     """
     if file is None and url is not None:
         request = from_bucket.build_request(url, cluster_id, configs, dry_run=dry_run)
+        request["skip_damaged"] = skip_damaged
         timeout = timeout or from_bucket.PLANNING_TIMEOUT_S
         from_bucket.run(request, admin, timeout, fmt, wait=not no_wait)
     elif file is None or url is not None:
         raise CliError("pass either FILE or --from URL", USAGE)
     elif re.match(r"(s3a?|gc?s|az|azure|file):/", str(file), re.IGNORECASE):
         raise CliError("to restore from a bucket, pass --from URL", USAGE)
-    elif cluster_id or configs or dry_run or no_wait:
-        raise CliError("--cluster-id, --config, --dry-run and --no-wait need --from URL", USAGE)
+    elif cluster_id or configs or skip_damaged or dry_run or no_wait:
+        options = "--cluster-id, --config, --skip-damaged, --dry-run and --no-wait"
+        raise CliError(f"{options} need --from URL", USAGE)
     else:
         _restore_file(file, admin, brokers, registry, timeout or 30, fmt)
 

@@ -19,7 +19,7 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import StatusLine, emit, note
 from headrace.cli.storage.commands import STORAGE
-from headrace.cli.storage.text import describe_progress, describe_restore
+from headrace.cli.storage.text import describe_progress, describe_restore, describe_skipped
 from headrace.readers.dates import parse_time_ms
 from headrace.readers.units import InvalidValueError, config_value
 
@@ -50,6 +50,13 @@ ConfigsOption = Annotated[
 PlanOption = Annotated[
     bool, typer.Option("--dry-run", help="Show what would be restored, and change nothing.")
 ]
+SkipDamagedOption = Annotated[
+    bool,
+    typer.Option(
+        "--skip-damaged",
+        help="Leave out the records of missing and corrupt objects. This can tear transactions.",
+    ),
+]
 NoWaitOption = Annotated[
     bool, typer.Option("--no-wait", help="Return as soon as the records are being copied.")
 ]
@@ -79,6 +86,7 @@ def restore_topic(
         typer.Option("--topic-id", metavar="ID", help="The topic, if several had this name."),
     ] = None,
     configs: ConfigsOption = None,
+    skip_damaged: SkipDamagedOption = False,
     dry_run: PlanOption = False,
     no_wait: NoWaitOption = False,
     admin: AdminOption = None,
@@ -98,7 +106,8 @@ def restore_topic(
         "id": parse_id("--topic-id", topic_id),
         "until_ms": _parse_until(until),
     }
-    request = build_request(url, cluster_id, configs, dry_run=dry_run) | {"topic": choice}
+    request = build_request(url, cluster_id, configs, dry_run=dry_run)
+    request |= {"topic": choice, "skip_damaged": skip_damaged}
     run(request, admin, timeout, fmt, wait=not no_wait)
 
 
@@ -151,7 +160,8 @@ def run(
             raise
         try:
             if is_complete:
-                _wait(admin_client(admin, STATUS_TIMEOUT_S), report["topics"], line)
+                topics = _wait(admin_client(admin, STATUS_TIMEOUT_S), report["topics"], line)
+                report["warnings"] += describe_skipped(topics)
         except KeyboardInterrupt:
             for warning in report["warnings"]:
                 line.note(f"warning: {warning}")
@@ -163,13 +173,14 @@ def run(
         note("dry run: nothing was changed" if request["dry_run"] else f"restoring; {WATCH}")
 
 
-def _wait(api: AdminApi, planned: list[dict[str, Any]], line: StatusLine) -> None:
+def _wait(api: AdminApi, planned: list[dict[str, Any]], line: StatusLine) -> list[dict[str, Any]]:
+    """Return the final status of the planned topics."""
     errors: dict[str, str] = {}
     while True:
         topics = _poll(api, [topic["name"] for topic in planned])
         restoring = [topic for topic in topics if topic["restoring_partitions"]]
         if not restoring:
-            return
+            return topics
         for topic in restoring:
             if topic["error"] and errors.get(topic["name"]) != topic["error"]:
                 errors[topic["name"]] = topic["error"]

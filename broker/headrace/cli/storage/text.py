@@ -68,7 +68,7 @@ def _summary(status: dict[str, Any]) -> list[tuple[str, str]]:
         "oldest record not uploaded": oldest,
         "last checkpoint": "none yet" if age_ms is None else f"{_duration(age_ms)} ago",
         "next checkpoint": status["waiting_for"],
-        "cannot save metadata": status["error"],
+        "error": status["error"],
     }
     return [(name, value) for name, value in lines.items() if value]
 
@@ -108,6 +108,14 @@ def describe_progress(planned: list[dict[str, Any]], topics: list[dict[str, Any]
         remaining = sum(topic["restore_remaining_records"] for topic in topics)
         text += f", {100 * max(0, total - remaining) // max(1, total)}% of the records"
     return text
+
+
+def describe_skipped(topics: list[dict[str, Any]]) -> list[str]:
+    return [
+        f"topic '{topic['name']}' lacks up to {_records(count)}, whose objects are damaged"
+        for topic in topics
+        if (count := topic["restore_skipped_records"])
+    ]
 
 
 def describe_restore(

@@ -1,12 +1,14 @@
 //! Reads and writes a cluster's backups, which list its settings and topics.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::storage::SavedSettings;
 use headrace_cluster::image::{Image, Topic};
-use headrace_cluster::remote::Store;
+use headrace_cluster::remote::{RemoteError, Store};
 use headrace_tier::{frame, keys, Backup, Coverage, FormatError, ObjectId, TopicBackup};
+use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::error::Result;
@@ -14,17 +16,27 @@ use crate::service::Service;
 
 /// How long a change of the metadata may wait for its backup.
 pub(crate) const SAVE_INTERVAL: Duration = Duration::from_secs(10);
+/// A deposed controller stops writing well within this time.
+const HANDOVER_MS: i64 = 10_000;
+/// Sweeps resume once another cluster with this ID has written nothing for this many intervals.
+const QUIET_INTERVALS: u64 = 12;
+
+async fn read(store: &Store, cluster: Uuid, id: ObjectId) -> Result<Backup, RemoteError> {
+    let parse = |data: Bytes| match frame::decode::<Backup>(&data)?.0 {
+        backup if backup.id == id => Ok(backup),
+        _ => Err(FormatError::Corrupt("it has the content of another object")),
+    };
+    store.get_checked(&format!("{}/{id}", keys::backups(cluster)), None, parse).await
+}
 
 /// Returns a cluster's newest readable backup, and how many newer ones are corrupt.
-pub(crate) async fn newest(store: &Store, cluster: Uuid) -> Result<Option<(Backup, usize)>> {
-    let directory = keys::backups(cluster);
-    let ids = store.list_ids(&directory).await?;
+pub(crate) async fn newest(
+    store: &Store,
+    cluster: Uuid,
+) -> Result<Option<(Backup, usize)>, RemoteError> {
+    let ids = store.list_ids(&keys::backups(cluster)).await?;
     for (skipped, &id) in ids.iter().rev().enumerate() {
-        let parse = |data: Bytes| match frame::decode::<Backup>(&data)?.0 {
-            backup if backup.id == id => Ok(backup),
-            _ => Err(FormatError::Corrupt("it has the content of another object")),
-        };
-        match store.get_checked(&format!("{directory}/{id}"), None, parse).await {
+        match read(store, cluster, id).await {
             Err(error) if error.is_damage() && skipped + 1 < ids.len() => {
                 tracing::warn!(%error, "using an older backup");
             }
@@ -42,6 +54,7 @@ fn describe(topic: &Topic) -> TopicBackup {
         replication_factor: topic.partitions.first().map_or(1, |p| p.target().len() as i16),
         configs: topic.overrides.clone(),
         deleted_ms: None,
+        is_restoring: topic.active_restore().is_some(),
         coverage: Coverage::default(),
     }
 }
@@ -50,18 +63,64 @@ fn describe(topic: &Topic) -> TopicBackup {
 pub(crate) struct Catalog {
     store: Store,
     cluster: Uuid,
-    epoch: i32,
     pub saved: Backup,
-    /// A failed write may still land, so each attempt has its own number.
-    attempts: u64,
+    /// The term and number of the latest name. A failed write may still land, so each attempt has
+    /// its own number.
+    name: (u32, u64),
+    /// The backups that this controller has listed or written.
+    known: BTreeSet<ObjectId>,
+    opened_ms: i64,
+    /// The first time after `opened_ms` at which someone else wrote a backup.
+    foreign_ms: Option<i64>,
+    /// Set if no earlier backup was readable, so that the deleted topics are unknown.
+    pub lost_at: Option<Instant>,
 }
 
 impl Catalog {
     /// Continues from the newest backup, which knows the deleted topics and the last checkpoint.
-    pub async fn open(service: &Service, image: &Image, epoch: i32) -> Result<Catalog> {
+    /// With `may_start_over`, it does without if all are corrupt.
+    pub async fn open(
+        service: &Service,
+        image: &Image,
+        epoch: i32,
+        may_start_over: bool,
+    ) -> Result<Catalog> {
         let (store, cluster) = service.bucket(image)?;
-        let saved = newest(&store, cluster).await?.map(|(backup, _)| backup).unwrap_or_default();
-        Ok(Catalog { store, cluster, epoch, attempts: saved.id.revision, saved })
+        let (saved, lost_at) = match newest(&store, cluster).await {
+            Err(error) if error.is_damage() && may_start_over => (None, Some(Instant::now())),
+            newest => (newest?, None),
+        };
+        let saved = saved.map(|(backup, _)| backup).unwrap_or_default();
+        let name = (epoch.unsigned_abs().max(saved.id.term), saved.id.revision);
+        let (known, opened_ms) = (BTreeSet::new(), service.node().cluster_time().now_ms);
+        Ok(Catalog { store, cluster, saved, name, known, opened_ms, foreign_ms: None, lost_at })
+    }
+
+    /// Looks for backups that a copy of this cluster has written, and returns the value for
+    /// [`Backup::contested_ms`]. The next backup outranks them.
+    pub async fn find_copy(&mut self, service: &Service) -> Result<Option<i64>> {
+        let listed = self.store.list_ids(&keys::backups(self.cluster)).await?;
+        let interval_ms = service.node().image().cluster().upload_interval_ms.max(HANDOVER_MS);
+        let now_ms = service.node().cluster_time().now_ms;
+        let is_recent = |ms: &i64| now_ms.abs_diff(*ms) / QUIET_INTERVALS < interval_ms as u64;
+        let mut contested_ms = self.saved.contested_ms.filter(is_recent);
+        if let Some(&id) = listed.iter().rfind(|id| !self.known.contains(id)) {
+            self.name = self.name.max((id.term, id.revision));
+            let written_ms = match read(&self.store, self.cluster, id).await {
+                Err(error) if error.is_damage() => i64::MIN,
+                backup => backup?.written_ms,
+            };
+            if written_ms > self.opened_ms
+                && written_ms - *self.foreign_ms.get_or_insert(written_ms) > HANDOVER_MS
+            {
+                contested_ms = Some(now_ms);
+            }
+        }
+        // A write that timed out may not be listed yet.
+        let oldest = listed.first().copied().unwrap_or_default();
+        self.known.retain(|id| *id >= oldest);
+        self.known.extend(listed);
+        Ok(contested_ms)
     }
 
     /// Writes a backup of the current metadata as `amend` changes it, unless nothing is new.
@@ -79,12 +138,14 @@ impl Catalog {
             time.now_ms,
             expired_before_ms,
         );
+        backup.restored_from = image.storage().imported_cluster;
         amend(&mut backup);
         if backup == self.saved {
             return Ok(());
         }
-        self.attempts += 1;
-        let id: ObjectId = service.new_id(self.epoch, self.attempts);
+        self.name.1 += 1;
+        let id = service.new_id(self.name);
+        self.known.insert(id);
         (backup.id, backup.written_ms) = (id, time.now_ms);
         let key = format!("{}/{id}", keys::backups(self.cluster));
         self.store.put(&key, vec![frame::encode(&backup).0]).await?;

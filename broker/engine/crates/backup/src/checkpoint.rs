@@ -2,15 +2,16 @@
 //! transactions whole.
 //!
 //! A checkpoint reads the transaction coordinators' horizons, then every high watermark, then the
-//! horizons again. A transaction that was decided outside the horizons has either all of its markers
-//! below those offsets, or none. The checkpoint is saved once the uploads have reached them.
+//! horizons again. A transaction that was decided outside the horizons has either all of its
+//! markers below those offsets, or none. The checkpoint is saved once the uploads have reached
+//! them.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_cluster::controller::names::TRANSACTION_STATE;
-use headrace_cluster::image::Image;
+use headrace_cluster::controller::names::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::{NodeId, ReplicaGroupId};
 use headrace_tier::{Backup, Coverage};
 use tokio::sync::Mutex;
@@ -28,6 +29,7 @@ use crate::tracking::is_uploaded;
 
 const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const FLUSH_WAIT: Duration = Duration::from_secs(3);
+const FAILURES_BEFORE_STARTING_OVER: u32 = 6;
 
 type Horizons = BTreeMap<ReplicaGroupId, CoordinatorHorizon>;
 type Ends = BTreeMap<ReplicaGroupId, i64>;
@@ -70,7 +72,8 @@ async fn lead(service: &Service, image: &Image, epoch: i32) {
     };
     let mut failures = 0;
     let catalog = loop {
-        match Catalog::open(service, image, epoch).await {
+        match Catalog::open(service, image, epoch, failures >= FAILURES_BEFORE_STARTING_OVER).await
+        {
             Ok(catalog) => break catalog,
             Err(error) => report(Some(error)),
         }
@@ -137,7 +140,11 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
         (before, polls) = (horizons(service).await?, polls + 1);
     }
     let image = service.current_image().await?;
-    let (ends, epochs) = high_watermarks(service, &image).await?;
+    // Offsets are read first. A group then never skips input whose output the checkpoint lacks.
+    let (first, _) = high_watermarks(service, &image).await?;
+    let (mut ends, epochs) = high_watermarks(service, &image).await?;
+    let offsets = image.topic(CONSUMER_OFFSETS).into_iter().flat_map(|topic| &topic.partitions);
+    ends.extend(offsets.filter_map(|p| Some((p.group, *first.get(&p.group)?))));
     let after = horizons(service).await?;
     let run = |h: &CoordinatorHorizon| (h.group, h.epoch, h.loaded_ms);
     let is_deposed = |h: &CoordinatorHorizon| epochs.get(&h.group) != Some(&h.epoch);
@@ -146,24 +153,24 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     }
     let from_ms = before.values().map(|horizon| horizon.unsettled_ms.0).min();
     let to_ms = before.values().chain(after.values()).map(|horizon| horizon.unsettled_ms.1).max();
-    let coverage = |topic: &Arc<headrace_cluster::image::Topic>| {
+    let coverage = |topic: &Arc<Topic>| {
         let ends = topic.partitions.iter().map(|partition| ends[&partition.group]).collect();
         (topic.id, Coverage { ends, unsettled_ms: from_ms.zip(to_ms) })
     };
-    let mut coverages: BTreeMap<Uuid, Coverage> = image.topics().map(coverage).collect();
-    await_uploads(service, ends, &coverages).await?;
+    let mut coverages = image.topics().filter(|t| is_uploaded(t)).map(coverage).collect();
+    await_uploads(service, ends, &mut coverages).await?;
+    let mut catalog = catalog.lock().await;
+    let contested_ms = catalog.find_copy(service).await?;
+    service.checkpoints.send_modify(|state| state.is_contested = contested_ms.is_some());
     let amend = |backup: &mut Backup| {
-        backup.checkpoint_ms = Some(started_ms);
+        (backup.checkpoint_ms, backup.contested_ms) = (Some(started_ms), contested_ms);
         for topic in &mut backup.topics {
-            // A deleted topic keeps the last checkpoint that waited for its uploads.
-            if let Some(coverage) =
-                coverages.remove(&topic.id).filter(|_| topic.deleted_ms.is_none())
-            {
+            if let Some(coverage) = coverages.remove(&topic.id) {
                 topic.coverage = coverage;
             }
         }
     };
-    catalog.lock().await.save(service, amend).await?;
+    catalog.save(service, amend).await?;
     Ok(started_ms)
 }
 
@@ -206,7 +213,8 @@ async fn high_watermarks(
             epochs.insert(group, epoch);
         }
     }
-    match image.partitions().find(|partition| !ends.contains_key(&partition.group)) {
+    let mut needed = image.topics().filter(|topic| is_uploaded(topic)).flat_map(|t| &t.partitions);
+    match needed.find(|partition| !ends.contains_key(&partition.group)) {
         Some(partition) => {
             Err(unavailable(format!("{} has no leader", name(image, partition.group))))
         }
@@ -214,21 +222,24 @@ async fn high_watermarks(
     }
 }
 
+/// Drops the coverage of topics that were paused or deleted meanwhile. They keep their last one.
 async fn await_uploads(
     service: &Service,
     mut waiting: Ends,
-    coverages: &BTreeMap<Uuid, Coverage>,
+    coverages: &mut BTreeMap<Uuid, Coverage>,
 ) -> Result<()> {
     let mut is_overtaken = false;
     for polls in 0.. {
         let image = service.node().image();
-        let is_needed = |group| image.group(group).is_some_and(|(topic, ..)| is_uploaded(topic));
+        coverages.retain(|&id, _| image.topic_by_id(id).is_some_and(|topic| is_uploaded(topic)));
+        let is_needed =
+            |group| image.group(group).is_some_and(|(t, ..)| coverages.contains_key(&t.id));
         waiting.retain(|&group, &mut end| end > 0 && is_needed(group));
         let Some(&first) = waiting.keys().next() else { break };
         let request = Request::Upload(waiting.iter().map(|(&group, &end)| (group, end)).collect());
         let responses = service.ask_all::<Vec<Flushed>>(|_| request.clone()).await;
         let mut obstacle =
-            format!("{} partitions are uploading, such as {}", waiting.len(), name(&image, first));
+            format!("{} is uploading (partitions left: {})", name(&image, first), waiting.len());
         for Flushed { group, is_done, compacted, error } in
             responses.into_values().flatten().flatten()
         {

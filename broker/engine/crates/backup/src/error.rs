@@ -50,3 +50,10 @@ impl From<ControllerError> for BackupError {
         }
     }
 }
+
+/// Returns the error of a restore that may not skip damage.
+pub(crate) fn refusal(damage: impl std::fmt::Display) -> BackupError {
+    BackupError::Conflict(format!(
+        "{damage}; put it back, or repeat the command with --skip-damaged"
+    ))
+}

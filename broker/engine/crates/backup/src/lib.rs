@@ -1,9 +1,12 @@
 //! Uploads partitions and metadata to the cluster's bucket, removes what is no longer needed, and
 //! restores topics and clusters. See the README for the invariants.
 
+mod audit;
 mod catalog;
 mod checkpoint;
 mod error;
+mod history;
+mod job;
 mod messages;
 mod metrics;
 mod peers;

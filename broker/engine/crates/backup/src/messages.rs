@@ -15,7 +15,7 @@ pub(crate) enum Request {
     Horizons,
     /// Response: [`Positions`].
     Positions,
-    /// Uploads partitions up to these offsets. Response: a [`Flushed`] for each that the node leads.
+    /// Uploads partitions up to these offsets. Response: a [`Flushed`] for each led here.
     Upload(Vec<(ReplicaGroupId, i64)>),
     /// Response: [`crate::status::NodeStatus`].
     Status,

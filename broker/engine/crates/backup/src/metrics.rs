@@ -35,6 +35,8 @@ pub(crate) fn text(service: &Service) -> String {
         stored as f64,
     );
     gauge("cache_bytes", "Memory used for downloaded records", remote.trim_cache() as f64);
+    let damaged = topics().map(|topic| topic.damaged_partitions).sum::<usize>();
+    gauge("damaged_partitions", "Led partitions whose evicted records are missing", damaged as f64);
     if let Some((age_ms, ..)) = status.checkpoint {
         let age_ms = age_ms.unwrap_or(service.now_ms() - service.checkpoints.borrow().since_ms);
         gauge(
@@ -42,6 +44,8 @@ pub(crate) fn text(service: &Service) -> String {
             "Age of the last complete backup, reported by the controller",
             age_ms as f64 / 1e3,
         );
+        let is_contested = u8::from(service.checkpoints.borrow().is_contested);
+        gauge("contested", "1 if a copy of this cluster writes to its bucket", is_contested.into());
     }
     let (counts, load) = (&remote.counts, |count: &AtomicU64| count.load(Ordering::Relaxed));
     for (name, help, count) in [

@@ -15,6 +15,9 @@ use crate::status;
 use crate::tracking::Replica;
 
 const CONCURRENT_READS: usize = 32;
+const README: &str =
+    "The backup of a Headrace cluster. It may hold the only copy of records, so do \
+    not change it or let a lifecycle rule expire it. To restore: headrace cluster restore --help\n";
 const CONTENT_REPEATS: usize = 64;
 
 #[derive(Clone, Debug, Serialize, JsonSchema)]
@@ -56,13 +59,19 @@ pub(crate) async fn set_bucket(
             |topic: &&status::TopicStorage| topic.is_tiered || topic.remote_only_records > 0;
         if let Some(topic) = status.topics.iter().find(is_stranded).filter(|_| !keeps_objects) {
             return Err(BackupError::Conflict(format!(
-                "topic '{}' keeps records in the current bucket; pause uploads and copy all objects \
-                 to the new location first, or turn off the topic's remote.storage.enable",
+                "topic '{}' keeps records in the current bucket; pause uploads and copy all \
+                 objects to the new location first, or turn off the topic's remote.storage.enable",
                 topic.name
             )));
         }
     }
     if !dry_run {
+        if let Some(store) = url.as_ref().map(|url| service.node().remote().store(url)) {
+            match store.get(&keys::readme(cluster), None).await {
+                Err(RemoteError::NotFound(key)) => store.put(&key, vec![README.into()]).await?,
+                read => drop(read?),
+            }
+        }
         service.command(StorageCommand::SetBucket { url: url.clone(), keeps_objects }).await?;
     }
     let nodes = image.nodes().map(|node| node.id).filter(|_| url.is_some());

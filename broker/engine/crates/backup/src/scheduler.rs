@@ -5,13 +5,12 @@ use std::time::Duration;
 
 use headrace_cluster::clocks::ClusterTime;
 use headrace_cluster::image::Image;
-use headrace_cluster::ReplicaGroupId;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 
-use crate::service::{backoff, lock, millis, Service};
+use crate::service::{lock, millis, Service};
 use crate::tracking::{is_uploaded, Replica, Tracked};
-use crate::{sweep, upload};
+use crate::{job, sweep};
 
 const TICK: Duration = Duration::from_secs(1);
 const PARTITIONS_PER_STEP: usize = 128;
@@ -21,11 +20,12 @@ const IDLE_SWEEP_DELAYS: u32 = 24;
 const BACKLOG_FAILURES: u32 = 3;
 
 pub(crate) async fn run(service: Arc<Service>) {
-    let (mut tasks, mut generation) = (JoinSet::new(), 0);
+    let (mut tasks, mut bucket) = (JoinSet::new(), (None, 0));
     loop {
         let image = service.node().image();
-        if image.storage().generation != generation {
-            generation = image.storage().generation;
+        let current = (image.storage().url.clone(), image.storage().generation);
+        if std::mem::replace(&mut bucket, current) != bucket {
+            // This also cancels the work in the old bucket.
             let forgotten = std::mem::take(&mut *lock(&service.tracked));
             let handles = forgotten.keys().filter_map(|&group| service.node().partition(group));
             handles.for_each(|handle| handle.set_backlogged(false));
@@ -74,62 +74,24 @@ fn schedule_upload(
     if tracked.job.is_some() {
         return;
     }
-    if !offsets.is_leader || !tracked.is_due(replica, time.now_ms, time.is_confirmed) {
+    if !offsets.is_leader || !tracked.is_due(replica, offsets.epoch, time) {
         (tracked.failures, tracked.error, tracked.retry_at) = (0, None, None);
     } else if tracked.retry_at.is_none_or(|at| at <= Instant::now()) {
-        let job = tasks.spawn(run_uploads(service.clone(), group, offsets.epoch));
+        let job = tasks.spawn(job::run(service.clone(), group, offsets.epoch));
         tracked.job = Some((offsets.epoch, job));
     }
 }
 
-/// A tiered topic relies on its uploads for disk space. If they fail or fall behind, it stops before
-/// it fills a disk that other topics need.
+/// A tiered topic relies on its uploads for disk space. If they fail or fall behind, it stops
+/// before it fills a disk that other topics need.
 fn is_backlogged(replica: &Replica, tracked: &Tracked, now_ms: i64) -> bool {
     let is_low = |node| replica.image.low_on_space().contains(node);
     let is_overdue = |since_ms| now_ms - since_ms > 2 * replica.image.cluster().upload_interval_ms;
     (tracked.failures >= BACKLOG_FAILURES || tracked.unsaved_since_ms.is_some_and(is_overdue))
+        && replica.has_unsaved()
         && replica.topic.is_tiered()
         && is_uploaded(&replica.topic)
         && replica.topic.partitions[replica.index as usize].replicas.iter().any(is_low)
-}
-
-/// Writes revisions for as long as one is due, and lets other partitions take turns.
-async fn run_uploads(service: Arc<Service>, group: ReplicaGroupId, epoch: i32) {
-    loop {
-        let _permit = service.jobs.acquire().await;
-        let handle = service.node().partition(group);
-        let Some(replica) = handle.and_then(|h| Replica::of(&service.node().image(), h)) else {
-            return;
-        };
-        let (started_ms, end) = (service.now_ms(), replica.handle.applied_end());
-        let result = Box::pin(upload::revise(&service, &replica, epoch)).await;
-        let mut all = lock(&service.tracked);
-        let Some(tracked) = all.get_mut(&group) else { return };
-        if let Err(error) = result {
-            if tracked.failures.is_power_of_two() {
-                tracing::warn!(partition = %replica.handle.name(), %error, "an upload failed");
-            }
-            tracked.retry_at = Some(Instant::now() + backoff(tracked.failures));
-            tracked.failures = tracked.failures.saturating_add(1);
-            tracked.error = Some(error.to_string());
-            return;
-        }
-        (tracked.failures, tracked.error, tracked.needs_revision) = (0, None, false);
-        tracked.revised_at = Some(Instant::now());
-        if is_uploaded(&replica.topic) {
-            tracked.is_since_known = replica.is_saved_to(end);
-            if tracked.is_since_known {
-                tracked.unsaved_since_ms = replica.has_unsaved().then_some(started_ms);
-            }
-        }
-        // Anything but waiting records can wait for the next tick.
-        if !replica.has_unsaved()
-            || !is_uploaded(&replica.topic)
-            || !tracked.is_due(&replica, started_ms, false)
-        {
-            return;
-        }
-    }
 }
 
 fn schedule_sweep(

@@ -6,11 +6,12 @@ use std::sync::atomic::AtomicU64;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use headrace_cluster::controller::storage::StorageCommand;
+use headrace_cluster::controller::storage::{StorageCommand, SINCE_LEVEL};
 use headrace_cluster::image::{Image, CONTROLLER_GROUP};
-use headrace_cluster::remote::Store;
+use headrace_cluster::remote::{Archive, Store};
 use headrace_cluster::{ControllerCommand, ControllerReply, Node, NodeId, ReplicaGroupId};
 use headrace_coordinators::{Coordinators, ServiceDeps};
+use headrace_tier::keys::PartitionKeys;
 use headrace_tier::{Backup, ObjectId};
 use serde::de::DeserializeOwned;
 use tokio::sync::{watch, Notify, Semaphore};
@@ -20,7 +21,7 @@ use uuid::Uuid;
 
 use crate::error::{unavailable, BackupError, Result};
 use crate::messages::{Request, FRAME_KEY};
-use crate::tracking::Tracked;
+use crate::tracking::{Replica, Tracked};
 
 /// The largest object, unless a single batch is larger. It takes one request.
 pub(crate) const OBJECT_BYTES: usize = 8 << 20;
@@ -55,6 +56,8 @@ pub(crate) struct Checkpoints {
     pub waiting_for: Option<String>,
     /// Why the metadata cannot be saved.
     pub error: Option<String>,
+    /// Whether another running cluster has this one's ID and bucket.
+    pub is_contested: bool,
 }
 
 pub(crate) struct Service {
@@ -68,8 +71,8 @@ pub(crate) struct Service {
     pub jobs: Semaphore,
     /// One permit for each KiB of the objects that are being built or sent.
     pub upload_memory: Arc<Semaphore>,
-    /// When the upload rate limit admits the next object.
-    pub next_upload: Mutex<Instant>,
+    /// When the last object passed the upload rate limit, and its size.
+    pub last_upload: tokio::sync::Mutex<(Instant, u64)>,
     pub sweeps: Semaphore,
     pub swept_objects: AtomicU64,
     /// The newest backup as sweeps last read it.
@@ -90,7 +93,7 @@ impl Service {
             wakeup: Notify::new(),
             jobs: Semaphore::new(MAX_JOBS),
             upload_memory: Arc::new(Semaphore::new(objects * (OBJECT_BYTES >> 10))),
-            next_upload: Mutex::new(Instant::now()),
+            last_upload: (Instant::now(), 0).into(),
             sweeps: Semaphore::new(MAX_SWEEPS),
             swept_objects: AtomicU64::new(0),
             swept_backup: Default::default(),
@@ -141,8 +144,14 @@ impl Service {
         Ok((self.node().remote().store(url), cluster))
     }
 
-    pub fn new_id(&self, epoch: i32, revision: u64) -> ObjectId {
-        ObjectId { term: epoch.unsigned_abs(), revision, nonce: self.deps.env.random.next_u64() }
+    pub fn archive(&self, replica: &Replica) -> Result<Archive> {
+        let (store, cluster) = self.bucket(&replica.image)?;
+        let keys = PartitionKeys { cluster, topic: replica.topic.id, partition: replica.index };
+        Ok(self.node().remote().archive(store.url(), keys))
+    }
+
+    pub fn new_id(&self, (term, revision): (u32, u64)) -> ObjectId {
+        ObjectId { term, revision, nonce: self.deps.env.random.next_u64() }
     }
 
     /// Returns this node's epoch as the controller.
@@ -152,6 +161,12 @@ impl Service {
     }
 
     pub async fn command(&self, command: StorageCommand) -> Result<ControllerReply> {
+        // Older nodes could not even decode the command.
+        if self.node().image().feature_level() < SINCE_LEVEL {
+            let reason =
+                "a bucket can be used once all nodes run this release and the upgrade is finalized";
+            return Err(BackupError::Conflict(reason.to_owned()));
+        }
         Ok(self.node().controller_request(ControllerCommand::Storage(command)).await?)
     }
 

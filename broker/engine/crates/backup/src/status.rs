@@ -11,6 +11,9 @@ use crate::messages::Request;
 use crate::service::{lock, Service};
 use crate::tracking::{is_uploaded, Replica};
 
+const CONTESTED: &str = "another running cluster has this cluster's ID and writes to its bucket; \
+    stop the one that was started from copied disks. Nothing is deleted from the bucket meanwhile";
+
 #[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 pub struct TopicStorage {
     pub name: String,
@@ -32,6 +35,10 @@ pub struct TopicStorage {
     pub unsaved_partition: Option<i32>,
     /// Why an upload or the restore is failing.
     pub error: Option<String>,
+    /// Partitions that have lost objects whose records were only in the bucket.
+    pub damaged_partitions: usize,
+    /// The number of offsets that the restore has left empty, because their objects are damaged.
+    pub restore_skipped_records: i64,
     /// Partitions that are still being restored. The topic is closed to clients until then.
     pub restoring_partitions: usize,
     /// The number of offsets that the restore has yet to copy.
@@ -47,7 +54,7 @@ pub struct StorageStatus {
     pub checkpoint_age_ms: Option<i64>,
     /// What the running checkpoint is waiting for.
     pub waiting_for: Option<String>,
-    /// Why the metadata cannot be saved.
+    /// Why the metadata cannot be saved, or a conflict with another cluster.
     pub error: Option<String>,
     /// The topic with the oldest unsaved record comes first.
     pub topics: Vec<TopicStorage>,
@@ -65,6 +72,7 @@ pub(crate) struct NodeStatus {
 impl TopicStorage {
     fn add(&mut self, part: TopicStorage) {
         self.partitions += part.partitions;
+        self.damaged_partitions += part.damaged_partitions;
         self.uploaded_bytes += part.uploaded_bytes;
         self.local_bytes += part.local_bytes;
         self.remote_only_records += part.remote_only_records;
@@ -93,8 +101,18 @@ pub(crate) fn local(service: &Service) -> NodeStatus {
         let cut = restore.and_then(|restore| restore.cuts.get(replica.index as usize));
         let error = restore.and(restore_errors.get(&group));
         let error = error.or(tracked.get(&group).and_then(|tracked| tracked.error.as_ref()));
+        let lost =
+            tracked.get(&group).and_then(|t| t.lost).filter(|(_, end)| *end > offsets.log_start);
+        let loss = lost.map(|(start, end)| {
+            format!(
+                "objects between offsets {start} and {end} are missing from the bucket; put them \
+                 back, or delete the records below offset {end}"
+            )
+        });
+        let error = error.or(loss.as_ref());
         status.topics.entry(replica.topic.id).or_default().add(TopicStorage {
             partitions: 1,
+            damaged_partitions: lost.is_some().into(),
             uploaded_bytes: replica.uploaded().map_or(0, |uploaded| uploaded.head.all.bytes),
             local_bytes: replica.handle.size_bytes(),
             remote_only_records: offsets.local_start - offsets.log_start,
@@ -110,7 +128,8 @@ pub(crate) fn local(service: &Service) -> NodeStatus {
     if has_bucket && service.controller_epoch().is_some() {
         let state = service.checkpoints.borrow().clone();
         let age_ms = state.checkpoint_ms.map(|checkpoint_ms| (now_ms - checkpoint_ms).max(0));
-        status.checkpoint = Some((age_ms, state.waiting_for, state.error));
+        let error = state.error.or(state.is_contested.then(|| CONTESTED.to_owned()));
+        status.checkpoint = Some((age_ms, state.waiting_for, error));
     }
     status
 }
@@ -131,6 +150,12 @@ pub(crate) async fn collect(service: &Service) -> StorageStatus {
             is_tiered: topic.is_tiered(),
             is_paused: topic.config.pauses_uploads,
             restoring_partitions: topic.active_restore().map_or(0, |restore| restore.pending.len()),
+            restore_skipped_records: topic
+                .restore
+                .iter()
+                .flat_map(|r| r.skipped.values())
+                .map(|s| s.1)
+                .sum(),
             ..sum
         }
     };

@@ -6,12 +6,13 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use headrace_cluster::remote::{Archive, Store};
-use headrace_tier::keys::{self, PartitionKeys};
-use headrace_tier::{Backup, ObjectId, Uploaded};
+use headrace_tier::keys;
+use headrace_tier::{Backup, Link, ObjectId, Uploaded};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, Instant};
 use uuid::Uuid;
 
+use crate::audit;
 use crate::catalog::{self, Catalog};
 use crate::error::Result;
 use crate::service::{lock, millis, Service};
@@ -21,64 +22,95 @@ use crate::tracking::Replica;
 /// committed for `remote.delete.delay.ms`, so no reader still uses an older one.
 pub(crate) async fn partition(service: Arc<Service>, replica: Replica, base: Arc<Uploaded>) {
     let _permit = service.sweeps.acquire().await;
-    match Box::pin(sweep_partition(&service, &replica, &base)).await {
-        Ok(None) => {}
-        Ok(Some(newest)) => {
-            if let Some(tracked) = lock(&service.tracked).get_mut(&replica.handle.group()) {
-                tracked.swept = Some((base.manifest.id, Instant::now()));
-                let is_idle = tracked.job.is_none() && replica.uploaded() == Some(base.clone());
-                tracked.needs_revision |= is_idle && !newest.is_decided_by(base.manifest.id);
-            }
-        }
-        Err(error) => tracing::info!(partition = %replica.handle.name(), %error, "a sweep failed"),
+    if let Err(error) = Box::pin(sweep_partition(&service, &replica, &base)).await {
+        tracing::info!(partition = %replica.handle.name(), %error, "a sweep failed");
     }
 }
 
-/// Returns the newest object that it saw, or `None` if the sweep must wait for a checkpoint.
-async fn sweep_partition(
+/// Returns whether a restore or another cluster may still need what `base` does not reach.
+async fn is_postponed(
     service: &Service,
     replica: &Replica,
+    archive: &Archive,
     base: &Uploaded,
-) -> Result<Option<ObjectId>> {
-    let (store, cluster) = service.bucket(&replica.image)?;
-    if base.head.base.commit_ms >= 0 {
-        // A restore needs an older manifest until a checkpoint covers this one's commits.
-        let backup = recent_backup(service, &store, cluster).await?;
-        let topic = backup.topics.iter().find(|topic| topic.id == replica.topic.id);
-        if !topic.is_some_and(|topic| topic.coverage.accepts(replica.index, &base.head)) {
-            return Ok(None);
-        }
+) -> Result<bool> {
+    let keep_ms = replica.image.cluster().deleted_topic_retention_ms;
+    if base.head.forked_ms > 0 && service.now_ms().saturating_sub(base.head.forked_ms) < keep_ms {
+        return Ok(true);
     }
-    let keys = PartitionKeys { cluster, topic: replica.topic.id, partition: replica.index };
-    let needed = reachable(&service.node().remote().archive(store.url(), keys), base).await?;
-    // Manifests go first, so that every manifest in the bucket has its objects.
-    let mut directories = vec![keys.manifests()];
-    let groups = store.list(&keys.objects()).await?.into_iter();
-    directories.extend(
-        groups.filter_map(|g| Some(format!("{}/{}", keys.objects(), g.strip_suffix('/')?))),
-    );
-    let mut newest = base.manifest.id;
-    for directory in directories {
-        let ids = store.list_ids(&directory).await?;
-        newest = ids.iter().copied().fold(newest, ObjectId::max);
-        let unneeded =
-            ids.iter().filter(|id| id.is_decided_by(base.manifest.id) && !needed.contains(id));
-        let unneeded: Vec<_> = unneeded.map(|id| format!("{directory}/{id}")).collect();
-        delete(service, &store, &unneeded).await?;
+    let backup = recent_backup(service, &archive.store, archive.keys.cluster).await?;
+    if backup.contested_ms.is_some() || base.head.base.commit_ms < 0 {
+        return Ok(backup.contested_ms.is_some());
     }
-    Ok(Some(newest))
+    // An older manifest is needed until a checkpoint covers this one's commits.
+    let topic = backup.topics.iter().find(|topic| topic.id == replica.topic.id);
+    Ok(!topic.is_some_and(|topic| topic.coverage.accepts(replica.index, &base.head)))
 }
 
-async fn reachable(archive: &Archive, base: &Uploaded) -> Result<BTreeSet<ObjectId>> {
-    let mut needed = BTreeSet::from([base.manifest.id]);
-    let mut links: Vec<_> = archive.manifest(base.manifest).await?.links.iter().copied().collect();
-    while let Some(link) = links.pop() {
-        needed.insert(link.id);
-        if link.level > 0 {
-            links.extend(&archive.page(&link).await?.links);
-        }
+async fn sweep_partition(service: &Service, replica: &Replica, base: &Uploaded) -> Result<()> {
+    let (archive, group, id) =
+        (service.archive(replica)?, replica.handle.group(), base.manifest.id);
+    if is_postponed(service, replica, &archive, base).await? {
+        return Ok(());
     }
-    Ok(needed)
+    // A further revision replaces a lost manifest, and condemns the objects of failed uploads.
+    let revise_if_idle = || {
+        let is_latest = replica.uploaded().is_some_and(|uploaded| uploaded.manifest.id == id);
+        let mut all = lock(&service.tracked);
+        all.entry(group)
+            .and_modify(|tracked| tracked.needs_revision |= is_latest && tracked.job.is_none());
+    };
+    let manifest = archive.read_manifest(id).await.inspect_err(|error| {
+        error.is_damage().then(revise_if_idle);
+    });
+    let links = audit::links(&archive, &manifest?.0, i64::MIN..i64::MAX).await?;
+    let needed: BTreeSet<ObjectId> = links.all.iter().map(|link| link.id).chain([id]).collect();
+    let mut unseen = needed.clone();
+    // Manifests go first, so that every manifest in the bucket has its objects.
+    for directory in [vec![archive.keys.manifests()], audit::directories(&archive).await?].concat()
+    {
+        let ids = archive.store.list_ids(&directory).await?;
+        if ids.iter().any(|listed| !listed.is_decided_by(id)) {
+            revise_if_idle();
+        }
+        let latest = replica.handle.uploaded().map_or(id, |uploaded| uploaded.manifest.id);
+        if ids.last().is_some_and(|listed| !listed.is_decided_by(latest)) {
+            // Possibly written by a copy of the cluster, whose history a restore would prefer.
+            lock(&service.tracked).entry(group).and_modify(|tracked| tracked.checked_epoch = None);
+        }
+        let is_unneeded = |listed: &&ObjectId| {
+            unseen.remove(listed);
+            listed.is_decided_by(id) && !needed.contains(listed) && links.lost_pages.is_empty()
+        };
+        let unneeded: Vec<_> =
+            ids.iter().filter(is_unneeded).map(|id| format!("{directory}/{id}")).collect();
+        delete(service, &archive.store, &unneeded).await?;
+    }
+    let suspects = links.all.into_iter().filter(|link| unseen.contains(&link.id)).collect();
+    let missing = [audit::missing(&archive, suspects).await?, links.lost_pages].concat();
+    let missing = still_needed(replica, &archive, missing).await?;
+    lock(&service.tracked).entry(group).and_modify(|tracked| {
+        (tracked.swept, tracked.lost) = (missing.is_empty().then(|| (id, Instant::now())), None);
+    });
+    audit::report(service, replica, &missing);
+    Ok(())
+}
+
+/// Keeps the links that the latest revision has too.
+async fn still_needed(
+    replica: &Replica,
+    archive: &Archive,
+    mut links: Vec<Link>,
+) -> Result<Vec<Link>> {
+    let Some(latest) = replica.uploaded().filter(|_| !links.is_empty()) else {
+        return Ok(Vec::new());
+    };
+    let ids: BTreeSet<ObjectId> = links.iter().map(|link| link.id).collect();
+    let (manifest, log_start) =
+        (archive.manifest(latest.manifest).await?, replica.handle.offsets().log_start);
+    links = audit::links(archive, &manifest, log_start..i64::MAX).await?.all;
+    links.retain(|link| ids.contains(&link.id));
+    Ok(links)
 }
 
 async fn recent_backup(service: &Service, store: &Store, cluster: Uuid) -> Result<Arc<Backup>> {
@@ -97,7 +129,7 @@ async fn delete(service: &Service, store: &Store, keys: &[String]) -> Result<()>
     Ok(())
 }
 
-/// Runs on the controller, and deletes old backups, leftover probes and the objects of deleted topics.
+/// Runs on the controller. Deletes old backups, leftover probes and the objects of deleted topics.
 pub(crate) async fn cluster(service: &Service, catalog: &Mutex<Catalog>) {
     let mut probes = Vec::new();
     loop {
@@ -124,6 +156,11 @@ async fn sweep_cluster(
     {
         let mut catalog = catalog.lock().await;
         catalog.save(service, |_| {}).await?;
+        let keep_ms = image.cluster().deleted_topic_retention_ms;
+        let is_lost = catalog.lost_at.is_some_and(|at| at.elapsed() < millis(keep_ms));
+        if is_lost || catalog.saved.contested_ms.is_some() {
+            return Ok(());
+        }
         kept.extend(base.topics.iter().chain(&catalog.saved.topics).map(|topic| topic.id));
     }
     let topics = listed.iter().filter_map(|name| name.strip_suffix('/')?.parse::<Uuid>().ok());

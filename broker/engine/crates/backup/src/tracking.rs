@@ -1,8 +1,10 @@
 //! What a node remembers about the uploads of one of its replicas, and what is due for it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use headrace_cluster::controller::names::TRANSACTION_STATE;
+use headrace_cluster::clocks::ClusterTime;
+use headrace_cluster::controller::names::{SCHEMAS, TRANSACTION_STATE, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::PartitionHandle;
 use headrace_tier::{Head, ObjectId, Uploaded};
@@ -28,6 +30,12 @@ pub(crate) struct Tracked {
     pub flush_to: i64,
     /// A sweep has found objects that only a further revision can condemn.
     pub needs_revision: bool,
+    /// The epoch in which the bucket was compared with this log.
+    pub checked_epoch: Option<i32>,
+    /// The objects from this offset on are missing, and their records are still local.
+    pub upload_again_from: Option<i64>,
+    /// The bounds of the missing objects whose records are not.
+    pub lost: Option<(i64, i64)>,
     pub revised_at: Option<Instant>,
     pub failures: u32,
     pub retry_at: Option<Instant>,
@@ -94,6 +102,13 @@ impl Replica {
         self.uploaded().map_or(0, |uploaded| uploaded.head.all.end) >= offset
     }
 
+    /// Returns the new local start offset, if local retention has released records.
+    pub fn eviction_due(&self) -> Option<i64> {
+        let end = self.handle.evictable_before();
+        (self.topic.is_tiered() && end > self.handle.offsets().local_start && self.is_saved_to(end))
+            .then_some(end)
+    }
+
     pub fn is_compacted(&self) -> bool {
         let offsets = self.handle.offsets();
         self.topic.config.cleanup_policy.compact && offsets.log_start == offsets.local_start
@@ -139,34 +154,51 @@ impl Tracked {
         }
     }
 
-    /// Returns whether the leader should write a new revision.
-    pub fn is_due(&self, replica: &Replica, now_ms: i64, is_confirmed: bool) -> bool {
-        let (uploaded, offsets) = (replica.uploaded(), replica.handle.offsets());
-        let head = uploaded.as_ref().map(|uploaded| &uploaded.head);
-        let interval_ms = replica.image.cluster().upload_interval_ms;
-        let has_waited =
-            self.revised_at.is_none_or(|at| at.elapsed().as_millis() as i64 >= interval_ms);
-        let is_expired = head
-            .zip(replica.remote_retention(is_confirmed.then_some(now_ms)))
-            .is_some_and(|(head, (before_ms, keep_bytes))| {
-                head.all.bytes > 0 && head.oldest.is_expired(before_ms, keep_bytes, head.all.bytes)
-            });
-        let is_stale = head.is_some_and(|head| {
-            head.all.start < offsets.log_start || replica.is_rebase_due(head, now_ms)
-        });
-        if is_expired || self.needs_revision || (is_stale && has_waited) {
-            return true;
-        }
-        if !is_uploaded(&replica.topic) {
-            return false;
-        }
-        let is_late = |since_ms: i64| now_ms.abs_diff(since_ms) >= interval_ms.unsigned_abs();
-        // An upload of a compacted partition may start over, so each must double its size.
-        let compacted_bytes = head.filter(|_| replica.is_compacted()).map_or(0, |h| h.all.bytes);
-        let due_bytes = DUE_BYTES.min(4 * replica.topic.config.segment_bytes).max(compacted_bytes);
-        (!replica.is_saved_to(self.flush_to) && replica.handle.applied_end() >= self.flush_to)
-            || self.unsaved_since_ms.is_some_and(|since_ms| {
-                !self.is_since_known || is_late(since_ms) || replica.unsaved_bytes() >= due_bytes
-            })
+    /// Returns whether the leader in `epoch` has anything to do.
+    pub fn is_due(&self, replica: &Replica, epoch: i32, time: ClusterTime) -> bool {
+        let may_have_objects = is_uploaded(&replica.topic) || replica.uploaded().is_some();
+        (may_have_objects && self.checked_epoch != Some(epoch))
+            || self.is_revision_due(replica, time)
+            || replica.eviction_due().is_some()
+    }
+
+    pub fn is_revision_due(&self, replica: &Replica, time: ClusterTime) -> bool {
+        let is_outdated = |uploaded: Arc<Uploaded>| {
+            let (head, interval_ms) = (&uploaded.head, replica.image.cluster().upload_interval_ms);
+            let interval = Duration::from_millis(interval_ms.unsigned_abs());
+            let limits = replica.remote_retention(time.is_confirmed.then_some(time.now_ms));
+            let is_expired = |(before_ms, keep_bytes)| {
+                head.oldest.is_expired(before_ms, keep_bytes, head.all.bytes)
+            };
+            let is_stale = head.all.start < replica.handle.offsets().log_start
+                || replica.is_rebase_due(head, time.now_ms);
+            (head.all.bytes > 0 && limits.is_some_and(is_expired))
+                || (is_stale && self.revised_at.is_none_or(|at| at.elapsed() >= interval))
+        };
+        self.needs_revision
+            || self.upload_again_from.is_some()
+            || replica.uploaded().is_some_and(is_outdated)
+            || self.is_upload_due(replica, time.now_ms)
+    }
+
+    pub fn is_upload_due(&self, replica: &Replica, now_ms: i64) -> bool {
+        let is_late = |since_ms: i64| {
+            // Records in other topics must not be restored without their schemas.
+            let is_urgent =
+                matches!(&*replica.topic.name, SCHEMAS | TRANSFORMS) || !self.is_since_known;
+            is_urgent
+                || now_ms.abs_diff(since_ms)
+                    >= replica.image.cluster().upload_interval_ms.unsigned_abs()
+        };
+        let is_large = || {
+            // An upload of a compacted partition may start over, so each must double its size.
+            let compacted = replica.uploaded().filter(|_| replica.is_compacted());
+            let due_bytes = DUE_BYTES.min(4 * replica.topic.config.segment_bytes);
+            replica.unsaved_bytes() >= due_bytes.max(compacted.map_or(0, |u| u.head.all.bytes))
+        };
+        let is_flushed =
+            !replica.is_saved_to(self.flush_to) && replica.handle.applied_end() >= self.flush_to;
+        let is_waiting = |since_ms| replica.has_unsaved() && (is_late(since_ms) || is_large());
+        is_uploaded(&replica.topic) && (is_flushed || self.unsaved_since_ms.is_some_and(is_waiting))
     }
 }

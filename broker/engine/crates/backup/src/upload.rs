@@ -5,139 +5,58 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::remote::{Archive, RemoteError};
-use headrace_cluster::{Isolation, PartitionError, PartitionHandle};
-use headrace_tier::keys::PartitionKeys;
+use headrace_cluster::{Isolation, PartitionError};
 use headrace_tier::{frame, Base, Manifest, ObjectBuilder, ObjectId, Pointer, Span, Uploaded};
 use headrace_wire::records::batches;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
-use tokio::time::{timeout, Instant};
+use tokio::time::Instant;
 
 use crate::error::{unavailable, Result};
-use crate::service::{lock, Service, OBJECT_BYTES};
+use crate::history::committed;
+use crate::service::{Service, OBJECT_BYTES};
 use crate::tracking::{is_uploaded, Replica};
 
 const BLOCKS_PER_OBJECT: usize = 8;
 /// A revision of a partition that is not compacted ends after this many objects.
 const OBJECTS_PER_REVISION: usize = 16;
-const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
-/// The upload starts over if its manifest is missing or corrupt after this many failures.
-const FAILURES_BEFORE_RESTART: u32 = 3;
+/// How soon a waiting upload notices a new rate limit.
+const PACE_STEP: Duration = Duration::from_secs(1);
+
+/// What a revision builds on.
+pub(crate) struct Start {
+    pub manifest: Manifest,
+    /// The term and revision in the names of its objects.
+    pub name: (u32, u64),
+    pub forked_ms: i64,
+    pub epoch: i32,
+}
 
 struct Revision<'a> {
     service: &'a Service,
     replica: &'a Replica,
-    archive: Archive,
-    epoch: i32,
-    number: u64,
+    archive: &'a Archive,
+    name: (u32, u64),
     manifest: Manifest,
     writes: JoinSet<Result<(), RemoteError>>,
 }
 
 /// Applies retention to a partition's objects, and uploads its new records.
-pub(crate) async fn revise(service: &Service, replica: &Replica, epoch: i32) -> Result<()> {
-    let (store, cluster) = service.bucket(&replica.image)?;
-    let keys = PartitionKeys { cluster, topic: replica.topic.id, partition: replica.index };
-    let archive = service.node().remote().archive(store.url(), keys);
-    date_unsaved_records(service, replica).await;
-    if replica.handle.uploaded().is_none() {
-        adopt_lost_manifest(replica, &archive, epoch).await?;
-    }
-    // Read before the manifest, so that this revision loses if another commits in between.
-    let number = replica.handle.uploaded().map_or(0, |u| u.manifest.id.revision) + 1;
-    let manifest = committed_manifest(service, replica, &archive).await?;
-    let writes = JoinSet::new();
-    let mut revision = Revision { service, replica, archive, epoch, number, manifest, writes };
+pub(crate) async fn revise(
+    service: &Service,
+    replica: &Replica,
+    archive: &Archive,
+    start: Start,
+) -> Result<()> {
+    let Start { manifest, name, forked_ms, epoch } = start;
+    let mut revision =
+        Revision { service, replica, archive, name, manifest, writes: JoinSet::new() };
     revision.apply_retention().await?;
     if is_uploaded(&replica.topic) {
         revision.add_records().await?;
     }
-    revision.commit().await
-}
-
-/// Estimates how long records have been waiting, if this process did not see them arrive.
-async fn date_unsaved_records(service: &Service, replica: &Replica) {
-    let group = replica.handle.group();
-    let is_known = lock(&service.tracked).get(&group).is_none_or(|tracked| tracked.is_since_known);
-    if is_known || !replica.has_unsaved() {
-        return;
-    }
-    let position = (replica.unsaved_from(), 1);
-    let (client, isolation) = (Ipv4Addr::UNSPECIFIED.into(), Isolation::ReadUncommitted);
-    let Ok(read) = service.deps.disk.read(client, &replica.handle, position, isolation).await
-    else {
-        return;
-    };
-    let first = read.batches.into_iter().flat_map(batches).flatten().next();
-    let written_ms = first.map(|(header, _)| header.max_timestamp_ms).filter(|&ms| ms >= 0);
-    if let Some(tracked) = lock(&service.tracked).get_mut(&group) {
-        let now_ms = service.now_ms();
-        tracked.unsaved_since_ms = Some(written_ms.unwrap_or(now_ms).min(now_ms));
-        tracked.is_since_known = true;
-    }
-}
-
-/// An only replica that has lost its state finds its evicted records again.
-async fn adopt_lost_manifest(replica: &Replica, archive: &Archive, epoch: i32) -> Result<()> {
-    let local_start = replica.handle.offsets().local_start;
-    if local_start == 0 {
-        return Ok(());
-    }
-    let Some(&id) = archive.store.list_ids(&archive.keys.manifests()).await?.last() else {
-        return Ok(());
-    };
-    let (Manifest { head, .. }, manifest) = archive.read_manifest(id).await?;
-    if head.generation == replica.image.storage().generation
-        && head.all.start < local_start
-        && (local_start..=replica.handle.applied_end()).contains(&head.all.end)
-    {
-        tracing::warn!(partition = %replica.handle.name(), %id, "adopting the bucket's manifest");
-        propose(&replica.handle, epoch, Uploaded { manifest, head }).await?;
-    }
-    Ok(())
-}
-
-/// Reads the manifest from the bucket, which proves that the bucket still has it.
-async fn committed_manifest(
-    service: &Service,
-    replica: &Replica,
-    archive: &Archive,
-) -> Result<Manifest> {
-    let offsets = replica.handle.offsets();
-    let empty =
-        Manifest::empty(archive.keys, replica.image.storage().generation, offsets.local_start);
-    let Some(uploaded) = replica.uploaded().filter(|u| u.head.all.end >= offsets.local_start)
-    else {
-        return Ok(empty);
-    };
-    let Pointer { id, size, crc } = uploaded.manifest;
-    let read = archive.store.document(&archive.keys.manifest(id), (size, crc)).await;
-    let failures = lock(&service.tracked).get(&replica.handle.group()).map_or(0, |t| t.failures);
-    match read {
-        Err(error) if error.is_damage() && offsets.log_start < offsets.local_start => {
-            let start = offsets.local_start;
-            Err(unavailable(format!(
-                "{error}; put it back, or delete the records below offset {start}"
-            )))
-        }
-        Err(error) if error.is_damage() && failures >= FAILURES_BEFORE_RESTART => {
-            let partition = replica.handle.name();
-            tracing::warn!(%partition, %error, "uploading the partition again from its start");
-            Ok(empty)
-        }
-        read => Ok(read?),
-    }
-}
-
-async fn propose(handle: &PartitionHandle, epoch: i32, uploaded: Uploaded) -> Result<()> {
-    let id = uploaded.manifest.id;
-    timeout(COMMIT_TIMEOUT, handle.commit_upload(epoch, uploaded.into()))
-        .await
-        .map_err(|_| PartitionError::TimedOut)??;
-    match handle.uploaded().is_some_and(|committed| committed.manifest.id == id) {
-        true => Ok(()),
-        false => Err(unavailable("the partition changed during the upload")),
-    }
+    revision.manifest.head.forked_ms = forked_ms;
+    revision.commit(epoch).await
 }
 
 async fn drop_oldest(
@@ -153,7 +72,7 @@ async fn drop_oldest(
 
 impl Revision<'_> {
     fn new_id(&self) -> ObjectId {
-        self.service.new_id(self.epoch, self.number)
+        self.service.new_id(self.name)
     }
 
     fn end(&self) -> i64 {
@@ -170,12 +89,10 @@ impl Revision<'_> {
                 |(before_ms, keep_bytes)| span.is_expired(before_ms, keep_bytes, bytes);
             span.end <= offsets.log_start || limits.is_some_and(is_expired)
         };
-        drop_oldest(&self.archive, &mut self.manifest, is_removed).await?;
+        drop_oldest(self.archive, &mut self.manifest, is_removed).await?;
         let start = self.manifest.head.all.start;
         if limits.is_some() && start > offsets.log_start {
-            timeout(COMMIT_TIMEOUT, handle.delete_records(start))
-                .await
-                .map_err(|_| PartitionError::TimedOut)??;
+            committed(handle.delete_records(start)).await?;
         }
         Ok(())
     }
@@ -228,15 +145,12 @@ impl Revision<'_> {
                 (handle.aborted(self.end(), object.end()), object.epochs.clone());
             let (link, parts) = object.finish(self.new_id(), aborted);
             let mut permit = permit.map_err(unavailable)?;
-            drop(
-                permit.split(
-                    permit.num_permits().saturating_sub((link.span.bytes >> 10) as usize + 1),
-                ),
-            );
+            let used_kib = (link.span.bytes >> 10) as usize + 1;
+            drop(permit.split(permit.num_permits().saturating_sub(used_kib)));
             self.pace(link.span.bytes).await;
             self.write(link.id, parts, Some(permit))?;
-            let (service, epoch, number) = (self.service, self.epoch, self.number);
-            for (id, page) in self.manifest.push(link, &epochs, || service.new_id(epoch, number)) {
+            let (service, name) = (self.service, self.name);
+            for (id, page) in self.manifest.push(link, &epochs, || service.new_id(name)) {
                 self.write(id, vec![page], None)?;
             }
         }
@@ -275,14 +189,17 @@ impl Revision<'_> {
     }
 
     async fn pace(&self, bytes: u64) {
-        let rate = self.replica.image.local_config().upload_bytes_per_second.max(1);
-        let start = {
-            let mut next = lock(&self.service.next_upload);
-            let start = (*next).max(Instant::now());
-            *next = start + Duration::from_secs_f64(bytes as f64 / rate as f64);
-            start
-        };
-        tokio::time::sleep_until(start).await;
+        let mut last = self.service.last_upload.lock().await;
+        loop {
+            let rate = self.service.node().image().local_config().upload_bytes_per_second.max(1);
+            let wait = Duration::from_secs_f64(last.1 as f64 / rate as f64)
+                .saturating_sub(last.0.elapsed());
+            if wait < Duration::from_millis(1) {
+                break;
+            }
+            tokio::time::sleep(wait.min(PACE_STEP)).await;
+        }
+        *last = (Instant::now(), bytes);
     }
 
     /// Starts writing an object. Fails if an earlier write has.
@@ -303,7 +220,7 @@ impl Revision<'_> {
         Ok(())
     }
 
-    async fn commit(mut self) -> Result<()> {
+    async fn commit(mut self, epoch: i32) -> Result<()> {
         while let Some(written) = self.writes.join_next().await {
             written.map_err(unavailable)??;
         }
@@ -312,6 +229,11 @@ impl Revision<'_> {
         let (content, crc) = frame::encode(&self.manifest);
         let manifest = Pointer { id, size: content.len() as u32, crc };
         self.archive.store.put(&self.archive.keys.manifest(id), vec![content]).await?;
-        propose(handle, self.epoch, Uploaded { manifest, head: self.manifest.head }).await
+        let uploaded = Uploaded { manifest, head: self.manifest.head };
+        committed(handle.commit_upload(epoch, uploaded.into())).await?;
+        match handle.uploaded().is_some_and(|committed| committed.manifest.id == id) {
+            true => Ok(()),
+            false => Err(unavailable("the partition changed during the upload")),
+        }
     }
 }

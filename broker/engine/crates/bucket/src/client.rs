@@ -28,7 +28,7 @@ const MIN_SECRET_BYTES: usize = 6;
 pub(crate) struct Client {
     pub store: Arc<dyn ObjectStore>,
     prefix: String,
-    is_directory: bool,
+    directory: Option<std::path::PathBuf>,
     credentials: Credentials,
     read_at: Instant,
 }
@@ -47,10 +47,10 @@ impl Client {
                 if !path.is_dir() {
                     return Err(format!("{} is not an accessible directory", path.display()));
                 }
-                let store = LocalFileSystem::new_with_prefix(path).map_err(|e| e.to_string())?;
+                let store = LocalFileSystem::new_with_prefix(&path).map_err(|e| e.to_string())?;
                 let store = Arc::new(store.with_fsync(true).with_automatic_cleanup(true));
                 let (prefix, credentials) = Default::default();
-                return Ok(Client { store, prefix, is_directory: true, credentials, read_at });
+                return Ok(Client { store, prefix, directory: Some(path), credentials, read_at });
             }
             Location::Cloud { provider, bucket, prefix, options } => {
                 (provider, bucket, prefix, options)
@@ -74,7 +74,7 @@ impl Client {
                 built.map_err(|error| redact(error.to_string(), &credentials))?
             }
         };
-        Ok(Client { store, prefix, is_directory: false, credentials, read_at })
+        Ok(Client { store, prefix, directory: None, credentials, read_at })
     }
 
     pub fn is_fresh(&self) -> bool {
@@ -85,6 +85,26 @@ impl Client {
         Path::from(format!("{}/{key}", self.prefix))
     }
 
+    /// Refuses to write below a directory that has lost the cluster's folder, such as the mount
+    /// point of an unmounted file system. Only setting the bucket creates that folder.
+    pub async fn check_mounted(&self, key: &str) -> Result<(), Error> {
+        let parts: Vec<&str> = key.splitn(3, '/').collect();
+        let (Some(directory), [cluster, "topics" | "backups", _]) = (&self.directory, &parts[..])
+        else {
+            return Ok(());
+        };
+        let folder = directory.join(cluster);
+        let check = move || match folder.is_dir() {
+            true => Ok(()),
+            false => Err(format!(
+                "{} is gone; mount it, or run headrace storage set again",
+                folder.display()
+            )),
+        };
+        let checked = tokio::task::spawn_blocking(check).await?;
+        checked.map_err(|reason| Error::Generic { store: "directory", source: reason.into() })
+    }
+
     pub fn describe(&self, error: &Error) -> BucketError {
         let text = error.to_string();
         let element = |name: &str| {
@@ -93,7 +113,10 @@ impl Client {
         };
         let code = element("Code");
         let lacks_bucket = matches!(code, Some("NoSuchBucket" | "ContainerNotFound"));
-        if matches!(error, Error::NotFound { .. }) && !lacks_bucket {
+        // The object is shorter than it was written.
+        let is_truncated =
+            code == Some("InvalidRange") || text.contains("Requested range was invalid");
+        if (matches!(error, Error::NotFound { .. }) && !lacks_bucket) || is_truncated {
             return BucketError::NotFound;
         }
         // The rest of an XML response can repeat the signed headers, with a session token.
@@ -104,7 +127,7 @@ impl Client {
         };
         let mut message: String =
             redact(message, &self.credentials).chars().take(MAX_MESSAGE_CHARS).collect();
-        if self.is_directory && message.contains("Read-only file system") {
+        if self.directory.is_some() && message.contains("Read-only file system") {
             message += "; add the directory to ReadWritePaths of headrace.service";
         } else if code.is_none() && (text.contains("api/token") || text.contains("token request")) {
             message = format!("no credentials are set, and the host has no identity: {message}");
@@ -146,7 +169,10 @@ fn check_keys(
         ),
     };
     let has_keys = names.iter().any(|name| credentials.contains_key(*name));
-    let is_provider = |endpoint: &String| endpoint.ends_with(".amazonaws.com");
+    let is_provider = |endpoint: &String| {
+        let url = url::Url::parse(endpoint).ok().filter(|url| url.scheme() == "https");
+        url.is_some_and(|url| url.domain().is_some_and(|host| host.ends_with(".amazonaws.com")))
+    };
     if has_keys || options.get("endpoint").is_none_or(is_provider) {
         return Ok(());
     }

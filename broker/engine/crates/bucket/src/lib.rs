@@ -106,6 +106,7 @@ impl Buckets for RealBuckets {
     fn put(&self, url: &str, key: &str, parts: Vec<Bytes>) -> BucketRequest<()> {
         let key = key.to_owned();
         self.request(url, |client| async move {
+            client.check_mounted(&key).await?;
             let (path, payload) = (client.path(&key), PutPayload::from_iter(parts));
             client.store.put_opts(&path, payload, Default::default()).await.map(drop)
         })

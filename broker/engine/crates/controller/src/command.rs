@@ -4,17 +4,19 @@
 //! small, so readability matters more than size. Every node applies them independently, so the
 //! proposer supplies all nondeterministic input: time, random IDs and node liveness.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use bytes::Bytes;
+use headrace_tier::Cut;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::access::{AccessCommand, AccessReply};
+use super::access::{AccessCommand, AccessReply, Acl, QuotaEntity, Rate, Roles, ScramCredential};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::{LinkSettings, Report, Takeover, Transition};
-use super::properties::ConfigEntry;
+use super::properties::{ConfigEntry, Overrides};
 pub use super::properties::{ConfigOp, ConfigOpKind};
-use super::storage::StorageCommand;
-use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId};
+use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId, RestoreSource};
 
 /// The encoding version. Nodes reject commands with a newer version.
 pub const COMMAND_VERSION: u32 = 1;
@@ -457,4 +459,45 @@ impl ControllerCommand {
         }
         serde_json::from_value(envelope.command).map_err(invalid)
     }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum StorageCommand {
+    /// `keeps_objects` states that the new location has the objects of the old one.
+    SetBucket { url: Option<String>, keeps_objects: bool },
+    /// Begins a cluster restore, unless it has begun. `random` selects new producer IDs.
+    ImportSettings { cluster: Uuid, settings: Box<SavedSettings>, random: u32 },
+    /// Creates topics that clients cannot use until their partitions are restored. Reply: `Topics`.
+    RestoreTopics { topics: Vec<RestoredTopic>, validate_only: bool, avoid: Vec<NodeId> },
+    /// Lets a running restore skip damage, and notes a partition's range that it is about to skip.
+    SkipDamage { topic: Uuid, range: Option<(i32, i64, i64)> },
+    /// All topics and offsets of the cluster restore have been created.
+    FinishImport,
+    /// Never fails. Without partitions, it only brings the proposer's image up to date.
+    PartitionsRestored(Vec<(Uuid, i32)>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RestoredTopic {
+    pub topic: NewTopic,
+    pub source: RestoreSource,
+    /// By partition.
+    pub cuts: Vec<Cut>,
+}
+
+/// The metadata in a backup, apart from topics. It holds no secret but salted password hashes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct SavedSettings {
+    pub cluster: Overrides,
+    pub groups: BTreeMap<String, Overrides>,
+    pub client_metrics: BTreeMap<String, Overrides>,
+    pub acls: BTreeSet<Acl>,
+    pub roles: Roles,
+    pub quotas: Vec<(QuotaEntity, BTreeMap<String, Rate>)>,
+    pub scram: Vec<((String, i8), ScramCredential)>,
+    pub schema_ids: BTreeMap<String, i32>,
+    /// Only their names, because links have credentials.
+    pub links: Vec<String>,
 }

@@ -216,6 +216,8 @@ pub struct RestoreSource {
     pub url: String,
     pub cluster: Uuid,
     pub topic: Uuid,
+    /// Whether missing and corrupt objects are left out.
+    pub skips_damage: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,6 +226,8 @@ pub struct Restore {
     /// By partition. Empty once all are restored.
     pub cuts: Arc<[Cut]>,
     pub pending: BTreeSet<i32>,
+    /// By partition: the end of the last damaged range, and the number of offsets in all of them.
+    pub skipped: BTreeMap<i32, (i64, i64)>,
 }
 
 /// The cluster's bucket.

@@ -3,59 +3,19 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use headrace_tier::Cut;
-use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use super::access::{Acl, QuotaEntity, Rate, Roles, ScramCredential};
-use super::command::{ControllerReply, NewTopic, TopicResult};
+use super::access::Roles;
+use super::command::{ControllerReply, TopicResult};
+pub use super::command::{RestoredTopic, SavedSettings, StorageCommand};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::LINKED_PRODUCER_IDS_FROM;
 use super::properties::{self, ClusterConfig, Overrides, Scope, TopicConfig, PROTECTED};
 use super::State;
-use crate::image::{Image, NodeId, Restore, RestoreSource, Storage, Topic};
+use crate::image::{Image, NodeId, Restore, Storage, Topic};
 
-const SINCE_LEVEL: i32 = 4;
+pub const SINCE_LEVEL: i32 = 4;
 const SUPER_USERS: &str = "super.users";
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
-pub enum StorageCommand {
-    /// `keeps_objects` states that the new location has the objects of the old one.
-    SetBucket { url: Option<String>, keeps_objects: bool },
-    /// Begins a cluster restore, unless it has begun. `random` selects new producer IDs.
-    ImportSettings { cluster: Uuid, settings: Box<SavedSettings>, random: u32 },
-    /// Creates topics that clients cannot use until their partitions are restored. Reply: `Topics`.
-    RestoreTopics { topics: Vec<RestoredTopic>, validate_only: bool, avoid: Vec<NodeId> },
-    /// All topics and offsets of the cluster restore have been created.
-    FinishImport,
-    /// Never fails. Without partitions, it only brings the proposer's image up to date.
-    PartitionsRestored(Vec<(Uuid, i32)>),
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct RestoredTopic {
-    pub topic: NewTopic,
-    pub source: RestoreSource,
-    /// By partition.
-    pub cuts: Vec<Cut>,
-}
-
-/// The metadata in a backup, apart from topics. It holds no secret but salted password hashes.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct SavedSettings {
-    pub cluster: Overrides,
-    pub groups: BTreeMap<String, Overrides>,
-    pub client_metrics: BTreeMap<String, Overrides>,
-    pub acls: BTreeSet<Acl>,
-    pub roles: Roles,
-    pub quotas: Vec<(QuotaEntity, BTreeMap<String, Rate>)>,
-    pub scram: Vec<((String, i8), ScramCredential)>,
-    pub schema_ids: BTreeMap<String, i32>,
-    /// Only their names, because links have credentials.
-    pub links: Vec<String>,
-}
 
 impl SavedSettings {
     pub fn of(image: &Image) -> SavedSettings {
@@ -130,6 +90,13 @@ impl State {
             StorageCommand::RestoreTopics { topics, validate_only, avoid } => {
                 return Ok(self.restore_topics(topics, validate_only, &avoid));
             }
+            StorageCommand::SkipDamage { topic, range } => self.change_restore(topic, |restore| {
+                restore.source.skips_damage = true;
+                if let Some((partition, from, to)) = range {
+                    let (end, count) = restore.skipped.entry(partition).or_default();
+                    (*end, *count) = (to.max(*end), *count + (to - from.max(*end)).max(0));
+                }
+            }),
             StorageCommand::FinishImport => {
                 Arc::make_mut(&mut self.image.storage).is_import_finished = true;
             }
@@ -215,22 +182,29 @@ impl State {
             let created = self.image.topic_by_id(result.topic_id).filter(|_| !validate_only);
             let Some(topic) = created.filter(|_| result.error.is_none()) else { continue };
             let pending = (0..result.partitions).collect();
-            let restore = Some(Restore { source, cuts: cuts.into(), pending });
+            let restore =
+                Some(Restore { source, cuts: cuts.into(), pending, skipped: BTreeMap::new() });
             self.image.put_topic(Topic { restore, ..Topic::clone(topic) });
         }
         ControllerReply::Topics(results)
     }
 
     fn finish_restore(&mut self, topic: Uuid, partition: i32) {
-        let Some(mut topic) = self.image.topic_by_id(topic).map(|t| Topic::clone(t)) else {
-            return;
-        };
-        let Some(restore) = &mut topic.restore else { return };
-        restore.pending.remove(&partition);
-        if restore.pending.is_empty() {
-            restore.cuts = Arc::default();
+        self.change_restore(topic, |restore| {
+            restore.pending.remove(&partition);
+            if restore.pending.is_empty() {
+                restore.cuts = Arc::default();
+            }
+        });
+    }
+
+    fn change_restore(&mut self, topic: Uuid, change: impl FnOnce(&mut Restore)) {
+        if let Some(mut topic) = self.image.topic_by_id(topic).map(|topic| Topic::clone(topic)) {
+            if let Some(restore) = &mut topic.restore {
+                change(restore);
+            }
+            self.image.put_topic(topic);
         }
-        self.image.put_topic(topic);
     }
 
     /// Checks a topic's tiered storage settings, given its `previous` overrides.

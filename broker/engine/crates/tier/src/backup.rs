@@ -15,6 +15,13 @@ pub struct Backup {
     pub written_ms: i64,
     /// Everything that was committed before this time is uploaded.
     pub checkpoint_ms: Option<i64>,
+    /// Set while another running cluster has the same ID: when it last wrote a backup. Each would
+    /// take the other's objects for leftovers, so nothing is swept.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub contested_ms: Option<i64>,
+    /// The cluster that this one was restored from.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restored_from: Option<Uuid>,
     /// Cluster properties, users, ACLs and quotas, as the controller encodes them.
     pub settings: serde_json::Value,
     pub topics: Vec<TopicBackup>,
@@ -34,6 +41,9 @@ pub struct TopicBackup {
     /// Set once the topic is deleted. Its objects are kept while a backup lists it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_ms: Option<i64>,
+    /// The topic was itself being restored, so it may be incomplete.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_restoring: bool,
     pub coverage: Coverage,
 }
 

@@ -65,6 +65,11 @@ pub fn backups(cluster: Uuid) -> String {
     format!("{cluster}/backups")
 }
 
+/// Written when the bucket is set. In a directory, it shows that the file system is mounted.
+pub fn readme(cluster: Uuid) -> String {
+    format!("{cluster}/README")
+}
+
 pub fn probes(cluster: Uuid) -> String {
     format!("{cluster}/probes")
 }

@@ -14,6 +14,6 @@ pub use cut::Cut;
 pub use frame::FormatError;
 pub use keys::ObjectId;
 pub use manifest::{Base, Head, Link, Manifest, Page};
-pub use object::{Aborted, Block, Index, ObjectBuilder};
-pub use span::Span;
+pub use object::{Block, Index, ObjectBuilder};
+pub use span::{Aborted, Span};
 pub use state::{Change, Pointer, TierState, Uploaded};

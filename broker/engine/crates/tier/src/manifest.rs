@@ -8,14 +8,13 @@ use serde::{Deserialize, Serialize};
 
 use crate::frame::{self, Document};
 use crate::keys::{ObjectId, PartitionKeys};
-use crate::object::Aborted;
-use crate::span::Span;
+use crate::span::{Aborted, Span};
 
 const LINKS_PER_PAGE: usize = 64;
 /// Bounds the replicated state. Older epochs end where the oldest known one starts.
 const MAX_EPOCHS: usize = 32;
 
-/// Refers to a records object (level 0) or a page.
+/// Refers to a records object (level 0) or a page. Batches beyond its span do not count.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Link {
     pub id: ObjectId,
@@ -54,6 +53,8 @@ pub struct Head {
     /// Changes when the cluster starts over in another bucket.
     pub generation: u32,
     pub written_ms: i64,
+    /// When the partition last left a longer history, as after a forced recovery, or 0.
+    pub forked_ms: i64,
     /// All records. `start` may lie inside the oldest object.
     pub all: Span,
     /// The oldest object.
@@ -98,6 +99,7 @@ impl Manifest {
         let head = Head {
             generation,
             written_ms: 0,
+            forked_ms: 0,
             all: Span::empty(start),
             oldest: Span::empty(start),
             epochs: Vec::new(),
@@ -155,6 +157,29 @@ impl Manifest {
     pub fn unfold(&mut self, page: &Page) {
         self.links.pop_front();
         page.links.iter().rev().for_each(|&link| self.links.push_front(link));
+    }
+
+    /// Drops the records from `end` on. Returns a page that the caller must [`Self::unfold_newest`]
+    /// before calling again.
+    pub fn drop_newest(&mut self, end: i64) -> Option<Link> {
+        let Span { start, end: old_end, .. } = self.head.all;
+        let end = end.clamp(start, old_end);
+        self.links.retain(|link| link.span.start < end);
+        if let Some(last) = self.links.back_mut().filter(|last| last.span.end > end) {
+            if last.level > 0 {
+                return Some(*last);
+            }
+            last.span.end = end;
+        }
+        self.head.all = Span { end, ..Span::of(start, self.links.iter().map(|link| &link.span)) };
+        self.head.epochs.retain(|&(_, from)| from < end);
+        None
+    }
+
+    /// Replaces the last link with the links of its page.
+    pub fn unfold_newest(&mut self, page: &Page) {
+        self.links.pop_back();
+        self.links.extend(&page.links);
     }
 
     /// Names the revision, and derives its head for a log that starts at `log_start`.

@@ -10,20 +10,10 @@ use serde::{Deserialize, Serialize};
 use crate::frame::{self, Document, FormatError};
 use crate::keys::ObjectId;
 use crate::manifest::Link;
-use crate::span::Span;
+use crate::span::{Aborted, Span};
 
 /// A timestamp further ahead than this does not delay retention.
 const MAX_AHEAD_MS: i64 = 3_600_000;
-
-/// An aborted transaction: its producer ID, first offset and marker offset.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct Aborted(pub i64, pub i64, pub i64);
-
-impl Aborted {
-    pub fn overlaps(&self, offsets: &Range<i64>) -> bool {
-        self.1 < offsets.end && self.2 >= offsets.start
-    }
-}
 
 /// The unit of a download.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,5 +1,7 @@
 //! Statistics of an offset range, which let a search skip blocks, objects and pages.
 
+use std::ops::Range;
+
 use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -47,5 +49,15 @@ impl Span {
         let remaining = log_bytes.saturating_sub(self.bytes);
         before_ms.is_some_and(|before_ms| self.dated_ms < before_ms)
             || u64::try_from(keep_bytes).is_ok_and(|keep| remaining >= keep)
+    }
+}
+
+/// An aborted transaction: its producer ID, first offset and marker offset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Aborted(pub i64, pub i64, pub i64);
+
+impl Aborted {
+    pub fn overlaps(&self, offsets: &Range<i64>) -> bool {
+        self.1 < offsets.end && self.2 >= offsets.start
     }
 }

@@ -64,7 +64,13 @@ impl Uploaded {
     fn numbers(&self) -> Vec<i64> {
         let (Pointer { id, size, crc }, head) = (self.manifest, &self.head);
         let mut out = vec![id.term.into(), id.revision as i64, id.nonce as i64];
-        out.extend([size.into(), crc.into(), head.generation.into(), head.written_ms]);
+        out.extend([
+            size.into(),
+            crc.into(),
+            head.generation.into(),
+            head.written_ms,
+            head.forked_ms,
+        ]);
         out.extend([head.base.end, head.base.commit_ms, head.base.newest_ms, head.base.written_ms]);
         for span in [head.all, head.oldest] {
             let (first, last) = span.commits_ms.unwrap_or(NO_COMMITS);
@@ -76,7 +82,7 @@ impl Uploaded {
     }
 
     fn from_numbers(numbers: &[i64]) -> Option<Uploaded> {
-        let (&[term, revision, nonce, size, crc, generation, written_ms], rest) =
+        let (&[term, revision, nonce, size, crc, generation, written_ms, forked_ms], rest) =
             numbers.split_first_chunk()?;
         let (&[end, commit_ms, newest_ms, base_ms], rest) = rest.split_first_chunk()?;
         let (&all, rest) = rest.split_first_chunk()?;
@@ -90,6 +96,7 @@ impl Uploaded {
         let head = Head {
             generation: generation as u32,
             written_ms,
+            forked_ms,
             all: span(all),
             oldest: span(oldest),
             epochs: epochs.iter().map(|&[epoch, start]| (epoch as i32, start)).collect(),

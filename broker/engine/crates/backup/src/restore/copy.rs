@@ -1,15 +1,17 @@
 //! Appends the uploaded batches to the restored partitions that this node leads.
 //!
-//! Every append is conditional on the leader epoch and the log end offset, so a copy can stop at any
-//! point, and the next leader continues from its own log end.
+//! Every append is conditional on the leader epoch and the log end offset, so a copy can stop at
+//! any point, and the next leader continues from its own log end.
 
 use std::collections::{BTreeMap, VecDeque};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::storage::StorageCommand;
 use headrace_cluster::image::{Image, RestoreSource};
+use headrace_cluster::remote::RemoteError;
 use headrace_cluster::{
     Acks, AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle, ReplicaGroupId,
 };
@@ -22,8 +24,8 @@ use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use super::reader::Reader;
-use crate::error::{unavailable, Result};
+use super::reader::{Reader, Step};
+use crate::error::{refusal, unavailable, Result};
 use crate::service::{backoff, lock, Service};
 use crate::tracking::{is_uploaded, Replica};
 
@@ -120,7 +122,7 @@ impl Copy {
             .log_end;
         let mut log =
             Appender { handle, epoch: self.epoch, end, pending: VecDeque::new(), bytes: 0 };
-        let RestoreSource { url, cluster, topic } = &self.source;
+        let RestoreSource { url, cluster, topic, .. } = &self.source;
         let keys =
             PartitionKeys { cluster: *cluster, topic: *topic, partition: self.replica.index };
         let mut start = cut.start;
@@ -128,28 +130,21 @@ impl Copy {
             Reader::open(self.service.node().remote().archive(url, keys), cut, end).await?
         {
             start = reader.start();
-            while let Some(batches) = reader.next().await? {
-                for (header, batch) in batches {
-                    log.append_at(&header, batch).await?;
+            while let Some(step) = reader.next().await? {
+                match step {
+                    Step::Batches(batches) => {
+                        for (header, batch) in batches {
+                            log.append_at(&header, batch).await?;
+                        }
+                    }
+                    Step::Damaged(offsets, error) => self.skip(&mut log, offsets, &error).await?,
                 }
                 lock(&self.service.restore_errors).remove(&handle.group());
                 self.await_uploads().await?;
             }
         }
         log.skip_to(cut.end).await?;
-        log.drain(0).await?;
-        for producer in handle.producers().await?.iter().filter(|p| p.txn_start_offset.is_some()) {
-            let (producer_id, producer_epoch) = (producer.producer_id, producer.epoch);
-            let coordinator_epoch = producer.coordinator_epoch.max(0);
-            let abort = Marker {
-                producer_id,
-                producer_epoch,
-                commit: false,
-                coordinator_epoch,
-                decided_ms: None,
-            };
-            log.append(abort.batch(self.service.now_ms()), 1).await?;
-        }
+        log.abort_transactions(self.service.now_ms(), i64::MAX).await?;
         log.drain(0).await?;
         // A deposed leader, or one with write caching, must not report records that can be lost.
         timeout(APPEND_TIMEOUT, handle.delete_records(start)).await.map_err(unavailable)??;
@@ -162,6 +157,29 @@ impl Copy {
             }
         };
         timeout(APPEND_TIMEOUT, durable).await.map_err(unavailable)
+    }
+
+    /// Leaves the offsets of a damaged object empty, if the operator has allowed that.
+    async fn skip(
+        &self,
+        log: &mut Appender<'_>,
+        offsets: Range<i64>,
+        error: &RemoteError,
+    ) -> Result<()> {
+        let (image, topic) = (self.service.node().image(), self.replica.topic.id);
+        let restore = image.topic_by_id(topic).and_then(|topic| topic.active_restore());
+        if !restore.is_some_and(|restore| restore.source.skips_damage) {
+            return Err(refusal(error));
+        }
+        let Range { start, end } = offsets;
+        let partition = self.replica.handle.name();
+        tracing::error!(%partition, start, end, %error, "skipping records");
+        let range = Some((self.replica.index, start, end));
+        self.service.command(StorageCommand::SkipDamage { topic, range }).await?;
+        log.skip_to(start).await?;
+        // Their markers may be among the lost batches, and a later commit must not stand in.
+        log.abort_transactions(self.service.now_ms(), end).await?;
+        log.skip_to(end).await
     }
 
     async fn await_uploads(&self) -> Result<()> {
@@ -190,11 +208,34 @@ struct Appender<'a> {
 impl Appender<'_> {
     /// Appends a batch at its offsets, unless the log has them.
     async fn append_at(&mut self, header: &BatchHeader, batch: Bytes) -> Result<()> {
-        if header.base_offset < self.end {
+        if header.next_offset() <= self.end {
             return Ok(());
+        }
+        if header.base_offset < self.end {
+            return Err(unavailable(
+                "the log differs from the backup; delete the topic and restore it again",
+            ));
         }
         self.skip_to(header.base_offset).await?;
         self.append(batch, header.next_offset() - header.base_offset).await
+    }
+
+    /// Aborts the open transactions, with markers below the offset `limit`.
+    async fn abort_transactions(&mut self, now_ms: i64, limit: i64) -> Result<()> {
+        self.drain(0).await?;
+        for producer in self.handle.producers().await? {
+            if producer.txn_start_offset.is_some() && self.end < limit {
+                let abort = Marker {
+                    producer_id: producer.producer_id,
+                    producer_epoch: producer.epoch,
+                    commit: false,
+                    coordinator_epoch: producer.coordinator_epoch.max(0),
+                    decided_ms: None,
+                };
+                self.append(abort.batch(now_ms), 1).await?;
+            }
+        }
+        Ok(())
     }
 
     /// Fills offsets without records, as compaction leaves them.

@@ -1,7 +1,8 @@
 //! Restores a topic or a cluster. The source is only read, so it may still be running.
 //!
-//! A restore creates topics that carry their plan. Each partition's leader then appends the uploaded
-//! batches at their old offsets, and clients are admitted once all partitions have finished.
+//! A restore creates topics that carry their plan. Each partition's leader then appends the
+//! uploaded batches at their old offsets, and clients are admitted once all partitions have
+//! finished.
 
 mod copy;
 mod offsets;
@@ -39,14 +40,18 @@ pub(crate) async fn start(
         None => restore_cluster(service, (&image, &source), &request, &mut report).await?,
     };
     for plan in plans {
+        let running =
+            image.topic(&plan.report.name).filter(|topic| topic.active_restore().is_some());
+        if let Some(topic) = running.filter(|_| request.skip_damaged && !request.dry_run) {
+            service.command(StorageCommand::SkipDamage { topic: topic.id, range: None }).await?;
+        }
         report.warnings.extend(plan.warnings);
         report.topics.push(plan.report);
     }
-    let tiered = report.topics.iter().filter(|topic| topic.is_tiered).count();
-    if tiered > 0 && image.storage().url.is_none() {
-        report.warnings.push(format!(
-            "this cluster has no bucket, so {tiered} tiered topics must fit on its disks; to avoid \
-             that, first run: headrace storage set URL"
+    if report.topics.iter().any(|topic| topic.is_tiered) && image.storage().url.is_none() {
+        report.warnings.push(String::from(
+            "this cluster has no bucket, so the tiered topics must fit on its disks; to avoid \
+             that, first run: headrace storage set URL",
         ));
     }
     Ok(report)
@@ -64,7 +69,8 @@ async fn restore_topic(
     request: &RestoreRequest,
     choice: &TopicChoice,
 ) -> Result<Vec<TopicPlan>> {
-    let (saved, name) = (source.topic(choice)?, choice.new_name.as_ref().unwrap_or(&choice.name));
+    let (saved, name) =
+        (source.topic(choice, service.now_ms())?, choice.new_name.as_ref().unwrap_or(&choice.name));
     if names::is_system_topic(name) {
         let reason =
             format!("'{name}' belongs to the cluster; restore it under another name with --as");
@@ -139,7 +145,7 @@ async fn restore_cluster(
     Ok(plans)
 }
 
-/// Refuses a cluster that is in use. Returns whether its restore from `source` has created everything.
+/// Refuses a cluster that is in use. Returns whether its restore has created every topic.
 fn check_target(image: &Image, source: &Source) -> Result<bool> {
     let conflict = |reason: String| Err(BackupError::Conflict(reason));
     match image.storage().imported_cluster {

@@ -1,5 +1,5 @@
-//! Replays the uploads of `__consumer_offsets` and `__share_group_state`, and gives the groups their
-//! offsets in the restored topics. Members and leader epochs are left behind.
+//! Replays the uploads of `__consumer_offsets` and `__share_group_state`, and gives the groups
+//! their offsets in the restored topics. Members and leader epochs are left behind.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::future::Future;
@@ -24,10 +24,10 @@ use headrace_wire::ErrorCode;
 use uuid::Uuid;
 
 use super::plan::{self, TopicPlan};
-use super::reader::Reader;
+use super::reader::{Reader, Step};
 use super::report::RestoreReport;
 use super::source::Source;
-use crate::error::{unavailable, BackupError, Result};
+use crate::error::{refusal, unavailable, BackupError, Result};
 use crate::messages::{GroupOffset, Request};
 use crate::service::{backoff, try_all, Service};
 
@@ -103,24 +103,31 @@ async fn replay_topic<S: Default>(
     let Some(saved) = source.backup.topics.iter().find(|topic| topic.name == name) else {
         return Ok(Vec::new());
     };
-    let plans = plan::partitions(service, source, saved, None).await?;
-    for (index, plan) in (0..).zip(&plans) {
-        let mut state = S::default();
-        if let Some(mut reader) =
-            Reader::open(source.archive(service, saved.id, index), plan.cut, 0).await?
-        {
-            while let Some(batches) = reader.next().await? {
-                batches
-                    .iter()
-                    .try_for_each(|(header, batch)| replay(&mut state, *header, batch))?;
+    let mut warnings = Vec::new();
+    for (index, plan) in (0..).zip(plan::partitions(service, source, saved, None).await?) {
+        let (mut state, mut cut) = (S::default(), plan.cut);
+        // A later commit can be ahead of the output that its consumer wrote to another topic.
+        if name == CONSUMER_OFFSETS && !saved.coverage.ends.is_empty() {
+            cut.end = cut.end.min(cut.covered_end.max(plan.head.map_or(0, |head| head.base.end)));
+        }
+        warnings.extend(plan.warning);
+        let archive = source.archive(service, saved.id, index);
+        if let Some(mut reader) = Reader::open(archive, cut, 0).await? {
+            while let Some(step) = reader.next().await? {
+                match step {
+                    Step::Batches(batches) => {
+                        batches.iter().try_for_each(|(h, batch)| replay(&mut state, *h, batch))?;
+                    }
+                    Step::Damaged(_, error) if source.skips_damage => {
+                        warnings.push(format!("groups may have older or no offsets: {error}"));
+                    }
+                    Step::Damaged(_, error) => return Err(refusal(error)),
+                }
             }
         }
         finish(state);
     }
-    Ok(plans
-        .into_iter()
-        .filter_map(|plan| Some(format!("topic '{name}': {}", plan.warning?)))
-        .collect())
+    Ok(warnings.into_iter().map(|warning| format!("topic '{name}': {warning}")).collect())
 }
 
 pub(super) async fn read(
@@ -190,15 +197,21 @@ pub(super) async fn read(
         .warnings
         .extend(replay_topic(service, (source, SHARE_GROUP_STATE), load, add_states).await?);
     report.groups = groups.consumers.len() + groups.shares.len();
-    if !lowered.is_empty() {
-        let names: Vec<&str> = lowered.iter().take(NAMED_GROUPS).map(String::as_str).collect();
-        report.warnings.push(format!(
-            "{} groups had read records that are not in the bucket, and continue from the restored end: {}",
-            lowered.len(),
-            names.join(", ")
-        ));
-    }
+    report.warnings.extend((!lowered.is_empty()).then(|| describe_lowered(&lowered)));
     Ok(groups)
+}
+
+fn describe_lowered(groups: &BTreeSet<String>) -> String {
+    let names: Vec<&str> = groups.iter().take(NAMED_GROUPS).map(String::as_str).collect();
+    let others = match groups.len() - names.len() {
+        0 => String::new(),
+        count => format!(" and {count} more"),
+    };
+    format!(
+        "these groups had read records that are not in the bucket, and continue from the \
+         restored end: {}{others}",
+        names.join(", ")
+    )
 }
 
 /// Retries while a coordinator is being created or elected.
@@ -285,7 +298,8 @@ pub(crate) async fn import_offsets(
         .try_for_each(|p| check(&group, p.error_code))
 }
 
-/// Share groups can be given offsets only in topics that exist, and only while they have no members.
+/// Share groups can be given offsets only in topics that exist, and only while they have no
+/// members.
 pub(super) async fn initialize_share_groups(
     service: &Service,
     groups: &Groups,

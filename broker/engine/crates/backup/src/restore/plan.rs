@@ -5,7 +5,7 @@ use headrace_cluster::controller::names;
 use headrace_cluster::controller::properties::{Overrides, TopicConfig};
 use headrace_cluster::controller::storage::RestoredTopic;
 use headrace_cluster::image::{Image, RestoreSource};
-use headrace_cluster::remote::Archive;
+use headrace_cluster::remote::{Archive, RemoteError};
 use headrace_tier::{Coverage, Cut, Head, Manifest, Span, TopicBackup};
 use headrace_wire::marker::Marker;
 use headrace_wire::records::batches;
@@ -13,7 +13,8 @@ use uuid::Uuid;
 
 use super::report::{RestoreRequest, RestoredTopicReport};
 use super::source::Source;
-use crate::error::{unavailable, Result};
+use crate::audit;
+use crate::error::{refusal, unavailable, BackupError, Result};
 use crate::service::{try_all, Service};
 
 const CONCURRENT_PARTITIONS: usize = 32;
@@ -68,13 +69,18 @@ pub(super) async fn topic(
     let expired_ms = service.now_ms().saturating_sub(config.retention_ms);
     let has_expired = |head: &Head| head.all.bytes > 0 && head.oldest.dated_ms < expired_ms;
     if config.cleanup_policy.delete && config.retention_ms >= 0 && heads().any(has_expired) {
-        warnings.push("retention.ms will delete its oldest records; to keep them, add --config retention.ms=-1".into());
+        let hint = "to keep them, add --config retention.ms=-1";
+        warnings.push(format!("retention.ms will delete its oldest records; {hint}"));
     }
     if replication_factor < saved.replication_factor {
         warnings.push(format!(
             "it gets {replication_factor} of its {} replicas, one per node",
             saved.replication_factor
         ));
+    }
+    if saved.is_restoring {
+        warnings
+            .push("it was still being restored in that cluster, so it may be incomplete".into());
     }
     if config.pauses_uploads {
         warnings.push("its uploads were paused, so records may be missing".to_owned());
@@ -89,8 +95,12 @@ pub(super) async fn topic(
         configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
         ..NewTopic::with_defaults(name, topic_id)
     };
-    let source =
-        RestoreSource { url: source.url.clone(), cluster: source.cluster, topic: saved.id };
+    let source = RestoreSource {
+        url: source.url.clone(),
+        cluster: source.cluster,
+        topic: saved.id,
+        skips_damage: source.skips_damage,
+    };
     let restored =
         RestoredTopic { topic, source, cuts: parts.iter().map(|part| part.cut).collect() };
     let warnings =
@@ -109,18 +119,39 @@ pub(super) async fn partitions(
         !TopicConfig::effective(&saved.configs, &source.settings.cluster).pauses_uploads;
     let plan = |index| {
         let (archive, coverage) = (source.archive(service, saved.id, index), coverage.clone());
-        let name = saved.name.clone();
+        let (name, skips_damage) = (saved.name.clone(), source.skips_damage);
         async move {
-            let plan = partition(&archive, &coverage, is_complete, until_ms).await;
-            plan.map_err(|error| {
-                unavailable(format!("cannot plan the restore of {name}/{index}: {error}"))
-            })
+            match partition(&archive, &coverage, (is_complete, skips_damage), until_ms).await {
+                Err(BackupError::Conflict(why)) => {
+                    Err(BackupError::Conflict(format!("{name}/{index}: {why}")))
+                }
+                // Groups are better off with most of their offsets than with none.
+                Ok(plan) if !skips_damage && !names::is_internal(&name) => {
+                    Ok(plan.or_empty(&coverage, index))
+                }
+                plan => plan.map_err(|error| unavailable(format!("{name}/{index}: {error}"))),
+            }
         }
     };
     try_all(CONCURRENT_PARTITIONS, (0..saved.partitions).map(plan).collect()).await
 }
 
 impl PartitionPlan {
+    /// Before its first checkpoint, a compacted upload may rely on commits that become aborts. It
+    /// would then lack keys that the partition always had.
+    fn or_empty(self, coverage: &Coverage, index: i32) -> PartitionPlan {
+        let is_accepted = self.head.as_ref().is_none_or(|head| coverage.accepts(index, head));
+        if is_accepted || coverage.end(index) > 0 {
+            return self;
+        }
+        let warning = format!(
+            "partition {index} stays empty, because no checkpoint covers its transactions; to \
+             restore its other records, add --skip-damaged"
+        );
+        let cut = Cut { until_ms: self.cut.until_ms, ..Cut::default() };
+        PartitionPlan { cut, head: None, warning: Some(warning) }
+    }
+
     fn aborts_transactions(&self) -> bool {
         let Some((_, last_ms)) = self.head.as_ref().and_then(|head| head.all.commits_ms) else {
             return false;
@@ -137,7 +168,7 @@ impl PartitionPlan {
 pub(super) async fn choose_manifest(
     archive: &Archive,
     is_acceptable: impl Fn(&Head) -> bool,
-) -> Result<Option<(Manifest, bool)>> {
+) -> Result<Option<(Manifest, bool)>, RemoteError> {
     let (mut fallback, mut damage) = (None, None);
     for id in archive.store.list_ids(&archive.keys.manifests()).await?.into_iter().rev() {
         match archive.read_manifest(id).await {
@@ -146,11 +177,11 @@ pub(super) async fn choose_manifest(
             }
             Ok((manifest, _)) => fallback = fallback.or(Some((manifest, true))),
             Err(error) if error.is_damage() => damage = damage.or(Some(error)),
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
     match damage.filter(|_| fallback.is_none()) {
-        Some(error) => Err(error.into()),
+        Some(error) => Err(error),
         None => Ok(fallback),
     }
 }
@@ -158,17 +189,31 @@ pub(super) async fn choose_manifest(
 async fn partition(
     archive: &Archive,
     coverage: &Coverage,
-    is_complete: bool,
+    (is_complete, skips_damage): (bool, bool),
     until_ms: Option<i64>,
 ) -> Result<PartitionPlan> {
     let index = archive.keys.partition;
     let (covered_end, unsettled_ms) = (coverage.end(index), coverage.unsettled_ms);
     let mut cut = Cut { covered_end, unsettled_ms, until_ms, ..Cut::default() };
-    let chosen = choose_manifest(archive, |head| coverage.accepts(index, head)).await?;
+    // A time before a forced recovery selects the history that it replaced.
+    let is_acceptable = |head: &Head| {
+        coverage.accepts(index, head) && until_ms.is_none_or(|ms| head.forked_ms <= ms)
+    };
+    let chosen = match choose_manifest(archive, is_acceptable).await {
+        Err(error) if error.is_damage() && skips_damage => {
+            let warning = Some(format!("partition {index} stays empty: {error}"));
+            return Ok(PartitionPlan { cut, head: None, warning });
+        }
+        Err(error) if error.is_damage() => return Err(refusal(error)),
+        chosen => chosen?,
+    };
     let end = chosen.as_ref().map_or(0, |(manifest, _)| manifest.head.all.end);
     let mut warning = (is_complete && end < covered_end).then(|| {
-        format!("partition {index} had {covered_end} offsets at the checkpoint, but the bucket has only {end}")
+        format!("partition {index} reached offset {covered_end}, but the bucket ends at {end}")
     });
+    if let Some(shortfall) = warning.as_ref().filter(|_| !skips_damage) {
+        return Err(refusal(shortfall));
+    }
     let Some((manifest, is_amiss)) = chosen else {
         return Ok(PartitionPlan { cut, head: None, warning });
     };
@@ -184,7 +229,12 @@ async fn partition(
         }
     }
     if is_amiss && warning.is_none() {
-        warning = Some(format!("partition {index} has no intact manifest from its last checkpoint; check its newest records"));
+        warning = Some(format!("partition {index} has lost a manifest; check its newest records"));
+    }
+    let links = audit::links(archive, &manifest, cut.start..cut.end).await?;
+    if let Some(link) = audit::unlisted(archive, links).await?.first() {
+        let damage = RemoteError::NotFound(archive.keys.object(link.id));
+        warning = Some(skips_damage.then(|| damage.to_string()).ok_or_else(|| refusal(&damage))?);
     }
     Ok(PartitionPlan { cut, head: Some(manifest.head), warning })
 }

@@ -1,52 +1,58 @@
 //! Reads a partition's uploaded batches in order, as its cut leaves them.
 
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::ops::Range;
 
 use bytes::Bytes;
 use headrace_cluster::remote::{Archive, RemoteError};
-use headrace_tier::{Cut, Manifest};
+use headrace_tier::{Cut, Head, Manifest};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::batches;
 use tokio::task::JoinSet;
 
 use super::plan::choose_manifest;
+use crate::audit;
 use crate::error::{unavailable, Result};
 
 const BLOCKS_AHEAD: usize = 3;
 
+pub(super) enum Step {
+    /// The batches of one block, each with its header in the source.
+    Batches(Vec<(BatchHeader, Bytes)>),
+    /// The object with these offsets is missing or corrupt.
+    Damaged(Range<i64>, RemoteError),
+}
+
 pub(super) struct Reader {
     archive: Archive,
-    manifest: Arc<Manifest>,
+    manifest: Manifest,
     cut: Cut,
     /// The end of the blocks that have been requested.
     requested: i64,
     /// One set for each block, in order. Dropping a set cancels its download.
-    downloads: std::collections::VecDeque<JoinSet<Result<Bytes, RemoteError>>>,
+    downloads: VecDeque<(Range<i64>, JoinSet<Result<Bytes, RemoteError>>)>,
 }
 
 impl Reader {
     /// Returns `None` if nothing is left from offset `from` on.
     pub async fn open(archive: Archive, cut: Cut, from: i64) -> Result<Option<Reader>> {
-        let Some(id) = cut.manifest.filter(|_| from.max(cut.start) < cut.end) else {
-            return Ok(None);
-        };
+        let requested = from.max(cut.start);
+        let Some(id) = cut.manifest.filter(|_| requested < cut.end) else { return Ok(None) };
         let manifest = match archive.read_manifest(id).await {
             // A running source has swept it. A later manifest has the same records, less those that
             // retention removed. After compaction it would lack values that later ones replaced.
             Err(error @ RemoteError::NotFound(_)) => {
-                let is_usable = |head: &headrace_tier::Head| {
-                    head.all.end >= cut.end && head.base.end <= cut.end
-                };
+                let is_usable = |head: &Head| head.all.end >= cut.end && head.base.end <= cut.end;
                 let newest =
                     choose_manifest(&archive, is_usable).await?.map(|(manifest, _)| manifest);
-                newest.filter(|manifest| is_usable(&manifest.head)).ok_or_else(|| {
+                let newest = newest.filter(|manifest| is_usable(&manifest.head));
+                newest.ok_or_else(|| {
                     unavailable(format!("{error}; delete the topic and restore it again"))
                 })?
             }
             read => read?.0,
         };
-        let (manifest, requested) = (Arc::new(manifest), from.max(cut.start));
-        Ok(Some(Reader { archive, manifest, cut, requested, downloads: Default::default() }))
+        Ok(Some(Reader { archive, manifest, cut, requested, downloads: VecDeque::new() }))
     }
 
     /// Returns the first offset that the source still has.
@@ -54,29 +60,44 @@ impl Reader {
         self.manifest.head.all.start.clamp(self.cut.start, self.cut.end)
     }
 
-    /// Returns the batches of the next block, each with its header in the source.
-    pub async fn next(&mut self) -> Result<Option<Vec<(BatchHeader, Bytes)>>> {
-        while self.downloads.len() < BLOCKS_AHEAD && self.requested < self.cut.end {
-            let from = self.requested;
-            let Some(located) = self.archive.find(&self.manifest, |span| span.end > from).await?
-            else {
-                break;
-            };
-            self.requested = located.span().end;
-            let mut download = JoinSet::new();
-            download.spawn(self.archive.clone().download(located));
-            self.downloads.push_back(download);
-        }
-        let Some(mut download) = self.downloads.pop_front() else { return Ok(None) };
-        let block =
-            download.join_next().await.expect("the set has a task").map_err(unavailable)??;
+    /// Starts the next download. Returns false at the end.
+    async fn request(&mut self) -> Result<bool> {
+        let (from, mut download) = (self.requested.max(self.start()), JoinSet::new());
+        let end = match self.archive.find(&self.manifest, |span| span.end > from).await {
+            Ok(None) => return Ok(false),
+            Ok(Some(located)) => {
+                let end = located.span().end;
+                download.spawn(self.archive.clone().download(located));
+                end
+            }
+            Err(error) if error.is_damage() => {
+                download.spawn(async { Err(error) });
+                let links = audit::links(&self.archive, &self.manifest, from..from + 1).await?.all;
+                links.last().map_or(self.cut.end, |innermost| innermost.span.end)
+            }
+            Err(error) => return Err(error.into()),
+        };
+        self.requested = end;
+        self.downloads.push_back((from..end.min(self.cut.end), download));
+        Ok(true)
+    }
+
+    pub async fn next(&mut self) -> Result<Option<Step>> {
+        while self.downloads.len() < BLOCKS_AHEAD
+            && self.requested < self.cut.end
+            && self.request().await?
+        {}
+        let Some((offsets, mut download)) = self.downloads.pop_front() else { return Ok(None) };
+        let block = match download.join_next().await.expect("it has a task").map_err(unavailable)? {
+            Err(error) if error.is_damage() => return Ok(Some(Step::Damaged(offsets, error))),
+            block => block?,
+        };
         let mut restored = Vec::new();
         for batch in batches(block) {
             let (header, batch) = batch.map_err(unavailable)?;
-            restored.extend(
-                self.cut.apply(&header, batch).map_err(unavailable)?.map(|batch| (header, batch)),
-            );
+            let batch = self.cut.apply(&header, batch).map_err(unavailable)?;
+            restored.extend(batch.map(|batch| (header, batch)));
         }
-        Ok(Some(restored))
+        Ok(Some(Step::Batches(restored)))
     }
 }

@@ -19,6 +19,9 @@ pub struct RestoreRequest {
     pub topic: Option<TopicChoice>,
     /// Replace the saved configuration of every restored topic.
     pub configs: BTreeMap<String, String>,
+    /// Leaves out the records of missing and corrupt objects, instead of waiting for them.
+    #[serde(default)]
+    pub skip_damaged: bool,
     pub dry_run: bool,
 }
 

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::report::{RestoreReport, RestoreRequest, TopicChoice};
 use crate::catalog;
-use crate::error::{BackupError, Result};
+use crate::error::{refusal, BackupError, Result};
 use crate::service::Service;
 
 pub(super) struct Source {
@@ -17,6 +17,7 @@ pub(super) struct Source {
     pub cluster: Uuid,
     pub backup: Backup,
     pub settings: SavedSettings,
+    pub skips_damage: bool,
     /// The number of newer backups that are corrupt.
     skipped: usize,
 }
@@ -47,11 +48,14 @@ impl Source {
             .or(own.filter(|_| request.url.is_none() && request.topic.is_some()))
         {
             Some(cluster) => vec![cluster],
-            None => clusters(&store, own.filter(|_| request.topic.is_none())).await?,
+            None => clusters(&store).await?,
         };
         let mut found = Vec::new();
         for cluster in named {
             found.extend(catalog::newest(&store, cluster).await?.map(|newest| (cluster, newest)));
+        }
+        if request.topic.is_none() && found.len() > 1 {
+            found.retain(|(cluster, _)| Some(*cluster) != own);
         }
         if let Some(choice) = request.topic.as_ref().filter(|_| found.len() > 1) {
             found.retain(|(_, (backup, _))| {
@@ -66,7 +70,9 @@ impl Source {
         if found.len() > 1 {
             let describe = |(cluster, (backup, _)): &(Uuid, (Backup, usize))| {
                 let saved = age(service.now_ms(), backup.written_ms);
-                format!("{cluster} ({} topics, saved {saved})", backup.topics.len())
+                let origin = backup.restored_from.map(|source| format!(", restored from {source}"));
+                let (topics, origin) = (backup.topics.len(), origin.unwrap_or_default());
+                format!("{cluster} (topics: {topics}, saved {saved}{origin})")
             };
             let list = found.iter().map(describe).collect::<Vec<_>>().join(", ");
             let reason = format!(
@@ -80,11 +86,24 @@ impl Source {
             ))
         })?;
         if request.topic.is_none() && Some(cluster) == own {
-            return Err(BackupError::Invalid("a cluster cannot be restored from itself".into()));
+            return Err(BackupError::Invalid(format!(
+                "a cluster cannot be restored from itself; --from must be the URL that the other \
+                 cluster's `headrace storage set` was given, and {url} has only this one's backup"
+            )));
+        }
+        if skipped > 0 && !request.skip_damaged {
+            return Err(refusal(format!("the newest backup of cluster {cluster} is corrupt")));
         }
         let settings = serde_json::from_value(backup.settings.clone());
         let newer = |_| BackupError::Invalid("the backup needs a newer release of Headrace".into());
-        Ok(Source { url, cluster, settings: settings.map_err(newer)?, backup, skipped })
+        Ok(Source {
+            url,
+            cluster,
+            settings: settings.map_err(newer)?,
+            backup,
+            skips_damage: request.skip_damaged,
+            skipped,
+        })
     }
 
     pub fn report(&self, dry_run: bool) -> RestoreReport {
@@ -101,7 +120,7 @@ impl Source {
         }
     }
 
-    pub fn topic(&self, choice: &TopicChoice) -> Result<&TopicBackup> {
+    pub fn topic(&self, choice: &TopicChoice, now_ms: i64) -> Result<&TopicBackup> {
         let name = &choice.name;
         let matches = |t: &&TopicBackup| t.name == *name && choice.id.is_none_or(|id| id == t.id);
         match self.backup.topics.iter().filter(matches).collect::<Vec<_>>()[..] {
@@ -114,9 +133,9 @@ impl Source {
             ref topics => {
                 let describe = |topic: &&TopicBackup| match topic.deleted_ms {
                     Some(ms) => {
-                        format!("{} (deleted {})", topic.id, age(self.backup.written_ms, ms))
+                        format!("{} (deleted {})", topic.id, age(now_ms, ms))
                     }
-                    None => format!("{} (current)", topic.id),
+                    None => format!("{} (the latest)", topic.id),
                 };
                 let list = topics.iter().map(describe).collect::<Vec<_>>().join(", ");
                 let reason = format!(
@@ -133,8 +152,7 @@ impl Source {
     }
 }
 
-async fn clusters(store: &Store, excluded: Option<Uuid>) -> Result<Vec<Uuid>> {
+async fn clusters(store: &Store) -> Result<Vec<Uuid>> {
     let names = store.list("").await?;
-    let clusters = names.iter().filter_map(|name| name.strip_suffix('/')?.parse().ok());
-    Ok(clusters.filter(|&cluster| Some(cluster) != excluded).collect())
+    Ok(names.iter().filter_map(|name| name.strip_suffix('/')?.parse().ok()).collect())
 }

@@ -84,7 +84,6 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
         tiering: Tiering {
             local_limits: (topic.is_tiered() && image.storage().url.is_some())
                 .then_some((config.local_retention_ms, config.local_retention_bytes)),
-            generation: image.storage().generation,
             deletes_remote: config.deletes_remote_records,
         },
     }

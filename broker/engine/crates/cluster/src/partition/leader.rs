@@ -14,7 +14,6 @@ use std::collections::VecDeque;
 use bytes::{Bytes, BytesMut};
 use headrace_env::Moment;
 use headrace_raft::{ProposeError, RaftGroup};
-use headrace_tier::Change;
 use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::marker::Marker;
 use tokio::sync::oneshot;
@@ -100,8 +99,6 @@ pub(crate) struct Leader {
     deletions: VecDeque<(u64, DeleteReply)>,
     /// The last log start offset proposed by retention.
     retention_start: i64,
-    /// The last local start offset proposed by local retention.
-    eviction_start: i64,
     /// There is no transactional batch or marker at or after this offset.
     transactional_end: i64,
 }
@@ -142,7 +139,6 @@ impl Leader {
             confirmations: VecDeque::new(),
             deletions: VecDeque::new(),
             retention_start: 0,
-            eviction_start: 0,
             transactional_end: next_offset,
         }
     }
@@ -174,7 +170,8 @@ impl Leader {
             // The caller may have stopped waiting.
             Err(error) => return drop(reply.send(Err(error))),
         };
-        let stamps_time = config.log_append_time && !options.is_mirrored;
+        // A marker has the same timestamp in all partitions of its transaction.
+        let stamps_time = config.log_append_time && !options.is_mirrored && !header.is_control();
         let append_time_ms = stamps_time.then_some(status.now.wall_ms);
         let appended = Appended {
             base_offset: self.next_offset,
@@ -497,19 +494,6 @@ impl Leader {
     pub fn propose_retention(&mut self, raft: &mut RaftGroup, offset: i64) {
         if self.propose(raft).and_then(|()| raft.propose_start(offset)).is_ok() {
             self.retention_start = offset;
-        }
-    }
-
-    /// Returns the last local start offset proposed by local retention, or 0.
-    pub fn eviction_start(&self) -> i64 {
-        self.eviction_start
-    }
-
-    /// Like [`Self::propose_retention`], for the local start offset.
-    pub fn propose_eviction(&mut self, raft: &mut RaftGroup, offset: i64) {
-        let change = Change::Evict(offset).encode();
-        if self.propose(raft).and_then(|()| raft.propose_tier(change)).is_ok() {
-            self.eviction_start = offset;
         }
     }
 

@@ -47,6 +47,8 @@ pub struct PartitionShared {
     pub tombstone_holds: AtomicUsize,
     /// The offset after the last applied record.
     pub applied_end: AtomicI64,
+    /// Local retention has released the uploaded records below this offset.
+    pub evictable_before: AtomicI64,
     pub is_backlogged: AtomicBool,
     /// Published before any local start offset that relies on it.
     uploaded: ArcSwapOption<Uploaded>,
@@ -79,6 +81,7 @@ impl PartitionShared {
             appended_records: AtomicU64::new(0),
             tombstone_holds: AtomicUsize::new(0),
             applied_end: AtomicI64::new(0),
+            evictable_before: AtomicI64::new(0),
             is_backlogged: AtomicBool::new(false),
             uploaded: ArcSwapOption::empty(),
             remote: OnceLock::new(),

@@ -6,6 +6,7 @@ use bytes::Bytes;
 use headrace_tier::frame::{self, Document};
 use headrace_tier::keys::PartitionKeys;
 use headrace_tier::{FormatError, Index, Link, Manifest, ObjectId, Page, Pointer, Span};
+use headrace_wire::records::batches;
 
 use super::cache::{Cache, Key};
 use super::store::{RemoteError, Store};
@@ -28,7 +29,8 @@ pub struct Located {
 
 impl Located {
     pub fn span(&self) -> Span {
-        self.index.blocks[self.block].span
+        let span = self.index.blocks[self.block].span;
+        Span { end: span.end.min(self.link.span.end), ..span }
     }
 
     /// Returns the block's cache key and size.
@@ -117,9 +119,11 @@ impl Archive {
             }
             let pointer = Pointer { id: link.id, size: link.size, crc: link.crc };
             let index: Arc<Index> = self.cached(self.keys.object(link.id), pointer).await?;
-            let mut blocks = (0..index.blocks.len()).filter(|&n| matches(&index.blocks[n].span));
-            if let Some(block) = if is_backward { blocks.next_back() } else { blocks.next() } {
-                return Ok(Some(Located { link, index, block }));
+            let locate = |block| Located { link, index: index.clone(), block };
+            let is_match = |span: Span| span.start < span.end && matches(&span);
+            let mut blocks = (0..index.blocks.len()).map(locate).filter(|b| is_match(b.span()));
+            if let Some(found) = if is_backward { blocks.next_back() } else { blocks.next() } {
+                return Ok(Some(found));
             }
         }
         Ok(None)
@@ -130,6 +134,29 @@ impl Archive {
         let Located { link, index, block } = located;
         let verify = |data: Bytes| index.blocks[block].verify(&data).map(|()| data);
         let (key, range) = (self.keys.object(link.id), index.range(&link, block));
-        self.store.get_checked(&key, Some(range), verify).await
+        let data = self.store.get_checked(&key, Some(range), verify).await?;
+        if index.blocks[block].span.end <= link.span.end {
+            return Ok(data);
+        }
+        let kept =
+            batches(data.clone()).flatten().take_while(|(h, _)| h.base_offset < link.span.end);
+        Ok(data.slice(..kept.map(|(header, _)| header.size_bytes).sum::<usize>()))
+    }
+
+    /// Returns whether the bucket has the last byte of a page or a records object.
+    pub async fn has(&self, link: &Link) -> Result<bool, RemoteError> {
+        let size = u64::from(link.size) + if link.level == 0 { link.span.bytes } else { 0 };
+        let is_whole = |data: Bytes| match data.len() {
+            1 => Ok(()),
+            _ => Err(FormatError::Corrupt("truncated")),
+        };
+        match self
+            .store
+            .get_checked(&self.keys.object(link.id), Some(size - 1..size), is_whole)
+            .await
+        {
+            Err(error) if error.is_damage() => Ok(false),
+            read => read.map(|()| true),
+        }
     }
 }

@@ -2,7 +2,8 @@
 //!
 //! A download continues when its reader gives up, so that the next fetch finds it. Its result is
 //! pinned until it is read, or for a moment. Blocks that were read to their end are evicted first,
-//! so one scan does not empty the cache.
+//! so one scan does not empty the cache. A quarter of the budget is kept for documents, without
+//! which no block can be found.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -23,7 +24,7 @@ const IDLE_TIME: Duration = Duration::from_secs(60);
 /// Pins expire without a notification.
 const ROOM_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The least that an entry counts for, which bounds their number.
-const MIN_ENTRY_BYTES: usize = 32 << 10;
+const MIN_ENTRY_BYTES: usize = 8 << 10;
 const BYTES_PER_DOWNLOAD: usize = 1 << 20;
 const MIN_DOWNLOADS: usize = 16;
 
@@ -78,8 +79,9 @@ impl Cache {
     where
         F: Future<Output = Result<T, RemoteError>> + Send + 'static,
     {
+        let limit = if key.1.is_some() { self.capacity / 4 * 3 } else { self.capacity };
         let mut outcome = loop {
-            if let Some(outcome) = self.start((key, bytes), self.capacity, &download) {
+            if let Some(outcome) = self.start((key, bytes), limit, &download) {
                 break outcome;
             }
             let _ = tokio::time::timeout(ROOM_POLL_INTERVAL, self.unpinned.notified()).await;
@@ -98,7 +100,7 @@ impl Cache {
     where
         F: Future<Output = Result<T, RemoteError>> + Send + 'static,
     {
-        self.start(entry, self.capacity / 4 * 3, &download).is_some()
+        self.start(entry, self.capacity / 2, &download).is_some()
     }
 
     /// Returns `None` if a new entry would raise the pinned bytes above `limit`.
@@ -128,7 +130,12 @@ impl Cache {
         let mut total: usize = entries.values().map(|entry| entry.bytes).sum();
         while total + bytes > self.capacity {
             let unpinned = entries.iter().filter(|(_, entry)| !entry.is_pinned(now));
-            let oldest = unpinned.min_by_key(|(_, e)| (e.usage != Usage::Finished, e.since))?;
+            let documents = entries.iter().filter(|(key, _)| key.1.is_none());
+            let is_within_share =
+                documents.map(|(_, e)| e.bytes).sum::<usize>() <= self.capacity / 4;
+            let oldest = unpinned.min_by_key(|(key, entry)| {
+                (key.1.is_none() && is_within_share, entry.usage != Usage::Finished, entry.since)
+            })?;
             let oldest = *oldest.0;
             total -= entries.remove(&oldest)?.bytes;
         }

@@ -1,4 +1,5 @@
-//! Access to buckets: deadlines and counters, a partition's objects, and the cache for reading them.
+//! Access to buckets: deadlines and counters, a partition's objects, and the cache for reading
+//! them.
 
 mod archive;
 mod cache;

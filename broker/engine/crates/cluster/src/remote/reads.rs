@@ -6,7 +6,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headrace_log::TimestampedOffset;
 use headrace_tier::{Aborted, Manifest, Span};
-use headrace_wire::batch::BatchHeader;
+use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::records::batches;
 use headrace_wire::scan::Scan;
 
@@ -41,15 +41,18 @@ impl Archive {
         Ok((located, block))
     }
 
-    /// Returns up to `max_bytes` of the batches that end within `offsets`, and at least one.
+    /// Returns up to `max_bytes` of the batches that end within `offsets`, and at least one. Reads
+    /// ahead up to `local_start`.
     pub(crate) async fn read(
         &self,
         manifest: &Arc<Manifest>,
         offsets: Range<i64>,
         max_bytes: usize,
+        local_start: i64,
     ) -> Result<RemoteSlice, RemoteError> {
         let (located, block) = self.load(manifest, offsets.start).await?;
         let (mut from, mut to, mut next_offset) = (0, 0, offsets.start);
+        let offsets = offsets.start..offsets.end.min(located.span().end);
         while let Ok(header) = BatchHeader::parse(&block[to..]) {
             let fits = from == to || to - from + header.size_bytes <= max_bytes;
             if header.next_offset() > offsets.end || !fits {
@@ -66,12 +69,23 @@ impl Archive {
         if is_finished {
             let (archive, manifest) = (self.clone(), manifest.clone());
             tokio::spawn(
-                async move { archive.read_ahead(&manifest, next_offset..offsets.end).await },
+                async move { archive.read_ahead(&manifest, next_offset..local_start).await },
             );
         }
         let aborted = located.index.aborted.iter().chain(&manifest.late_aborts);
         let aborted = aborted.filter(|txn| txn.overlaps(&(offsets.start..next_offset)));
         let aborted = aborted.copied().collect();
+        let is_gap = |next: BatchHeader| next.base_offset >= offsets.end;
+        if from == to && BatchHeader::parse(&block[to..]).map_or(true, is_gap) {
+            // The remaining offsets have no records. An empty batch lets the consumer pass them.
+            let count = i32::try_from(offsets.end - offsets.start).unwrap_or(i32::MAX);
+            let batches = batch::emptied(offsets.start, -1, count).into();
+            return Ok(RemoteSlice {
+                batches,
+                next_offset: offsets.start + i64::from(count),
+                aborted,
+            });
+        }
         Ok(RemoteSlice { batches: block.slice(from..to), next_offset, aborted })
     }
 

@@ -43,8 +43,8 @@ impl Shard {
         self.touch(group);
     }
 
-    /// Replicates an upload like a deletion.
-    pub(super) fn propose_tier(
+    /// Replicates an upload or an eviction like a deletion.
+    pub(super) fn tier(
         &mut self,
         group: ReplicaGroupId,
         epoch: i32,

@@ -58,8 +58,6 @@ pub struct ReplicaSettings {
 pub struct Tiering {
     /// `local.retention.ms` and `local.retention.bytes`, if uploaded records may be evicted.
     pub local_limits: Option<(i64, i64)>,
-    /// The generation of the cluster's bucket.
-    pub generation: u32,
     /// The records that are only in the bucket must be deleted.
     pub deletes_remote: bool,
 }

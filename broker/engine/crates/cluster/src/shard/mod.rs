@@ -297,9 +297,7 @@ impl Shard {
             Input::DeleteRecords { group, before_offset, reply } => {
                 self.delete_records(group, before_offset, reply);
             }
-            Input::Tier { group, epoch, change, reply } => {
-                self.propose_tier(group, epoch, change, reply);
-            }
+            Input::Tier { group, epoch, change, reply } => self.tier(group, epoch, change, reply),
             Input::RoundDone { seq, result } => self.round_done(seq, result),
             Input::CheckpointDone(job) => self.checkpoint_done(*job),
             Input::FilesDone(job) => self.files_done(job),

@@ -4,6 +4,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use headrace_env::Env;
@@ -144,6 +145,7 @@ impl Shard {
         self.touch(group);
         self.store.borrow_mut().set_config(group, settings.log.clone());
         if let Some(replica) = self.replicas.get_mut(&group) {
+            replica.shared.evictable_before.store(0, Ordering::Relaxed);
             replica.settings = settings;
         }
     }

@@ -1,6 +1,9 @@
 //! Retention. The leader replicates the new log start offset, as it does for DeleteRecords, so all
-//! replicas agree on it regardless of their clocks and segment boundaries. It replicates the local
-//! start offset of a tiered partition in the same way.
+//! replicas agree on it regardless of their clocks and segment boundaries. Local retention of a
+//! tiered partition only releases records here; `headrace-backup` checks their objects and evicts
+//! them.
+
+use std::sync::atomic::Ordering;
 
 use headrace_log::RetentionCheck;
 
@@ -26,15 +29,13 @@ impl Shard {
                 deleted_before: replica.app.borrow().unneeded_before(),
                 upto_offset: replica.shared.offsets().high_watermark,
             };
-            let start = self.next_log_start(replica, check);
-            let local_start = self.next_local_start(replica, check);
-            if start.or(local_start).is_none() {
-                continue;
+            if let Some(offset) = self.evictable_before(replica, check) {
+                replica.shared.evictable_before.fetch_max(offset, Ordering::Relaxed);
             }
+            let Some(start) = self.next_log_start(replica, check) else { continue };
             self.guarded(group, |replica, _| {
                 if let Some(leader) = &mut replica.leader {
-                    start.inspect(|&start| leader.propose_retention(&mut replica.raft, start));
-                    local_start.inspect(|&start| leader.propose_eviction(&mut replica.raft, start));
+                    leader.propose_retention(&mut replica.raft, start);
                 }
                 Ok(())
             });
@@ -63,16 +64,10 @@ impl Shard {
         (is_due && start > proposed).then_some(start)
     }
 
-    /// Returns the offset below which local retention removes uploaded records, if that is new.
-    fn next_local_start(&self, replica: &Replica, check: RetentionCheck) -> Option<i64> {
-        let (app, tiering) = (replica.app.borrow(), &replica.settings.tiering);
-        let (keep_ms, keep_bytes) = tiering.local_limits?;
-        let head = &app.tier.uploaded.as_ref()?.head;
-        let upto_offset = head.all.end.min(replica.shared.offsets().last_stable);
+    fn evictable_before(&self, replica: &Replica, check: RetentionCheck) -> Option<i64> {
+        let (keep_ms, keep_bytes) = replica.settings.tiering.local_limits?;
+        let upto_offset = replica.app.borrow().tier.end().min(replica.shared.offsets().last_stable);
         let check = RetentionCheck { upto_offset, ..check };
-        let start =
-            self.with_log(replica.group, |log| log.start_within(&check, keep_ms, keep_bytes))?;
-        let proposed = app.local_start(&replica.log).max(replica.leader.as_ref()?.eviction_start());
-        (head.generation == tiering.generation && start > proposed).then_some(start)
+        self.with_log(replica.group, |log| log.start_within(&check, keep_ms, keep_bytes))
     }
 }

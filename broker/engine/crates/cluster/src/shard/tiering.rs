@@ -77,6 +77,21 @@ impl PartitionHandle {
         self.call(move |group, reply| Input::Tier { group, epoch, change, reply })
     }
 
+    /// Returns the offset below which local retention has released the uploaded records.
+    pub fn evictable_before(&self) -> i64 {
+        self.shared().evictable_before.load(Ordering::Relaxed)
+    }
+
+    /// Like [`Self::commit_upload`], for a new local start offset.
+    pub fn commit_eviction(
+        &self,
+        epoch: i32,
+        offset: i64,
+    ) -> impl Future<Output = Result<i64, PartitionError>> + Send + 'static {
+        let change = Change::Evict(offset).encode();
+        self.call(move |group, reply| Input::Tier { group, epoch, change, reply })
+    }
+
     async fn open_archive(&self) -> Result<(Archive, Arc<Manifest>), PartitionError> {
         let shared: &PartitionShared = self.shared();
         let missing = || PartitionError::Storage("the partition has no objects".to_owned());
@@ -105,12 +120,13 @@ impl PartitionHandle {
     ) -> Result<ReadResult, PartitionError> {
         loop {
             let (offsets, mut result) = self.begin_read(offset)?;
-            let end = readable_end(&offsets, isolation).min(offsets.local_start);
+            let end = readable_end(&offsets, isolation);
             if offset >= end {
                 return Ok(result);
             }
             let (archive, manifest) = self.open_archive().await?;
-            let mut slice = archive.read(&manifest, offset..end, max_bytes).await?;
+            let mut slice =
+                archive.read(&manifest, offset..end, max_bytes, offsets.local_start).await?;
             result.batches.extend(Some(slice.batches).filter(|batches| !batches.is_empty()));
             result.next_offset = slice.next_offset;
             if isolation == Isolation::ReadCommitted {

@@ -127,6 +127,7 @@ impl TopicConfig {
         let long = |key: &str| text(key).parse::<i64>().unwrap_or_else(|_| default_number(key));
         let internal = overrides.get("internal.segment.bytes").and_then(|text| text.parse().ok());
         let policy = value::items(text("cleanup.policy"));
+        let is_set = |key: &str| overrides.contains_key(key);
         let wants_tiering = match text("redpanda.storage.mode") {
             "unset" => text("remote.storage.enable") == "true",
             mode => mode == "tiered",
@@ -136,8 +137,10 @@ impl TopicConfig {
             local_retention_ms: long("local.retention.ms"),
             local_retention_bytes: long("local.retention.bytes"),
             pauses_uploads: text("remote.log.copy.disable") == "true",
+            // Only the topic's own settings count, so that no change of a default deletes records.
             deletes_remote_records: !wants_tiering
-                && text("remote.log.delete.on.disable") == "true",
+                && ["remote.storage.enable", "redpanda.storage.mode"].into_iter().any(is_set)
+                && overrides.get("remote.log.delete.on.disable").is_some_and(|v| v == "true"),
             retention_ms: long("retention.ms"),
             retention_bytes: long("retention.bytes"),
             segment_bytes: internal.unwrap_or_else(|| long("segment.bytes").unsigned_abs()),
@@ -269,6 +272,7 @@ impl From<Overrides> for ClusterConfig {
         let short = |key: &str| text(key).parse::<i16>().unwrap_or(i16::MAX);
         let long = |key: &str| text(key).parse::<i64>().unwrap_or(i64::MAX);
         let flag = |key: &str| text(key) == "true";
+        let list = |key: &str| value::items(text(key)).into_iter().map(str::to_owned).collect();
         ClusterConfig {
             authorization: match text("authorization") {
                 "on" => Authorization::On,
@@ -319,10 +323,7 @@ impl From<Overrides> for ClusterConfig {
             group_initial_rebalance_delay_ms: int("group.initial.rebalance.delay.ms"),
             group_max_size: int("group.max.size"),
             group_streams_max_size: int("group.streams.max.size"),
-            group_consumer_assignors: value::items(text("group.consumer.assignors"))
-                .into_iter()
-                .map(str::to_owned)
-                .collect(),
+            group_consumer_assignors: list("group.consumer.assignors"),
             group_consumer_max_size: int("group.consumer.max.size"),
             group_consumer_migration_policy: text("group.consumer.migration.policy").to_owned(),
             log_cleaner_backoff_ms: long("log.cleaner.backoff.ms"),

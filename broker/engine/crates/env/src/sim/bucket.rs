@@ -90,10 +90,10 @@ impl SimBuckets {
         access(&mut self.state().objects)
     }
 
-    fn request<T: Send + 'static>(
-        &self,
-        execute: impl FnOnce(&mut State, Option<BucketFault>) -> Result<T, BucketError> + Send + 'static,
-    ) -> BucketRequest<T> {
+    fn request<T: Send + 'static, F>(&self, execute: F) -> BucketRequest<T>
+    where
+        F: FnOnce(&mut State, Option<BucketFault>) -> Result<T, BucketError> + Send + 'static,
+    {
         let buckets = self.clone();
         Box::pin(async move {
             let (fault, latency) = {

@@ -121,7 +121,9 @@ fn append_marker(
         }));
     }
     let state = metadata.mirror.as_ref().map(|mirror| mirror.state);
-    if state.is_some_and(|state| state.is_owned_by_source() && state != MirrorState::Rejoining) {
+    let is_mirrored =
+        |state: MirrorState| state.is_owned_by_source() && state != MirrorState::Rejoining;
+    if state.is_some_and(is_mirrored) || metadata.active_restore().is_some() {
         // The partition rejected the transaction's records, and a marker would shift its offsets.
         return Ok(Box::pin(async { ErrorCode::None }));
     }

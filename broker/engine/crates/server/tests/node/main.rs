@@ -3,6 +3,7 @@
 mod access;
 mod admin;
 mod authorization;
+mod bucket_damage;
 mod clocks;
 mod dead_letters;
 mod disk;

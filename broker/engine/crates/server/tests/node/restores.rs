@@ -9,8 +9,11 @@ use headrace_sim_runtime::scenario::simulate;
 use headrace_wire::messages::offset_commit::{
     OffsetCommitRequestPartition, OffsetCommitRequestTopic,
 };
-use headrace_wire::messages::{FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest};
-use headrace_wire::records::BatchBuilder;
+use headrace_wire::messages::write_txn_markers::{WritableTxnMarker, WritableTxnMarkerTopic};
+use headrace_wire::messages::{
+    FindCoordinatorRequest, OffsetCommitRequest, OffsetFetchRequest, WriteTxnMarkersRequest,
+};
+use headrace_wire::records::{batches, BatchBuilder};
 use headrace_wire::ErrorCode;
 use tokio::time::sleep;
 
@@ -18,7 +21,7 @@ use crate::harness::*;
 use crate::storage::*;
 use crate::transactions::{self, call_with_retries};
 
-fn topic(name: &str, new_name: &str, until_ms: Option<i64>) -> RestoreRequest {
+pub fn topic(name: &str, new_name: &str, until_ms: Option<i64>) -> RestoreRequest {
     let choice =
         TopicChoice { name: name.into(), new_name: Some(new_name.into()), id: None, until_ms };
     RestoreRequest { topic: Some(choice), ..Default::default() }
@@ -81,6 +84,12 @@ fn deleted_topic_returns_until_its_retention_ends() {
         let closed = ErrorCode::KafkaStorageError.code();
         assert_eq!(site.client.produce("t", 1, batch(&["early"])).await.error_code, closed);
         assert_eq!(site.client.fetch("t", 0).await.error_code, closed);
+        // A producer that was turned away aborts. Its marker must not take a restored offset.
+        let topics =
+            vec![WritableTxnMarkerTopic { name: "t".into(), partition_indexes: vec![0, 1] }];
+        let markers = vec![WritableTxnMarker { producer_id: 7, topics, ..Default::default() }];
+        let written = site.client.call(1, &WriteTxnMarkersRequest { markers }).await;
+        assert!(written.markers[0].topics[0].partitions.iter().all(|p| p.error_code == 0));
         site = site.restart().await;
         site.buckets.set_fault(None, 1);
         eventually("restored", || {
@@ -208,5 +217,39 @@ fn key_does_not_return_when_its_tombstone_was_never_uploaded() {
         let keys: Vec<_> =
             site.read_from("copy", 0, 0).await.into_iter().flat_map(|r| r.key).collect();
         assert!(keys[0] == "kept" && keys[1..].iter().all(|key| key == "other"), "{keys:?}");
+    });
+}
+
+#[test]
+fn markers_keep_their_common_timestamp_under_log_append_time() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, &[("message.timestamp.type", "LogAppendTime")]).await;
+        let producer = transactions::init(&mut site.client).await;
+        transactions::write(&mut site.client, producer, 0, "0").await;
+        transactions::end(&mut site.client, producer, true).await;
+        let stored = transactions::stable(&mut site.client, 2).await.records.unwrap().into_bytes();
+        let is_stamped = batches(stored).map(|batch| batch.unwrap().0.is_log_append_time());
+        assert_eq!(Vec::from_iter(is_stamped), [true, false]);
+    });
+}
+
+#[test]
+fn checkpoint_does_not_cover_commits_in_a_paused_topic() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, TIERED).await;
+        site.flush().await;
+        let producer = transactions::init(&mut site.client).await;
+        transactions::write(&mut site.client, producer, 0, "0").await;
+        transactions::end(&mut site.client, producer, true).await;
+        transactions::stable(&mut site.client, 2).await;
+        site.write("t", 2..60).await;
+        eventually("uploaded by size", || site.handle("t").uploaded().is_some()).await;
+        // Another partition could lack the transaction's records from now on.
+        site.alter_topic("t", &[("remote.log.copy.disable", "true")]).await.unwrap();
+        site.flush().await;
+        assert!(site.restore(topic("t", "copy", None)).await.topics[0].aborts_transactions);
+        assert_eq!(site.numbers("copy").await[0], (2, 2));
     });
 }

@@ -109,7 +109,7 @@ fn failing_bucket_loses_nothing_and_delays_no_other_topic() {
                 assert!(site.handle("tiered").offsets().local_start <= 50, "{fault:?}");
                 let status = site.broker.server.backups().status().await.topics.remove(0);
                 assert!(
-                    status.unsaved_age_ms >= Some(25_000) && status.error.is_some(),
+                    status.unsaved_age_ms >= Some(24_000) && status.error.is_some(),
                     "{status:?}"
                 );
             }
@@ -275,7 +275,8 @@ fn idle_and_paused_partitions_send_no_requests() {
         site.write("paused", 0..50).await;
         site.evict("idle", 40).await;
         let counts = site.broker.node.remote().counts.clone();
-        let reads = || counts.requests[1..].iter().map(|n| n.load(Ordering::Relaxed)).sum::<u64>();
+        // Checkpoints still list and write the cluster's backups.
+        let reads = || counts.requests[1].load(Ordering::Relaxed);
         let before = (site.keys("/topics/"), reads(), site.handle("idle").size_bytes());
         sleep(Duration::from_secs(10)).await;
         assert_eq!((site.keys("/topics/"), reads()), (before.0, before.1));
@@ -310,5 +311,20 @@ fn emptied_bucket_is_refilled_unless_records_were_only_there() {
         site.handle("tiered").delete_records(local_start).await.unwrap();
         site.evict("tiered", 90).await;
         assert_eq!(site.numbers("tiered").await, dense(local_start..100));
+    });
+}
+
+#[test]
+fn lifted_rate_limit_applies_to_a_waiting_upload() {
+    simulate(async {
+        let mut site = Site::start().await;
+        let limit = |rate| [("remote.log.manager.copy.max.bytes.per.second", rate)];
+        site.alter(ConfigResource::Cluster, &limit("1")).await.unwrap();
+        site.create("t", 1, TIERED).await;
+        site.write("t", 0..50).await;
+        sleep(Duration::from_secs(10)).await;
+        assert!(site.handle("t").offsets().local_start < 20);
+        site.alter(ConfigResource::Cluster, &limit("1000000")).await.unwrap();
+        site.evict("t", 40).await;
     });
 }

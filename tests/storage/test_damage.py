@@ -1,0 +1,134 @@
+"""Buckets that disagree with the cluster: lost objects, older disks and copied disks."""
+
+from __future__ import annotations
+
+import shutil
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+from objectstores import Operator
+from records import eventually
+
+if TYPE_CHECKING:
+    from devcluster import DevCluster
+
+SMALL = {"internal.segment.bytes": "4096"}
+TIERED = SMALL | {"remote.storage.enable": "true", "local.retention.bytes": "1"}
+SWEEP_SOON = ("cluster", "config", "--set=remote.delete.delay.ms=1000")
+
+
+@pytest.fixture
+def bucket(tmp_path):
+    (tmp_path / "bucket").mkdir()
+    return tmp_path / "bucket"
+
+
+@pytest.fixture
+def cli(start_cluster, bucket):
+    operator = Operator(start_cluster(1))
+    operator.use_bucket(bucket)
+    return operator
+
+
+def write(cli: Operator, *topics: str) -> None:
+    for topic in topics:
+        cli.kafka.send(topic, 500, batch_num_messages=20)
+    cli("storage", "flush")
+
+
+def data_directory(cluster: DevCluster) -> Path:
+    return Path(cluster.node(0)["dir"], "data")
+
+
+def copy_disk(cluster: DevCluster, copy: Path) -> None:
+    cluster.down()
+    shutil.copytree(data_directory(cluster), copy)
+    cluster.restart_stopped()
+
+
+def start_from(cluster: DevCluster, copy: Path) -> None:
+    cluster.down()
+    shutil.rmtree(data_directory(cluster))
+    copy.rename(data_directory(cluster))
+    cluster.restart_stopped()
+
+
+def manifests(bucket: Path) -> set[Path]:
+    return set(bucket.glob("*/topics/*/*/manifests/*"))
+
+
+def test_restore_skips_a_missing_object_only_if_asked(cli, bucket):
+    cli.kafka.create("orders", **SMALL)
+    write(cli, "orders")
+    records = cli.kafka.records("orders")
+    min(bucket.glob("*/topics/*/0/objects/*/*")).unlink()
+
+    restore = ("topic", "restore", "orders", "--as=copy")
+    assert "--skip-damaged" in cli(*restore, "--dry-run", status=3)
+    output = cli(*restore, "--skip-damaged")
+    restored = cli.kafka.records("copy")
+    assert f"'copy' lacks up to {len(records) - len(restored)} records" in output
+    assert restored
+    assert restored.items() < records.items()
+
+
+def test_nothing_is_written_to_an_empty_mount_point(cli, bucket):
+    mounted = bucket.rename(bucket.with_name("unmounted"))
+    bucket.mkdir()
+    cli.kafka.create("orders", **TIERED)
+    cli.kafka.send("orders", 500, batch_num_messages=20)
+    eventually(lambda: "mount it" in (cli.topic("orders")["error"] or ""), "uploads fail")
+    bucket.rmdir()
+    assert not cli.topic("orders")["remote_only_records"]
+    mounted.rename(bucket)
+    eventually(lambda: cli.topic("orders")["remote_only_records"], "uploads resume")
+
+
+def test_older_disk_keeps_its_remote_records_and_spares_the_later_ones(cli, bucket, tmp_path):
+    """A forced recovery from a replica that was behind leaves the same state."""
+    kafka, topics = cli.kafka, ("tiered", "plain")
+    cli(*SWEEP_SOON)
+    kafka.create("tiered", **TIERED)
+    kafka.create("plain")
+    write(cli, *topics)
+    eventually(lambda: cli.topic("tiered")["remote_only_records"], "records leave the disk")
+    earlier = {topic: kafka.records(topic) for topic in topics}
+    copy_disk(cli.cluster, tmp_path / "older")
+    known = manifests(bucket)
+    write(cli, *topics)
+    later = {topic: kafka.records(topic) for topic in topics}
+    eventually(lambda: not known & manifests(bucket), "the older disk's manifests are swept")
+
+    before_ms = time.time_ns() // 1_000_000
+    start_from(cli.cluster, tmp_path / "older")
+    for topic in topics:
+        kafka.send(topic, 3)
+        cli("storage", "flush")
+        current = kafka.records(topic)
+        assert len(current) == len(earlier[topic]) + 3
+        assert current.items() > earlier[topic].items()
+        cli("topic", "restore", topic, f"--as={topic}-current")
+        assert kafka.records(f"{topic}-current") == current
+        cli("topic", "restore", topic, f"--as={topic}-replaced", f"--until={before_ms}")
+        assert kafka.records(f"{topic}-replaced") == later[topic]
+
+
+@pytest.mark.long
+def test_copy_of_a_running_cluster_deletes_nothing(cli, bucket, start_cluster, tmp_path):
+    cli.kafka.create("orders", **TIERED)
+    write(cli, "orders")
+    copy_disk(cli.cluster, tmp_path / "copy")
+    copy = Operator(start_cluster(1))
+    start_from(copy.cluster, tmp_path / "copy")
+    for side in (cli, copy):
+        eventually(lambda s=side: "copied disks" in s("storage", "status"), "it notices the other")
+        side(*SWEEP_SOON, "--set=remote.deleted.topic.retention.ms=0")
+
+    before = manifests(bucket)
+    for side in (cli, copy) * 5:
+        write(side, "orders")
+    assert before < manifests(bucket)
+    copy.cluster.down()
+    assert len(cli.kafka.records("orders")) == 3000
