@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
-use headrace_cluster::remote::Archive;
+use headrace_cluster::remote::{Archive, RemoteError};
 use headrace_tier::{Link, Manifest, ObjectId};
 
 use crate::error::{unavailable, Result};
@@ -69,6 +69,19 @@ pub(crate) async fn missing(archive: &Archive, suspects: Vec<Link>) -> Result<Ve
         );
     }
     Ok(missing)
+}
+
+/// Returns whether the objects that were written for this manifest's revision exist.
+pub(crate) async fn has_new_objects(
+    archive: &Archive,
+    manifest: &Manifest,
+) -> Result<bool, RemoteError> {
+    for link in manifest.links.iter().filter(|link| manifest.id.is_decided_by(link.id)) {
+        if !archive.has(link).await? {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Like [`missing`], but requests only the objects that a listing lacks.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::future::Future;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
@@ -75,6 +75,8 @@ pub(crate) struct Service {
     pub last_upload: tokio::sync::Mutex<(Instant, u64)>,
     pub sweeps: Semaphore,
     pub swept_objects: AtomicU64,
+    /// Counts up from a random number, so that a retry sorts after the attempt that it replaces.
+    next_nonce: AtomicU64,
     /// The newest backup as sweeps last read it.
     pub swept_backup: tokio::sync::Mutex<Option<(Instant, Arc<Backup>)>>,
     pub checkpoints: watch::Sender<Checkpoints>,
@@ -86,6 +88,7 @@ impl Service {
     pub fn new(deps: ServiceDeps, coordinators: Coordinators) -> Service {
         let objects = (deps.env.threads.cores() / 2).clamp(2, 32);
         Service {
+            next_nonce: AtomicU64::new(deps.env.random.next_u64() >> 1),
             deps,
             coordinators,
             stop: watch::Sender::new(false),
@@ -151,7 +154,7 @@ impl Service {
     }
 
     pub fn new_id(&self, (term, revision): (u32, u64)) -> ObjectId {
-        ObjectId { term, revision, nonce: self.deps.env.random.next_u64() }
+        ObjectId { term, revision, nonce: self.next_nonce.fetch_add(1, Ordering::Relaxed) }
     }
 
     /// Returns this node's epoch as the controller.

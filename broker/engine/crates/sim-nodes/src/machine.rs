@@ -20,8 +20,8 @@ use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
+use crate::bucket::{BucketAccess, Endpoint};
 use crate::damage::{self, Damage, DATA_DIR};
-use crate::storage::{BucketAccess, Endpoint};
 
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;

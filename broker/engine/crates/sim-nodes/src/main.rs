@@ -1,5 +1,6 @@
 //! `sim-nodes [link] SEED [HISTORY_FILE]` runs one simulation and checks its history.
 
+mod bucket;
 mod clients;
 mod damage;
 mod faults;
@@ -11,6 +12,7 @@ mod recorder;
 mod replicas;
 mod scatter;
 mod second_node;
+mod single;
 mod storage;
 mod witness;
 mod world;
@@ -40,7 +42,7 @@ fn main() -> ExitCode {
         links::run(&mut World::new(recorder.clone(), &[links::SOURCE, links::TARGET]))
     } else {
         let hosts = 0..system::pick(&[3, 3, 3, 4, 5]);
-        World::new(recorder.clone(), &[hosts]).run()
+        single::run(&mut World::new(recorder.clone(), &[hosts]))
     };
     let history = recorder.take();
     let lines = history.iter().map(|op| serde_json::to_string(op).expect("plain data") + "\n");

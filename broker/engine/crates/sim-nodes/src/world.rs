@@ -1,6 +1,5 @@
-//! One run: starts a cluster and its clients, injects faults, lets it recover and reads everything.
+//! The machines and clients of a run, and the phases in which time passes.
 
-use std::collections::BTreeSet;
 use std::future::Future;
 use std::ops::Range;
 use std::sync::mpsc;
@@ -20,7 +19,6 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::recorder::Recorder;
 use crate::second_node::SecondNode;
-use crate::storage::Storage;
 use crate::witness::Witness;
 use crate::{operator, placement, replicas};
 
@@ -45,7 +43,7 @@ pub struct World {
     clients: Process,
     step_ms: u32,
     /// Whether a node that was down has lost all of its replicas to others.
-    has_healed: bool,
+    pub has_healed: bool,
 }
 
 impl World {
@@ -68,47 +66,8 @@ impl World {
         }
     }
 
-    /// Returns a description of the run, or the reason why it could not finish.
-    pub fn run(&mut self) -> Result<String, String> {
-        placement::configure(&mut self.machines);
-        let storage = (!one_in(4)).then(|| Storage::configure(&mut self.machines));
-        self.wait("the cluster did not start", World::unhealthy_node)?;
-        self.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
-        let hosts = 0..self.machines.len() as Host;
-        let setup = self.spawn("setup", hosts.clone(), clients::admin::create_topics);
-        let features = self.spawn("setup", hosts.clone(), clients::admin::prepare_features);
-        self.wait_for_clients(&[setup, features])?;
-
-        let tiering = storage.as_ref().map(|storage| {
-            storage.enable(self, hosts.clone(), pick(&[0, 0, FAULT_PHASE_MS * 2 / 3]))
-        });
-        let commands = storage.as_ref().map(|storage| storage.start_commands(self));
-        let faults = self.run_workload(storage.is_some())?;
-        tiering.map(|task| self.response(task)).transpose()?;
-        let evidence = storage.zip(commands).map(|(storage, all)| storage.audit(self, all));
-        let evidence = evidence.transpose()?;
-        self.wait("the partitions did not settle", World::unsettled_partition)?;
-        // A replica can be wrong only in memory, or only on disk.
-        self.audit()?;
-        faults.kill_all(&mut self.machines);
-        self.recover_offline_groups(&faults.second_node)?;
-        self.wait("the cluster did not restart", World::unhealthy_node)?;
-        self.audit()?;
-        for group in self.groups() {
-            let verification = self.machines[0].verify(group, true).ok_or("node 0 has stopped")?;
-            self.wait_for_clients(&[("verify", verification)])?;
-        }
-        self.wait("the cluster did not recover", World::unhealthy_node)?;
-        let actions: BTreeSet<_> = self.machines.iter().flat_map(Machine::damage_actions).collect();
-        let (nodes, Faults { injected, enabled, .. }) = (self.machines.len(), faults);
-        let mut text =
-            format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}");
-        text += if self.has_healed { ", healed" } else { "" };
-        Ok(text + &evidence.map_or(Ok(String::new()), |evidence| evidence.check(self))?)
-    }
-
     /// Runs the clients and the faults, and waits until the cluster has settled.
-    fn run_workload(&mut self, has_bucket: bool) -> Result<Faults, String> {
+    pub fn run_workload(&mut self, has_bucket: bool) -> Result<Faults, String> {
         let hosts = 0..self.machines.len() as Host;
         let workload = clients::workload().into_iter();
         let running: Vec<_> =
@@ -183,7 +142,7 @@ impl World {
     }
 
     /// Calls the operator if two nodes have lost data.
-    fn recover_offline_groups(&mut self, second_node: &SecondNode) -> Result<(), String> {
+    pub fn recover_offline_groups(&mut self, second_node: &SecondNode) -> Result<(), String> {
         if !second_node.is_damaged {
             return Ok(());
         }
@@ -199,12 +158,12 @@ impl World {
     }
 
     /// Returns the partitions that the first running node knows.
-    fn groups(&self) -> Vec<ReplicaGroupId> {
+    pub fn groups(&self) -> Vec<ReplicaGroupId> {
         let image = self.machines.iter().find_map(Machine::node).map(Node::image);
         image.iter().flat_map(|image| image.partitions().map(|p| p.group)).collect()
     }
 
-    fn audit(&mut self) -> Result<(), String> {
+    pub fn audit(&mut self) -> Result<(), String> {
         let read = clients::consumer::read_all_replicas;
         let audit = self.spawn("audit", 0..self.machines.len() as Host, read);
         let offsets =
@@ -334,7 +293,7 @@ impl World {
     }
 
     /// Returns `None` if every node sees every partition with a full ISR and no reassignment.
-    fn unsettled_partition(&self) -> Option<String> {
+    pub fn unsettled_partition(&self) -> Option<String> {
         let unsettled = |node: &Node| {
             let is_unsettled = |partition: &&Partition| {
                 let in_sync = node.leader(partition.group).map_or(0, |info| info.in_sync.len());

@@ -170,8 +170,13 @@ pub(super) async fn choose_manifest(
     is_acceptable: impl Fn(&Head) -> bool,
 ) -> Result<Option<(Manifest, bool)>, RemoteError> {
     let (mut fallback, mut damage) = (None, None);
-    for id in archive.store.list_ids(&archive.keys.manifests()).await?.into_iter().rev() {
+    let mut ids = archive.store.list_ids(&archive.keys.manifests()).await?;
+    while let Some(id) = ids.pop() {
+        // The loser of two attempts at one revision can arrive after a sweep took its objects.
+        let has_rival = ids.last().is_some_and(|earlier| id.is_decided_by(*earlier));
         match archive.read_manifest(id).await {
+            Ok((manifest, _))
+                if has_rival && !audit::has_new_objects(archive, &manifest).await? => {}
             Ok((manifest, _)) if is_acceptable(&manifest.head) => {
                 return Ok(Some((manifest, damage.is_some())))
             }

@@ -31,6 +31,18 @@ fn age(now_ms: i64, then_ms: i64) -> String {
     }
 }
 
+fn ambiguous(url: &str, found: &[(Uuid, (Backup, usize))], now_ms: i64) -> BackupError {
+    let describe = |(cluster, (backup, _)): &(Uuid, (Backup, usize))| {
+        let (topics, saved) = (backup.topics.len(), age(now_ms, backup.written_ms));
+        let origin = backup.restored_from.map(|source| format!(", restored from {source}"));
+        format!("{cluster} (topics: {topics}, saved {saved}{})", origin.unwrap_or_default())
+    };
+    let list = found.iter().map(describe).collect::<Vec<_>>().join(", ");
+    BackupError::Invalid(format!(
+        "{url} has backups of several clusters; choose one with --cluster-id: {list}"
+    ))
+}
+
 impl Source {
     pub async fn open(
         service: &Service,
@@ -68,17 +80,7 @@ impl Source {
             found.retain(|(cluster, _)| Some(*cluster) == imported);
         }
         if found.len() > 1 {
-            let describe = |(cluster, (backup, _)): &(Uuid, (Backup, usize))| {
-                let saved = age(service.now_ms(), backup.written_ms);
-                let origin = backup.restored_from.map(|source| format!(", restored from {source}"));
-                let (topics, origin) = (backup.topics.len(), origin.unwrap_or_default());
-                format!("{cluster} (topics: {topics}, saved {saved}{origin})")
-            };
-            let list = found.iter().map(describe).collect::<Vec<_>>().join(", ");
-            let reason = format!(
-                "{url} has backups of several clusters; choose one with --cluster-id: {list}"
-            );
-            return Err(BackupError::Invalid(reason));
+            return Err(ambiguous(&url, &found, service.now_ms()));
         }
         let (cluster, (backup, skipped)) = found.pop().ok_or_else(|| {
             BackupError::NotFound(format!(

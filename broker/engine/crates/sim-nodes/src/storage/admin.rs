@@ -1,33 +1,17 @@
 //! Does what the `headrace storage` and `restore` commands do, through any running node.
 
 use std::future::Future;
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use headrace_server::backup::{BackupError, RestoreReport, RestoreRequest};
 use headrace_server::Backups;
 use headrace_sim_runtime::system::{pick, sleep_between};
-use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
-use super::bucket::URL;
+use crate::bucket::{Endpoint, URL};
 use crate::machine::Machine;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
-
-/// Stands in for a node's Admin API. It is empty while the node is down.
-#[derive(Clone, Default)]
-pub struct Endpoint(Arc<Mutex<Option<(Backups, Handle)>>>);
-
-impl Endpoint {
-    pub fn set(&self, service: Option<(Backups, Handle)>) {
-        *self.0.lock().expect("a panic ends the process") = service;
-    }
-
-    fn get(&self) -> Option<(Backups, Handle)> {
-        self.0.lock().expect("a panic ends the process").clone()
-    }
-}
 
 #[derive(Clone)]
 pub struct Admin(Vec<Endpoint>);

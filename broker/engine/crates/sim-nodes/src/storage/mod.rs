@@ -1,7 +1,6 @@
 //! A run's bucket: its settings, the operator's commands during the faults, and the audits.
 
 mod admin;
-mod bucket;
 mod expected;
 mod restores;
 
@@ -13,13 +12,11 @@ use headrace_env::sim::SimBuckets;
 use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{now_ms, one_in, pick, sleep_between};
 
+use crate::bucket::{self, Objects};
 use crate::clients::{self, stored, Client, EVENTS, TOPICS};
 use crate::machine::Machine;
 use crate::world::{Request, World, FAULT_PHASE_MS, RECOVERY_LIMIT_MS};
 use admin::Admin;
-pub use admin::Endpoint;
-pub use bucket::BucketAccess;
-use bucket::Objects;
 use expected::{Moment, Restored};
 
 /// When the last completed flush began.

@@ -7,8 +7,8 @@ use headrace_server::backup::{RestoreRequest, TopicChoice};
 use headrace_sim_runtime::system::{between, one_in, pick};
 
 use super::admin::Admin;
-use super::bucket::{Objects, URL};
 use super::expected::{self, Moment, Restored};
+use crate::bucket::{Objects, URL};
 use crate::clients::{self, stored, Client, TOPICS};
 use crate::machine::Stop;
 use crate::recorder::Recorder;

@@ -8,13 +8,29 @@ use bytes::Bytes;
 use headrace_cluster::Node;
 use headrace_env::sim::{BucketFault, SimBuckets};
 use headrace_env::{BucketRequest, Buckets};
+use headrace_server::Backups;
 use headrace_tier::keys::{self, PartitionKeys};
 use headrace_tier::{frame, Link, Manifest, Page};
+use tokio::runtime::Handle;
 
 pub const URL: &str = "s3://simulated";
 
 /// Objects by URL and key.
 pub type Objects = BTreeMap<String, Bytes>;
+
+/// Stands in for a node's Admin API. It is empty while the node is down.
+#[derive(Clone, Default)]
+pub struct Endpoint(Arc<Mutex<Option<(Backups, Handle)>>>);
+
+impl Endpoint {
+    pub fn set(&self, service: Option<(Backups, Handle)>) {
+        *self.0.lock().expect("a panic ends the process") = service;
+    }
+
+    pub fn get(&self) -> Option<(Backups, Handle)> {
+        self.0.lock().expect("a panic ends the process").clone()
+    }
+}
 
 /// The shared objects, behind faults that affect only one machine.
 #[derive(Clone)]
