@@ -119,7 +119,7 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 .PHONY: test test-integration test-tools setup-checks build-tests test-rust test-python
 .PHONY: check tidy lint-rust lint-python lint-infra lint-clients instructions
 .PHONY: test-long test-hosts test-kube compat sim fuzz flames
-.PHONY: bench bench-proxy bench-console bench-transforms bench-mirror
+.PHONY: bench bench-proxy bench-console bench-transforms bench-mirror bench-tiering
 # Each line is a phase, so that nothing compiles or downloads beside live clusters.
 PHASE := --no-print-directory --output-sync=line -o setup -o setup-checks -o test-tools
 test: setup-checks ## run lints, the Rust tests and every service on real nodes; needs no root
@@ -239,6 +239,10 @@ bench-transforms: build ## compare data transforms with a consume-produce loop o
 bench-mirror: build ## compare the CPU time and lag of a link with MirrorMaker 2
 	@tools/setup test
 	$(PY) bench/mirror.py $(BENCH)
+
+bench-tiering: build ## compare tiered topics with local ones, on SeaweedFS
+	@tools/setup test
+	$(PY) bench/tiering.py $(BENCH)
 
 bench-console: build ## compare console latency at 100,000 partitions with an empty cluster
 	@tools/setup extras
