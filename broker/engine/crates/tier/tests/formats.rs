@@ -96,10 +96,6 @@ fn check_sample<D: Document + PartialEq + std::fmt::Debug>(name: &str, expected:
 
 #[test]
 fn samples_of_version_1_open_and_any_damage_is_detected() {
-    for (n, d) in
-        [("manifest", frame::encode(&manifest()).0), ("entry", uploaded(1, 0, 2).encode())]
-    {
-        std::fs::write(format!("{}/tests/version-1/{n}", env!("CARGO_MANIFEST_DIR")), d).unwrap();
     let (link, parts) = object(0);
     let index: Index = frame::decode(&parts[0]).unwrap().0;
     check_sample("records", &index);
