@@ -48,8 +48,9 @@ ASSIGNMENT = [[(partition + n) % 3 for n in range(3)] for partition in range(PAR
 @contextlib.contextmanager
 def seaweedfs(directory: Path) -> Iterator[None]:
     prefix = subprocess.check_output([ROOT / "tools/conda", "seaweedfs"], text=True).strip()
-    ports = {"s3": 0, "master": 1, "volume": 2, "filer": 3}
-    flags = [f"-{name}.port={STORE_PORT + offset}" for name, offset in ports.items()]
+    services = ("s3", "master", "volume", "filer")
+    ports = [f"{name}.port{kind}" for name in services for kind in ("", ".grpc")]
+    flags = [f"-{name}={port}" for port, name in enumerate(ports, STORE_PORT)]
     flags += [f"-ip={HOST}", f"-ip.bind={HOST}", "-s3.port.iceberg=0", "-master.telemetry=false"]
     flags += ["-master.peers=none", "-master.volumeSizeLimitMB=1024", "-volume.max=64"]
     flags += ["-filer.localSocket=filer.sock", "-s3.localSocket=s3.sock"]

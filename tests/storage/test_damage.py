@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 from objectstores import Operator
-from records import eventually
+from records import WAIT_SECONDS, eventually
 
 if TYPE_CHECKING:
     from devcluster import DevCluster
@@ -97,22 +97,41 @@ def test_older_disk_keeps_its_remote_records_and_spares_the_later_ones(cli, buck
     earlier = {topic: kafka.records(topic) for topic in topics}
     copy_disk(cli.cluster, tmp_path / "older")
     known = manifests(bucket)
+    for topic in topics:
+        kafka.transaction(topic, "replaced").commit_transaction(WAIT_SECONDS)
     write(cli, *topics)
     later = {topic: kafka.records(topic) for topic in topics}
     eventually(lambda: not known & manifests(bucket), "the older disk's manifests are swept")
 
     before_ms = time.time_ns() // 1_000_000
     start_from(cli.cluster, tmp_path / "older")
-    for topic in topics:
-        kafka.send(topic, 3)
+    # The new histories end before and after the replaced ones.
+    for topic, count in zip(topics, (3, 600), strict=True):
+        kafka.send(topic, count)
         cli("storage", "flush")
         current = kafka.records(topic)
-        assert len(current) == len(earlier[topic]) + 3
+        assert len(current) == len(earlier[topic]) + count
         assert current.items() > earlier[topic].items()
         cli("topic", "restore", topic, f"--as={topic}-current")
         assert kafka.records(f"{topic}-current") == current
         cli("topic", "restore", topic, f"--as={topic}-replaced", f"--until={before_ms}")
-        assert kafka.records(f"{topic}-replaced") == later[topic]
+        assert kafka.records(f"{topic}-replaced", "read_committed") == later[topic]
+
+
+def test_lost_state_keeps_the_records_of_a_single_upload(cli):
+    cli("cluster", "config", "--set=remote.upload.interval.ms=3600000")
+    cli.kafka.create("orders", **TIERED, **{"remote.log.copy.disable": "true"})
+    cli.kafka.send("orders", 500, batch_num_messages=20)
+    records = cli.kafka.records("orders")
+    cli.kafka.alter("orders", {"remote.log.copy.disable": "false"})
+    cli("storage", "flush")
+    eventually(lambda: cli.topic("orders")["local_bytes"] < 8192, "the segments are removed")
+    cli.cluster.down()
+    for path in data_directory(cli.cluster).rglob("states*"):
+        path.unlink()
+    cli.cluster.restart_stopped()
+    eventually(lambda: cli.kafka.bounds("orders")[0] == 0, "the upload is found")
+    assert cli.kafka.records("orders") == records
 
 
 @pytest.mark.long

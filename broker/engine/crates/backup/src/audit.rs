@@ -34,9 +34,9 @@ pub(crate) async fn links(
         }
         links.all.push(link);
         if link.level > 0 {
-            match archive.page(&link).await {
+            match history::page(archive, &link).await {
                 Err(error) if error.is_damage() => links.lost_pages.push(link),
-                page => stack.extend(&page?.links),
+                page => stack.extend(page?.links),
             }
         }
     }

@@ -46,6 +46,11 @@ pub(crate) async fn newest(
     Ok(None)
 }
 
+/// Returns the IDs of the topics that running restores read.
+pub(crate) fn restore_sources(image: &Image) -> BTreeSet<Uuid> {
+    image.topics().filter_map(|topic| Some(topic.active_restore()?.source.topic)).collect()
+}
+
 fn describe(topic: &Topic) -> TopicBackup {
     TopicBackup {
         name: topic.name.to_string(),
@@ -133,11 +138,19 @@ impl Catalog {
             true => time.now_ms.saturating_sub(image.cluster().deleted_topic_retention_ms),
             false => i64::MIN,
         };
-        backup.set_topics(
-            image.topics().map(|t| describe(t)).collect(),
-            time.now_ms,
-            expired_before_ms,
-        );
+        let sources = restore_sources(&image);
+        for topic in &mut backup.topics {
+            // The time came from a clock that was ahead, or the topic is still being restored.
+            let is_early = |ms: &mut i64| time.is_confirmed && *ms > time.now_ms;
+            let is_needed = |ms: &mut i64| *ms <= expired_before_ms && sources.contains(&topic.id);
+            if topic.deleted_ms.take_if(|ms| is_early(ms) || is_needed(ms)).is_some() {
+                topic.deleted_ms = Some(time.now_ms);
+            }
+        }
+        // A clock that has fallen behind must not shorten a deleted topic's retention.
+        let deleted_ms = time.now_ms.max(self.saved.written_ms);
+        let topics = image.topics().map(|topic| describe(topic)).collect();
+        backup.set_topics(topics, deleted_ms, expired_before_ms);
         backup.restored_from = image.storage().imported_cluster;
         amend(&mut backup);
         if backup == self.saved {

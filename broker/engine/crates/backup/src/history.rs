@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use headrace_cluster::remote::Archive;
+use headrace_cluster::remote::{Archive, RemoteError};
 use headrace_cluster::PartitionError;
-use headrace_tier::{Manifest, ObjectId, Pointer};
+use headrace_tier::{Link, Manifest, ObjectId, Page, Pointer};
 
 use crate::error::{unavailable, Result};
 use crate::tracking::Replica;
@@ -37,9 +37,13 @@ pub(crate) async fn find_fork(
         };
         // An upload that never committed leaves the next revision, with records of this log.
         let is_own = || {
-            id.revision <= known().revision + 1
+            let offsets = replica.handle.offsets();
+            // A replica that has lost its state knows nothing about the records that it evicted.
+            let has_only_local = manifest.head.all.start >= offsets.local_start;
+            (has_only_local || replica.handle.uploaded().is_some())
+                && id.revision <= known().revision + 1
                 && id.term <= known().term.max(epoch.unsigned_abs())
-                && manifest.head.all.end <= replica.handle.offsets().log_end
+                && manifest.head.all.end <= offsets.log_end
         };
         if is_own() || manifest.head.generation != replica.image.storage().generation {
             continue;
@@ -59,7 +63,7 @@ fn empty(replica: &Replica, archive: &Archive) -> Manifest {
 }
 
 /// Drops the records from `offset` on, but none that are only in the bucket.
-pub(crate) async fn truncate(
+async fn truncate(
     replica: &Replica,
     archive: &Archive,
     manifest: &mut Manifest,
@@ -67,9 +71,36 @@ pub(crate) async fn truncate(
 ) -> Result<()> {
     let end = offset.max(replica.handle.offsets().local_start);
     while let Some(link) = manifest.drop_newest(end) {
-        manifest.unfold_newest(&*archive.page(&link).await?);
+        manifest.unfold_newest(&page(archive, &link).await?);
     }
     Ok(())
+}
+
+/// Like [`truncate`], but shortens a page that is lost, so that uploads can continue after it.
+pub(crate) async fn truncate_for_repair(
+    replica: &Replica,
+    archive: &Archive,
+    manifest: &mut Manifest,
+    offset: i64,
+) -> Result<()> {
+    let end = offset.max(replica.handle.offsets().local_start);
+    while let Some(link) = manifest.drop_newest(end) {
+        match page(archive, &link).await {
+            Err(error) if error.is_damage() => {
+                manifest.links.back_mut().expect("the page").span.end = end;
+            }
+            page => manifest.unfold_newest(&page?),
+        }
+    }
+    Ok(())
+}
+
+/// Reads the links of a page that lie within `link`, which a repair may have shortened.
+pub(crate) async fn page(archive: &Archive, link: &Link) -> Result<Page, RemoteError> {
+    let mut links = archive.page(link).await?.links.clone();
+    links.retain(|inner| inner.span.start < link.span.end);
+    links.iter_mut().for_each(|inner| inner.span.end = inner.span.end.min(link.span.end));
+    Ok(Page { links })
 }
 
 /// Returns the committed manifest. If it is gone, returns what another history shares with this

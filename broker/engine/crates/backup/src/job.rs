@@ -83,14 +83,14 @@ fn after(id: ObjectId, epoch: i32) -> (u32, u64) {
 async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: i32) -> Result<()> {
     let (group, started_ms, end) =
         (replica.handle.group(), service.now_ms(), replica.handle.applied_end());
-    let (failures, again_from) = track(service, group, |t| (t.failures, t.upload_again_from))?;
+    let (failures, again_from) = track(service, group, |t| (t.failures, t.repair_due(replica)))?;
     // Read before the manifest, so that this revision loses if another commits in between.
     let known = replica.handle.uploaded().map(|uploaded| uploaded.manifest.id).unwrap_or_default();
     let forked_ms = replica.uploaded().map_or(0, |uploaded| uploaded.head.forked_ms);
     let mut manifest =
         history::load(replica, archive, failures >= FAILURES_BEFORE_REPLACING).await?;
     if let Some(offset) = again_from {
-        history::truncate(replica, archive, &mut manifest, offset).await?;
+        history::truncate_for_repair(replica, archive, &mut manifest, offset).await?;
     }
     let start = upload::Start { manifest, name: after(known, epoch), forked_ms, epoch };
     upload::revise(service, replica, archive, start).await?;

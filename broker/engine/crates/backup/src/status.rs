@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use headrace_cluster::controller::names::TRANSACTION_STATE;
+use headrace_cluster::controller::storage::SINCE_LEVEL;
 use headrace_cluster::image::Topic;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -109,7 +111,10 @@ pub(crate) fn local(service: &Service) -> NodeStatus {
                  back, or delete the records below offset {end}"
             )
         });
-        let error = error.or(loss.as_ref());
+        let repair = tracked.get(&group).and_then(|t| t.upload_again_from).map(|offset| {
+            format!("the bucket lacks offset {offset}, until the partition is uploaded again")
+        });
+        let error = loss.as_ref().or(error).or(repair.as_ref());
         status.topics.entry(replica.topic.id).or_default().add(TopicStorage {
             partitions: 1,
             damaged_partitions: lost.is_some().into(),
@@ -137,7 +142,13 @@ pub(crate) fn local(service: &Service) -> NodeStatus {
 pub(crate) async fn collect(service: &Service) -> StorageStatus {
     let image = service.node().image();
     let (mut sums, mut checkpoint) = (BTreeMap::<Uuid, TopicStorage>::new(), None);
-    for node in service.ask_all::<NodeStatus>(|_| Request::Status).await.into_values().flatten() {
+    // Older nodes do not know the request.
+    let is_supported = image.feature_level() >= SINCE_LEVEL;
+    let nodes = match is_supported {
+        true => service.ask_all::<NodeStatus>(|_| Request::Status).await,
+        false => BTreeMap::new(),
+    };
+    for node in nodes.into_values().flatten() {
         node.topics.into_iter().for_each(|(id, part)| sums.entry(id).or_default().add(part));
         checkpoint = checkpoint.or(node.checkpoint);
     }
@@ -159,9 +170,8 @@ pub(crate) async fn collect(service: &Service) -> StorageStatus {
             ..sum
         }
     };
-    let is_listed = |topic: &&std::sync::Arc<Topic>| {
-        &*topic.name != headrace_cluster::controller::names::TRANSACTION_STATE
-    };
+    let is_listed =
+        |topic: &&std::sync::Arc<Topic>| is_supported && &*topic.name != TRANSACTION_STATE;
     let mut topics: Vec<_> = image.topics().filter(is_listed).map(describe).collect();
     topics.sort_by_key(|topic| std::cmp::Reverse(topic.unsaved_age_ms));
     let (checkpoint_age_ms, waiting_for, error) = checkpoint.unwrap_or_default();

@@ -152,7 +152,8 @@ async fn sweep_cluster(
     // Listed first, so that the metadata knows every topic in the listing.
     let listed = store.list(&keys::topics(cluster)).await?;
     let image = service.current_image().await?;
-    let mut kept: BTreeSet<Uuid> = image.topics().map(|topic| topic.id).collect();
+    let mut kept = catalog::restore_sources(&image);
+    kept.extend(image.topics().map(|topic| topic.id));
     {
         let mut catalog = catalog.lock().await;
         catalog.save(service, |_| {}).await?;

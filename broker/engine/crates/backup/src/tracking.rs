@@ -162,6 +162,11 @@ impl Tracked {
             || replica.eviction_due().is_some()
     }
 
+    /// A paused partition would drop the later objects, and not replace them.
+    pub fn repair_due(&self, replica: &Replica) -> Option<i64> {
+        self.upload_again_from.filter(|_| is_uploaded(&replica.topic))
+    }
+
     pub fn is_revision_due(&self, replica: &Replica, time: ClusterTime) -> bool {
         let is_outdated = |uploaded: Arc<Uploaded>| {
             let (head, interval_ms) = (&uploaded.head, replica.image.cluster().upload_interval_ms);
@@ -176,7 +181,7 @@ impl Tracked {
                 || (is_stale && self.revised_at.is_none_or(|at| at.elapsed() >= interval))
         };
         self.needs_revision
-            || self.upload_again_from.is_some()
+            || self.repair_due(replica).is_some()
             || replica.uploaded().is_some_and(is_outdated)
             || self.is_upload_due(replica, time.now_ms)
     }

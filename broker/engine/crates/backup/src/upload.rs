@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::error::{unavailable, Result};
-use crate::history::committed;
+use crate::history::{self, committed};
 use crate::service::{Service, OBJECT_BYTES};
 use crate::tracking::{is_uploaded, Replica};
 
@@ -65,7 +65,11 @@ async fn drop_oldest(
     is_removed: impl Fn(&Span, u64) -> bool,
 ) -> Result<()> {
     while let Some(link) = manifest.drop_oldest(&is_removed) {
-        manifest.unfold(&*archive.page(&link).await?);
+        match history::page(archive, &link).await {
+            // It stays until all of its records are deleted.
+            Err(error) if error.is_damage() => break,
+            page => manifest.unfold(&page?),
+        }
     }
     Ok(())
 }

@@ -73,7 +73,7 @@ impl State {
         let cluster = &self.image.cluster.overrides;
         let overrides = edit.apply(Scope::Topic, topic.overrides.clone(), cluster)?;
         names::check_overrides(name, &overrides)?;
-        self.check_tiering(name, &topic.overrides, &overrides, true)?;
+        self.check_tiering(name, &topic.overrides, &overrides, false)?;
         if !edit.validate_only && overrides != topic.overrides {
             let config = TopicConfig::effective(&overrides, &self.image.local_config.overrides);
             self.image.put_topic(Topic { overrides, config, ..(*topic).clone() });

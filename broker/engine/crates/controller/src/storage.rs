@@ -213,14 +213,16 @@ impl State {
         name: &str,
         previous: &Overrides,
         overrides: &Overrides,
-        needs_bucket: bool,
+        is_restored: bool,
     ) -> Result<(), ControllerError> {
         let config = |overrides| TopicConfig::effective(overrides, &self.image.cluster.overrides);
         let (old, new) = (config(previous), config(overrides));
         let value = |key: &str| overrides.get(key).map(String::as_str);
         let (flag, mode) = (value(REMOTE_STORAGE_ENABLE), value(STORAGE_MODE));
         let is_requested = flag == Some("true") || mode == Some("tiered");
-        let exceeds = |local: i64, total: i64| total >= 0 && (local > total || local == -1);
+        // A restored topic is checked before the cluster's defaults are imported.
+        let exceeds =
+            |local: i64, total: i64| !is_restored && total >= 0 && (local > total || local == -1);
         let has_bucket = self.image.storage.url.is_some();
         let reason = if is_requested && (flag == Some("false") || mode == Some("local")) {
             format!("{STORAGE_MODE} contradicts {REMOTE_STORAGE_ENABLE}; set only one of them")
@@ -228,7 +230,7 @@ impl State {
             "a compacted or internal topic cannot use remote.storage.enable; it stays on local \
              disks, and is backed up to the bucket"
                 .to_owned()
-        } else if is_requested && !old.is_tiered && needs_bucket && !has_bucket {
+        } else if is_requested && !old.is_tiered && !is_restored && !has_bucket {
             "remote.storage.enable needs a bucket; first run: headrace storage set URL".to_owned()
         } else if is_requested && exceeds(new.local_retention_ms, new.retention_ms) {
             "local.retention.ms must not exceed retention.ms".to_owned()

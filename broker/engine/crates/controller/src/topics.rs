@@ -63,7 +63,7 @@ impl State {
         names::check(&new.name)?;
         self.check_name_is_free(new)?;
         let overrides = self.checked_overrides(new)?;
-        self.check_tiering(&new.name, &Overrides::new(), &overrides, !is_restored)?;
+        self.check_tiering(&new.name, &Overrides::new(), &overrides, is_restored)?;
         let replicas = if new.assignments.is_empty() {
             let (partitions, factor) = self.resolve_counts(new)?;
             charge_budget(budget, partitions)?;

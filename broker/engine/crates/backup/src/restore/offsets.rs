@@ -109,6 +109,12 @@ async fn replay_topic<S: Default>(
         // A later commit can be ahead of the output that its consumer wrote to another topic.
         if name == CONSUMER_OFFSETS && !saved.coverage.ends.is_empty() {
             cut.end = cut.end.min(cut.covered_end.max(plan.head.map_or(0, |head| head.base.end)));
+            if cut.end > cut.covered_end {
+                warnings.push(format!(
+                    "partition {index} has offsets from after the checkpoint, so its groups may \
+                     skip records whose output is not restored"
+                ));
+            }
         }
         warnings.extend(plan.warning);
         let archive = source.archive(service, saved.id, index);

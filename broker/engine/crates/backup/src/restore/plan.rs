@@ -1,5 +1,7 @@
 //! Decides which manifest and offsets each partition is restored from.
 
+use std::sync::Arc;
+
 use headrace_cluster::controller::command::NewTopic;
 use headrace_cluster::controller::names;
 use headrace_cluster::controller::properties::{Overrides, TopicConfig};
@@ -114,20 +116,25 @@ pub(super) async fn partitions(
     saved: &TopicBackup,
     until_ms: Option<i64>,
 ) -> Result<Vec<PartitionPlan>> {
-    let coverage = std::sync::Arc::new(saved.coverage.clone());
-    let is_complete =
-        !TopicConfig::effective(&saved.configs, &source.settings.cluster).pauses_uploads;
+    let config = TopicConfig::effective(&saved.configs, &source.settings.cluster);
+    let rules = Arc::new(Rules {
+        coverage: saved.coverage.clone(),
+        until_ms,
+        is_complete: !config.pauses_uploads,
+        skips_damage: source.skips_damage,
+        has_group_offsets: saved.name == names::CONSUMER_OFFSETS,
+    });
     let plan = |index| {
-        let (archive, coverage) = (source.archive(service, saved.id, index), coverage.clone());
-        let (name, skips_damage) = (saved.name.clone(), source.skips_damage);
+        let (archive, rules) = (source.archive(service, saved.id, index), rules.clone());
+        let name = saved.name.clone();
         async move {
-            match partition(&archive, &coverage, (is_complete, skips_damage), until_ms).await {
+            match partition(&archive, &rules).await {
                 Err(BackupError::Conflict(why)) => {
                     Err(BackupError::Conflict(format!("{name}/{index}: {why}")))
                 }
                 // Groups are better off with most of their offsets than with none.
-                Ok(plan) if !skips_damage && !names::is_internal(&name) => {
-                    Ok(plan.or_empty(&coverage, index))
+                Ok(plan) if !rules.skips_damage && !names::is_internal(&name) => {
+                    Ok(plan.or_empty(&rules.coverage, index))
                 }
                 plan => plan.map_err(|error| unavailable(format!("{name}/{index}: {error}"))),
             }
@@ -191,57 +198,117 @@ pub(super) async fn choose_manifest(
     }
 }
 
-async fn partition(
-    archive: &Archive,
-    coverage: &Coverage,
-    (is_complete, skips_damage): (bool, bool),
+/// What decides how a topic's partitions are restored.
+struct Rules {
+    coverage: Coverage,
     until_ms: Option<i64>,
-) -> Result<PartitionPlan> {
-    let index = archive.keys.partition;
-    let (covered_end, unsettled_ms) = (coverage.end(index), coverage.unsettled_ms);
-    let mut cut = Cut { covered_end, unsettled_ms, until_ms, ..Cut::default() };
-    // A time before a forced recovery selects the history that it replaced.
-    let is_acceptable = |head: &Head| {
-        coverage.accepts(index, head) && until_ms.is_none_or(|ms| head.forked_ms <= ms)
+    /// Whether the bucket must have everything that the checkpoint covers.
+    is_complete: bool,
+    skips_damage: bool,
+    has_group_offsets: bool,
+}
+
+/// Returns a manifest and a warning. Changes the cut if the checkpoint is of another history.
+async fn choose(
+    archive: &Archive,
+    rules: &Rules,
+    cut: &mut Cut,
+) -> Result<Option<(Manifest, Option<String>)>, RemoteError> {
+    let (index, covered_end) = (archive.keys.partition, cut.covered_end);
+    let is_accepted = |head: &Head| rules.coverage.accepts(index, head);
+    let Some((manifest, is_amiss)) = choose_manifest(archive, is_accepted).await? else {
+        return Ok(None);
     };
-    let chosen = match choose_manifest(archive, is_acceptable).await {
-        Err(error) if error.is_damage() && skips_damage => {
-            let warning = Some(format!("partition {index} stays empty: {error}"));
+    let head = &manifest.head;
+    if let Some(until_ms) = rules.until_ms.filter(|&ms| ms < head.forked_ms) {
+        let is_earlier = |head: &Head| head.forked_ms <= until_ms;
+        let earlier = choose_manifest(archive, is_earlier).await?.map(|(earlier, _)| earlier);
+        let Some(earlier) = earlier.filter(|earlier| is_earlier(&earlier.head)) else {
+            let warning = format!("partition {index} lacks what a later forced recovery lost");
+            return Ok(Some((manifest, Some(warning))));
+        };
+        (cut.covered_end, cut.unsettled_ms) = (earlier.head.all.end, None);
+        let warning = format!(
+            "partition {index} has the records from before its forced recovery; the last \
+             transactions may be incomplete"
+        );
+        return Ok(Some((earlier, Some(warning))));
+    }
+    // Compaction has removed the offsets that were current at the checkpoint.
+    if rules.has_group_offsets && head.base.end > covered_end {
+        let is_exact = |head: &Head| {
+            is_accepted(head) && (head.base.end..=head.all.end).contains(&covered_end)
+        };
+        let exact = choose_manifest(archive, is_exact).await?.map(|(exact, _)| exact);
+        if let Some(exact) = exact.filter(|exact| is_exact(&exact.head)) {
+            return Ok(Some((exact, None)));
+        }
+    }
+    let warning = format!("partition {index} has lost a manifest; check its newest records");
+    Ok(Some((manifest, is_amiss.then_some(warning))))
+}
+
+async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
+    let (index, Rules { coverage, until_ms, .. }) = (archive.keys.partition, rules);
+    let (covered_end, unsettled_ms) = (coverage.end(index), coverage.unsettled_ms);
+    let mut cut = Cut { covered_end, unsettled_ms, until_ms: *until_ms, ..Cut::default() };
+    let tolerate = |damage: String| match rules.skips_damage {
+        true => Ok(Some(damage)),
+        false => Err(refusal(damage)),
+    };
+    let chosen = match choose(archive, rules, &mut cut).await {
+        Err(error) if error.is_damage() => {
+            let warning = tolerate(format!("partition {index} has no manifest: {error}"))?;
             return Ok(PartitionPlan { cut, head: None, warning });
         }
-        Err(error) if error.is_damage() => return Err(refusal(error)),
         chosen => chosen?,
     };
     let end = chosen.as_ref().map_or(0, |(manifest, _)| manifest.head.all.end);
-    let mut warning = (is_complete && end < covered_end).then(|| {
-        format!("partition {index} reached offset {covered_end}, but the bucket ends at {end}")
-    });
-    if let Some(shortfall) = warning.as_ref().filter(|_| !skips_damage) {
-        return Err(refusal(shortfall));
+    let (covered_end, mut warning) = (cut.covered_end, None);
+    if rules.is_complete && end < covered_end {
+        warning = tolerate(format!(
+            "partition {index} reached offset {covered_end}, but the bucket ends at {end}"
+        ))?;
     }
-    let Some((manifest, is_amiss)) = chosen else {
+    let Some((manifest, caveat)) = chosen else {
         return Ok(PartitionPlan { cut, head: None, warning });
     };
-    let Span { start, .. } = manifest.head.all;
+    let start = manifest.head.all.start;
     (cut.manifest, cut.start, cut.stop, cut.end) = (Some(manifest.id), start, end, end);
-    if let Some(until_ms) = until_ms {
-        cut_at(archive, &manifest, &mut cut, until_ms).await?;
+    if let Some(until_ms) = *until_ms {
         if until_ms < manifest.head.base.newest_ms {
-            warning = Some(
-                "it was compacted after that time, so keys that changed later may be missing"
-                    .into(),
-            );
+            let text =
+                "it was compacted after that time, so keys that changed later may be missing";
+            warning = Some(text.to_owned());
         }
-    }
-    if is_amiss && warning.is_none() {
-        warning = Some(format!("partition {index} has lost a manifest; check its newest records"));
+        match cut_at(archive, &manifest, &mut cut, until_ms).await {
+            Err(error) if error.is_damage() => {
+                warning = tolerate(error.to_string())?;
+                cut_before_later_object(archive, &manifest, &mut cut, until_ms).await?;
+            }
+            result => result?,
+        }
     }
     let links = audit::links(archive, &manifest, cut.start..cut.end).await?;
     if let Some(link) = audit::unlisted(archive, links).await?.first() {
-        let damage = RemoteError::NotFound(archive.keys.object(link.id));
-        warning = Some(skips_damage.then(|| damage.to_string()).ok_or_else(|| refusal(&damage))?);
+        warning = tolerate(RemoteError::NotFound(archive.keys.object(link.id)).to_string())?;
     }
-    Ok(PartitionPlan { cut, head: Some(manifest.head), warning })
+    Ok(PartitionPlan { cut, head: Some(manifest.head), warning: warning.or(caveat) })
+}
+
+/// Approximates [`cut_at`] without reading any records.
+async fn cut_before_later_object(
+    archive: &Archive,
+    manifest: &Manifest,
+    cut: &mut Cut,
+    until_ms: i64,
+) -> Result<()> {
+    let links = audit::links(archive, manifest, cut.start..cut.end).await?;
+    let objects = links.all.iter().filter(|link| link.level == 0).chain(&links.lost_pages);
+    let later = objects.filter(|link| link.span.newest_ms > until_ms).map(|link| link.span.start);
+    cut.end = later.min().map_or(cut.end, |start| start.max(cut.start));
+    cut.stop = cut.end;
+    Ok(())
 }
 
 /// Stops before the first later record, and ends after the last commit that is in time.
@@ -250,7 +317,7 @@ async fn cut_at(
     manifest: &Manifest,
     cut: &mut Cut,
     until_ms: i64,
-) -> Result<()> {
+) -> Result<(), RemoteError> {
     let late = archive
         .offset_for_timestamp(manifest, cut.start..cut.end, until_ms.saturating_add(1))
         .await?;

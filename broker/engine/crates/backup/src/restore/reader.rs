@@ -23,6 +23,9 @@ pub(super) enum Step {
     Damaged(Range<i64>, RemoteError),
 }
 
+/// A single task, which is cancelled when it is dropped.
+type Download = JoinSet<Result<Bytes, RemoteError>>;
+
 pub(super) struct Reader {
     archive: Archive,
     manifest: Manifest,
@@ -30,7 +33,7 @@ pub(super) struct Reader {
     /// The end of the blocks that have been requested.
     requested: i64,
     /// One set for each block, in order. Dropping a set cancels its download.
-    downloads: VecDeque<(Range<i64>, JoinSet<Result<Bytes, RemoteError>>)>,
+    downloads: VecDeque<(Range<i64>, Download)>,
 }
 
 impl Reader {

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use headrace_cluster::controller::command::ConfigResource;
 use headrace_server::backup::{RestoreRequest, TopicStorage};
 use headrace_sim_runtime::scenario::simulate;
@@ -130,5 +131,86 @@ fn running_restore_waits_for_a_corrupt_object_until_told_to_skip_it() {
         let skipped = status(&site, "copy").await.restore_skipped_records;
         let numbers = site.numbers("copy").await;
         assert!(!numbers.contains(&(20, 20)) && numbers.len() as i64 + skipped == 100);
+    });
+}
+
+#[test]
+fn lost_page_stops_no_uploads() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, &[TIERED[0], TIERED[2], ("local.retention.bytes", "100000")]).await;
+        site.write("t", 0..600).await;
+        site.evict("t", 100).await;
+        site.buckets.with_objects(|all| all.retain(|_, data| !data.starts_with(b"HRLINKPG")));
+        site = site.restart().await;
+        site.await_leaders().await;
+        site.write("t", 600..700).await;
+        sleep(DELETE_DELAY * 8).await;
+        site.evict("t", 300).await;
+        let error = status(&site, "t").await.error.unwrap();
+        let lost_end = error.rsplit(' ').next().unwrap().parse().unwrap();
+        assert!(lost_end < 300, "{error}");
+        site.handle("t").delete_records(lost_end).await.unwrap();
+        assert_eq!(site.numbers("t").await, dense(lost_end..700));
+    });
+}
+
+#[test]
+fn paused_topic_keeps_the_objects_after_a_missing_one() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, &TIERED[2..]).await;
+        site.write("t", 0..100).await;
+        site.flush().await;
+        let pause = |value| [("remote.log.copy.disable", value)];
+        site.alter_topic("t", &pause("true")).await.unwrap();
+        drop(hide_object(&site, "t"));
+        sleep(DELETE_DELAY * 30).await;
+        assert_eq!(site.handle("t").uploaded().unwrap().head.all.end, 100);
+        assert!(status(&site, "t").await.error.is_some());
+        site.alter_topic("t", &pause("false")).await.unwrap();
+        sleep(DELETE_DELAY * 2).await;
+        site.restore(topic("t", "copy", None)).await;
+        assert_eq!(site.numbers("copy").await, dense(0..100));
+    });
+}
+
+#[test]
+fn restore_to_a_time_can_skip_the_object_of_that_time() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, &TIERED[2..]).await;
+        let start_ms = now_ms() - 1_000;
+        site.write_at("t", 0..100, |number| start_ms + number).await;
+        site.flush().await;
+        drop(hide_object(&site, "t"));
+        let request = topic("t", "copy", Some(start_ms + 19));
+        let refusal = site.broker.server.backups().restore(request.clone()).await.unwrap_err();
+        assert!(refusal.to_string().contains("--skip-damaged"), "{refusal}");
+        let report = site.restore(RestoreRequest { skip_damaged: true, ..request }).await;
+        let end = report.topics[0].offsets[0].1;
+        assert!((10..=20).contains(&end));
+        assert_eq!(site.numbers("copy").await, dense(0..end));
+    });
+}
+
+#[test]
+fn deleted_topic_is_kept_until_its_restore_is_complete() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, &TIERED[2..]).await;
+        site.write("t", 0..100).await;
+        site.flush().await;
+        let key = object_key(&site, "t");
+        site.delete_topic("t").await;
+        let zeroed = |data: &mut Bytes| std::mem::replace(data, vec![0; data.len()].into());
+        let intact = site.buckets.with_objects(|all| zeroed(all.get_mut(&key).unwrap()));
+        site.broker.server.backups().restore(topic("t", "copy", None)).await.unwrap();
+        let expire = [("remote.deleted.topic.retention.ms", "0")];
+        site.alter(ConfigResource::Cluster, &expire).await.unwrap();
+        sleep(DELETE_DELAY * 15).await;
+        site.buckets.with_objects(|all| all.insert(key.clone(), intact));
+        eventually("it is swept after its restore", || site.keys(&key).is_empty()).await;
+        assert_eq!(site.numbers("copy").await, dense(0..100));
     });
 }

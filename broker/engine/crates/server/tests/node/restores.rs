@@ -148,7 +148,8 @@ fn cluster_restore_aborts_later_commits_and_leaves_the_source_alone() {
         let mut old = Site::start().await;
         let settings = [("log.retention.ms", "-1"), ("remote.delete.delay.ms", "3600000")];
         old.alter(ConfigResource::Cluster, &settings).await.unwrap();
-        old.create("t", 1, TIERED).await;
+        // This exceeds the default retention of the new cluster.
+        old.create("t", 1, &[TIERED, &[("local.retention.ms", "2592000000")]].concat()).await;
         let producer = transactions::init(&mut old.client).await;
         transactions::write(&mut old.client, producer, 0, "0").await;
         let producer = transactions::end(&mut old.client, producer, true).await.1;
