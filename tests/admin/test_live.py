@@ -209,7 +209,7 @@ ZERO_WITHOUT_FAULTS = {
     "headrace_transform_worker_deaths_total",
 }
 # Present only while a user holds or awaits response memory, a listener uses TLS, or the cluster
-# has a link or a bucket.
+# has a link.
 CONDITIONAL = {
     "headrace_kafka_answer_bytes",
     "headrace_kafka_waiting_fetches",
@@ -225,16 +225,6 @@ CONDITIONAL = {
     "headrace_link_lag_seconds",
     "headrace_link_mirrored_bytes_total",
     "headrace_link_sync_errors",
-    "headrace_storage_bucket_bytes",
-    "headrace_storage_cache_bytes",
-    "headrace_storage_checkpoint_age_seconds",
-    "headrace_storage_deleted_objects_total",
-    "headrace_storage_downloaded_bytes_total",
-    "headrace_storage_request_failures_total",
-    "headrace_storage_requests_total",
-    "headrace_storage_unsaved_bytes",
-    "headrace_storage_unsaved_seconds",
-    "headrace_storage_uploaded_bytes_total",
 }
 
 
@@ -258,8 +248,8 @@ def samples(client: httpx.Client) -> dict[str, float]:
 
 
 def test_every_metric_is_documented_and_updated(clients, dev_cluster, make_topic, tmp_path):
-    # The page also lists the monitoring role's variables.
-    name = r"`((?:headrace(?!_monitoring)|process)_\w+)`"
+    # The page also lists the monitoring role's variables. tests/storage covers a bucket's metrics.
+    name = r"`((?:headrace(?!_monitoring|_storage)|process)_\w+)`"
     documented = set(re.findall(name, METRICS_PAGE.read_text()))
     topic = make_topic(3)
     transform = Commands(dev_cluster, tmp_path)

@@ -143,6 +143,7 @@ def test_copy_of_a_running_cluster_deletes_nothing(cli, bucket, start_cluster, t
     start_from(copy.cluster, tmp_path / "copy")
     for side in (cli, copy):
         eventually(lambda s=side: "copied disks" in s("storage", "status"), "it notices the other")
+        assert side.metrics()["contested"] == 1
         side(*SWEEP_SOON, "--set=remote.deleted.topic.retention.ms=0")
 
     before = manifests(bucket)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 from pathlib import Path
 
@@ -12,6 +13,7 @@ from linking import Link
 from objectstores import CREDENTIALS, KEY_ID, SECRET, Operator, s3_url
 from records import eventually, produce
 
+METRICS_PAGE = Path(__file__).parents[2] / "docs" / "operate" / "metrics.md"
 TIERED = ("remote.storage.enable=true", "local.retention.bytes=1", "internal.segment.bytes=4096")
 
 
@@ -84,17 +86,24 @@ def test_outage_is_reported_and_a_bucket_can_be_moved(start_cluster, tmp_path):
     cli, old, new = Operator(start_cluster(1)), tmp_path / "old", tmp_path / "new"
     page = f"{cli.cluster.node(0)['console']}/storage"
     assert "No bucket yet" in httpx.get(page, timeout=60).text
+    assert not cli.metrics()
     old.mkdir()
     cli.use_bucket(old)
     cli("topic", "create", "idle")
     create_tiered(cli, "orders")
     fill(cli, "orders")
     cli("storage", "flush")
+    metrics = cli.metrics()
+    assert set(metrics) == set(re.findall(r"`headrace_storage_(\w+)`", METRICS_PAGE.read_text()))
+    assert min(metrics["uploaded_bytes_total"], metrics["bucket_bytes"]) > 20_000
+    assert metrics["unsaved_seconds"] == metrics["damaged_partitions"] == metrics["contested"] == 0
 
     old.rename(tmp_path / "unmounted")
     old.touch()
     cli.kafka.send("orders", 1)
     eventually(lambda: cli.topic("orders")["error"], "the upload fails")
+    rising = ("unsaved_seconds", "unsaved_bytes", "request_failures_total")
+    eventually(lambda: all(cli.metrics()[name] for name in rising), "the metrics show the outage")
     status = cli("storage", "status")
     assert "old, in orders/0" in status
     assert status.index("\norders  tiered, failing") < status.index("\nidle")
