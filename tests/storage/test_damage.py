@@ -118,22 +118,6 @@ def test_older_disk_keeps_its_remote_records_and_spares_the_later_ones(cli, buck
         assert kafka.records(f"{topic}-replaced", "read_committed") == later[topic]
 
 
-def test_lost_state_keeps_the_records_of_a_single_upload(cli):
-    cli("cluster", "config", "--set=remote.upload.interval.ms=3600000")
-    cli.kafka.create("orders", **TIERED, **{"remote.log.copy.disable": "true"})
-    cli.kafka.send("orders", 500, batch_num_messages=20)
-    records = cli.kafka.records("orders")
-    cli.kafka.alter("orders", {"remote.log.copy.disable": "false"})
-    cli("storage", "flush")
-    eventually(lambda: cli.topic("orders")["local_bytes"] < 8192, "the segments are removed")
-    cli.cluster.down()
-    for path in data_directory(cli.cluster).rglob("states*"):
-        path.unlink()
-    cli.cluster.restart_stopped()
-    eventually(lambda: cli.kafka.bounds("orders")[0] == 0, "the upload is found")
-    assert cli.kafka.records("orders") == records
-
-
 @pytest.mark.long
 def test_copy_of_a_running_cluster_deletes_nothing(cli, bucket, start_cluster, tmp_path):
     cli.kafka.create("orders", **TIERED)

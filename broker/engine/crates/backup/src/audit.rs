@@ -34,7 +34,7 @@ pub(crate) async fn links(
         }
         links.all.push(link);
         if link.level > 0 {
-            match history::page(archive, &link).await {
+            match archive.page(&link).await {
                 Err(error) if error.is_damage() => links.lost_pages.push(link),
                 page => stack.extend(page?.links),
             }

@@ -1,6 +1,6 @@
 //! Reads and writes a cluster's backups, which list its settings and topics.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,7 +12,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::error::Result;
-use crate::service::Service;
+use crate::service::{millis, Service};
 
 /// How long a change of the metadata may wait for its backup.
 pub(crate) const SAVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -77,6 +77,8 @@ pub(crate) struct Catalog {
     opened_ms: i64,
     /// The first time after `opened_ms` at which someone else wrote a backup.
     foreign_ms: Option<i64>,
+    /// Since when this controller has known each topic to be deleted and not being restored.
+    unused_since: BTreeMap<Uuid, Instant>,
     /// Set if no earlier backup was readable, so that the deleted topics are unknown.
     pub lost_at: Option<Instant>,
 }
@@ -98,7 +100,18 @@ impl Catalog {
         let saved = saved.map(|(backup, _)| backup).unwrap_or_default();
         let name = (epoch.unsigned_abs().max(saved.id.term), saved.id.revision);
         let (known, opened_ms) = (BTreeSet::new(), service.node().cluster_time().now_ms);
-        Ok(Catalog { store, cluster, saved, name, known, opened_ms, foreign_ms: None, lost_at })
+        let (foreign_ms, unused_since) = Default::default();
+        Ok(Catalog {
+            store,
+            cluster,
+            saved,
+            name,
+            known,
+            opened_ms,
+            foreign_ms,
+            unused_since,
+            lost_at,
+        })
     }
 
     /// Looks for backups that a copy of this cluster has written, and returns the value for
@@ -134,19 +147,27 @@ impl Catalog {
         let mut backup = self.saved.clone();
         backup.settings =
             serde_json::to_value(SavedSettings::of(&image)).expect("string keys only");
+        let keep_ms = image.cluster().deleted_topic_retention_ms;
         let expired_before_ms = match time.is_confirmed {
-            true => time.now_ms.saturating_sub(image.cluster().deleted_topic_retention_ms),
+            true => time.now_ms.saturating_sub(keep_ms),
             false => i64::MIN,
         };
         let sources = restore_sources(&image);
-        for topic in &mut backup.topics {
-            // The time came from a clock that was ahead, or the topic is still being restored.
-            let is_early = |ms: &mut i64| time.is_confirmed && *ms > time.now_ms;
-            let is_needed = |ms: &mut i64| *ms <= expired_before_ms && sources.contains(&topic.id);
-            if topic.deleted_ms.take_if(|ms| is_early(ms) || is_needed(ms)).is_some() {
-                topic.deleted_ms = Some(time.now_ms);
+        let deleted = backup.topics.iter().filter(|topic| topic.deleted_ms.is_some());
+        let deleted: BTreeSet<Uuid> = deleted.map(|topic| topic.id).collect();
+        self.unused_since.retain(|id, _| deleted.contains(id) && !sources.contains(id));
+        backup.topics.retain_mut(|topic| {
+            let Some(deleted_ms) = &mut topic.deleted_ms else { return true };
+            if sources.contains(&topic.id) {
+                if *deleted_ms <= expired_before_ms {
+                    *deleted_ms = time.now_ms;
+                }
+                return true;
             }
-        }
+            // The time of the deletion may come from a clock that was ahead.
+            self.unused_since.entry(topic.id).or_insert_with(Instant::now).elapsed()
+                < millis(keep_ms)
+        });
         // A clock that has fallen behind must not shorten a deleted topic's retention.
         let deleted_ms = time.now_ms.max(self.saved.written_ms);
         let topics = image.topics().map(|topic| describe(topic)).collect();

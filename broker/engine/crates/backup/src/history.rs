@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use headrace_cluster::remote::{Archive, RemoteError};
+use headrace_cluster::remote::Archive;
 use headrace_cluster::PartitionError;
-use headrace_tier::{Link, Manifest, ObjectId, Page, Pointer};
+use headrace_tier::{Manifest, ObjectId, Pointer};
 
 use crate::error::{unavailable, Result};
 use crate::tracking::Replica;
@@ -62,8 +62,9 @@ fn empty(replica: &Replica, archive: &Archive) -> Manifest {
     Manifest::empty(archive.keys, replica.image.storage().generation, start)
 }
 
-/// Drops the records from `offset` on, but none that are only in the bucket.
-async fn truncate(
+/// Drops the records from `offset` on, but none that are only in the bucket. Shortens a page that
+/// is lost, so that uploads can continue after it.
+pub(crate) async fn truncate(
     replica: &Replica,
     archive: &Archive,
     manifest: &mut Manifest,
@@ -71,36 +72,16 @@ async fn truncate(
 ) -> Result<()> {
     let end = offset.max(replica.handle.offsets().local_start);
     while let Some(link) = manifest.drop_newest(end) {
-        manifest.unfold_newest(&page(archive, &link).await?);
-    }
-    Ok(())
-}
-
-/// Like [`truncate`], but shortens a page that is lost, so that uploads can continue after it.
-pub(crate) async fn truncate_for_repair(
-    replica: &Replica,
-    archive: &Archive,
-    manifest: &mut Manifest,
-    offset: i64,
-) -> Result<()> {
-    let end = offset.max(replica.handle.offsets().local_start);
-    while let Some(link) = manifest.drop_newest(end) {
-        match page(archive, &link).await {
+        match archive.page(&link).await {
             Err(error) if error.is_damage() => {
-                manifest.links.back_mut().expect("the page").span.end = end;
+                // The size of the rest is unknown. With too large a one, retention deletes early.
+                let span = &mut manifest.links.back_mut().expect("the page").span;
+                (span.end, span.bytes) = (end, 0);
             }
             page => manifest.unfold_newest(&page?),
         }
     }
     Ok(())
-}
-
-/// Reads the links of a page that lie within `link`, which a repair may have shortened.
-pub(crate) async fn page(archive: &Archive, link: &Link) -> Result<Page, RemoteError> {
-    let mut links = archive.page(link).await?.links.clone();
-    links.retain(|inner| inner.span.start < link.span.end);
-    links.iter_mut().for_each(|inner| inner.span.end = inner.span.end.min(link.span.end));
-    Ok(Page { links })
 }
 
 /// Returns the committed manifest. If it is gone, returns what another history shares with this

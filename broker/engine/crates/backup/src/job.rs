@@ -90,9 +90,10 @@ async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: 
     let mut manifest =
         history::load(replica, archive, failures >= FAILURES_BEFORE_REPLACING).await?;
     if let Some(offset) = again_from {
-        history::truncate_for_repair(replica, archive, &mut manifest, offset).await?;
+        history::truncate(replica, archive, &mut manifest, offset).await?;
     }
-    let start = upload::Start { manifest, name: after(known, epoch), forked_ms, epoch };
+    let name = after(known, epoch);
+    let start = upload::Start { manifest, name, forked_ms, epoch, keeps_start: false };
     upload::revise(service, replica, archive, start).await?;
     track(service, group, |tracked| {
         tracked.upload_again_from.take_if(|offset| Some(*offset) == again_from);
@@ -126,7 +127,8 @@ async fn leave_fork(
     let known = replica.handle.uploaded().map_or(0, |uploaded| uploaded.manifest.id.revision);
     let name = after(ObjectId { revision: newest.revision.max(known), ..newest }, epoch);
     let manifest = history::adopt(replica, archive, other).await?;
-    let start = upload::Start { manifest, name, forked_ms: service.now_ms(), epoch };
+    let (forked_ms, keeps_start) = (service.now_ms(), replica.topic.is_tiered());
+    let start = upload::Start { manifest, name, forked_ms, epoch, keeps_start };
     upload::revise(service, replica, archive, start).await
 }
 

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::error::{unavailable, Result};
-use crate::history::{self, committed};
+use crate::history::committed;
 use crate::service::{Service, OBJECT_BYTES};
 use crate::tracking::{is_uploaded, Replica};
 
@@ -30,6 +30,9 @@ pub(crate) struct Start {
     pub name: (u32, u64),
     pub forked_ms: i64,
     pub epoch: i32,
+    /// Keeps the records below the log start offset, which for a replica that has lost its state is
+    /// that of its local log. The next revision drops those that were really deleted.
+    pub keeps_start: bool,
 }
 
 struct Revision<'a> {
@@ -38,6 +41,7 @@ struct Revision<'a> {
     archive: &'a Archive,
     name: (u32, u64),
     manifest: Manifest,
+    keeps_start: bool,
     writes: JoinSet<Result<(), RemoteError>>,
 }
 
@@ -48,9 +52,9 @@ pub(crate) async fn revise(
     archive: &Archive,
     start: Start,
 ) -> Result<()> {
-    let Start { manifest, name, forked_ms, epoch } = start;
-    let mut revision =
-        Revision { service, replica, archive, name, manifest, writes: JoinSet::new() };
+    let Start { manifest, name, forked_ms, epoch, keeps_start } = start;
+    let writes = JoinSet::new();
+    let mut revision = Revision { service, replica, archive, name, manifest, keeps_start, writes };
     revision.apply_retention().await?;
     if is_uploaded(&replica.topic) {
         revision.add_records().await?;
@@ -65,7 +69,7 @@ async fn drop_oldest(
     is_removed: impl Fn(&Span, u64) -> bool,
 ) -> Result<()> {
     while let Some(link) = manifest.drop_oldest(&is_removed) {
-        match history::page(archive, &link).await {
+        match archive.page(&link).await {
             // It stays until all of its records are deleted.
             Err(error) if error.is_damage() => break,
             page => manifest.unfold(&page?),
@@ -83,19 +87,26 @@ impl Revision<'_> {
         self.manifest.head.all.end
     }
 
+    fn deleted_before(&self) -> i64 {
+        match self.keeps_start {
+            true => self.manifest.head.all.start,
+            false => self.replica.handle.offsets().log_start,
+        }
+    }
+
     /// Objects leave the manifest only after the log start offset has passed them.
     async fn apply_retention(&mut self) -> Result<()> {
         let (handle, time) = (&self.replica.handle, self.service.node().cluster_time());
         let limits = self.replica.remote_retention(time.is_confirmed.then_some(time.now_ms));
-        let offsets = handle.offsets();
+        let (log_start, deleted_before) = (handle.offsets().log_start, self.deleted_before());
         let is_removed = |span: &Span, bytes| {
             let is_expired =
                 |(before_ms, keep_bytes)| span.is_expired(before_ms, keep_bytes, bytes);
-            span.end <= offsets.log_start || limits.is_some_and(is_expired)
+            span.end <= deleted_before || limits.is_some_and(is_expired)
         };
         drop_oldest(self.archive, &mut self.manifest, is_removed).await?;
         let start = self.manifest.head.all.start;
-        if limits.is_some() && start > offsets.log_start {
+        if limits.is_some() && start > log_start {
             committed(handle.delete_records(start)).await?;
         }
         Ok(())
@@ -229,7 +240,7 @@ impl Revision<'_> {
             written.map_err(unavailable)??;
         }
         let (id, handle) = (self.new_id(), &self.replica.handle);
-        self.manifest.seal(id, handle.offsets().log_start, self.service.now_ms());
+        self.manifest.seal(id, self.deleted_before(), self.service.now_ms());
         let (content, crc) = frame::encode(&self.manifest);
         let manifest = Pointer { id, size: content.len() as u32, crc };
         self.archive.store.put(&self.archive.keys.manifest(id), vec![content]).await?;

@@ -8,7 +8,7 @@ use headrace_cluster::controller::properties::{Overrides, TopicConfig};
 use headrace_cluster::controller::storage::RestoredTopic;
 use headrace_cluster::image::{Image, RestoreSource};
 use headrace_cluster::remote::{Archive, RemoteError};
-use headrace_tier::{Coverage, Cut, Head, Manifest, Span, TopicBackup};
+use headrace_tier::{Coverage, Cut, Head, Link, Manifest, Span, TopicBackup};
 use headrace_wire::marker::Marker;
 use headrace_wire::records::batches;
 use uuid::Uuid;
@@ -222,16 +222,24 @@ async fn choose(
     let head = &manifest.head;
     if let Some(until_ms) = rules.until_ms.filter(|&ms| ms < head.forked_ms) {
         let is_earlier = |head: &Head| head.forked_ms <= until_ms;
-        let earlier = choose_manifest(archive, is_earlier).await?.map(|(earlier, _)| earlier);
-        let Some(earlier) = earlier.filter(|earlier| is_earlier(&earlier.head)) else {
+        let earlier = choose_manifest(archive, is_earlier).await?;
+        let Some((earlier, is_amiss)) = earlier.filter(|(m, _)| is_earlier(&m.head)) else {
             let warning = format!("partition {index} lacks what a later forced recovery lost");
             return Ok(Some((manifest, Some(warning))));
         };
-        (cut.covered_end, cut.unsettled_ms) = (earlier.head.all.end, None);
-        let warning = format!(
-            "partition {index} has the records from before its forced recovery; the last \
-             transactions may be incomplete"
+        let end = earlier.head.all.end;
+        (cut.covered_end, cut.unsettled_ms) = (end, None);
+        let mut warning = format!(
+            "partition {index} has the records that were uploaded before its forced recovery, up \
+             to offset {end}; the last transactions may be incomplete"
         );
+        if is_amiss {
+            warning += ", and a later manifest is corrupt";
+        }
+        if has_record_until(archive, &manifest, end, until_ms).await? {
+            warning += "; the partition has more records from that time, which a restore without \
+                        --until includes";
+        }
         return Ok(Some((earlier, Some(warning))));
     }
     // Compaction has removed the offsets that were current at the checkpoint.
@@ -246,6 +254,19 @@ async fn choose(
     }
     let warning = format!("partition {index} has lost a manifest; check its newest records");
     Ok(Some((manifest, is_amiss.then_some(warning))))
+}
+
+/// Returns whether the next record from `offset` on is no later than `until_ms`, or may be.
+async fn has_record_until(
+    archive: &Archive,
+    manifest: &Manifest,
+    offset: i64,
+    until_ms: i64,
+) -> Result<bool, RemoteError> {
+    match archive.offset_for_timestamp(manifest, offset..manifest.head.all.end, 0).await {
+        Err(error) if error.is_damage() => Ok(true),
+        next => Ok(next?.is_some_and(|record| record.timestamp_ms <= until_ms)),
+    }
 }
 
 async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
@@ -304,9 +325,12 @@ async fn cut_before_later_object(
     until_ms: i64,
 ) -> Result<()> {
     let links = audit::links(archive, manifest, cut.start..cut.end).await?;
-    let objects = links.all.iter().filter(|link| link.level == 0).chain(&links.lost_pages);
-    let later = objects.filter(|link| link.span.newest_ms > until_ms).map(|link| link.span.start);
-    cut.end = later.min().map_or(cut.end, |start| start.max(cut.start));
+    let is_later = |link: &&Link| link.span.newest_ms > until_ms;
+    let objects = links.all.iter().filter(|link| link.level == 0);
+    let end = objects.filter(is_later).map(|link| link.span.start).min().unwrap_or(cut.end);
+    // A shortened page keeps the time of its old end, so the object after it decides.
+    let page = links.lost_pages.iter().filter(is_later).find(|page| page.span.end == end);
+    cut.end = page.map_or(end, |page| page.span.start).max(cut.start);
     cut.stop = cut.end;
     Ok(())
 }

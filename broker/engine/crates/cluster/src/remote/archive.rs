@@ -73,8 +73,14 @@ impl Archive {
         self.store.get_checked(&self.keys.manifest(id), None, parse).await
     }
 
-    pub async fn page(&self, &Link { id, size, crc, .. }: &Link) -> Result<Arc<Page>, RemoteError> {
-        self.cached(self.keys.object(id), Pointer { id, size, crc }).await
+    /// Reads the links of a page that lie within `link`, which a repair may have shortened.
+    pub async fn page(&self, link: &Link) -> Result<Page, RemoteError> {
+        let Link { id, size, crc, span, .. } = *link;
+        let page: Arc<Page> = self.cached(self.keys.object(id), Pointer { id, size, crc }).await?;
+        let mut links = page.links.clone();
+        links.retain(|inner| inner.span.start < span.end);
+        links.iter_mut().for_each(|inner| inner.span.end = inner.span.end.min(span.end));
+        Ok(Page { links })
     }
 
     /// Returns the first block whose span `matches`. If a block matches, so must every span that

@@ -1,13 +1,16 @@
-//! Objects that vanish from the bucket.
+//! Objects that vanish from the bucket, and nodes that forget what is in it.
 
+use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::command::ConfigResource;
+use headrace_env::Env;
 use headrace_server::backup::{RestoreRequest, TopicStorage};
-use headrace_sim_runtime::scenario::simulate;
+use headrace_sim_runtime::scenario::{disk, simulate};
 use tokio::time::sleep;
 
+use crate::harness::{batch_at, SkewedClock};
 use crate::restores::topic;
 use crate::storage::*;
 
@@ -23,6 +26,35 @@ fn hide_object(site: &Site, topic: &str) -> impl FnOnce() {
     let (key, buckets) = (object_key(site, topic), site.buckets.clone());
     let object = buckets.with_objects(|objects| objects.remove(&key)).unwrap();
     move || drop(buckets.with_objects(|objects| objects.insert(key, object)))
+}
+
+/// Removes all pages, and returns a function that puts them back.
+fn hide_pages(site: &Site) -> impl FnOnce() {
+    let buckets = site.buckets.clone();
+    let mut pages = buckets.with_objects(|all| all.clone());
+    pages.retain(|_, data| data.starts_with(b"HRLINKPG"));
+    assert!(!pages.is_empty());
+    buckets.with_objects(|all| all.retain(|key, _| !pages.contains_key(key)));
+    move || buckets.with_objects(|all| all.extend(pages))
+}
+
+fn lose_states(env: &mut Env, data_dir: &Path) {
+    let is_state = |path: &Path| path.file_name().unwrap().to_string_lossy().starts_with("states");
+    for path in disk().files(data_dir).into_iter().filter(|path| is_state(path)) {
+        env.disk.remove_file(&path).unwrap();
+    }
+}
+
+/// Writes `numbers` into a new segment, so that the one with the latest upload's entry is evicted.
+async fn evict_last_upload_entry(site: &mut Site, numbers: std::ops::Range<i64>) {
+    site.flush().await;
+    let values = Vec::from_iter(numbers.clone().map(value));
+    let batch = batch_at(now_ms(), &Vec::from_iter(values.iter().map(String::as_str)));
+    assert_eq!(site.client.produce("t", 0, batch).await.error_code, 0);
+    eventually("evicted", || site.handle("t").offsets().local_start >= numbers.start).await;
+    // Segment files are removed after the next saved state.
+    sleep(Duration::from_secs(30)).await;
+    assert_eq!(site.handle("t").uploaded().unwrap().head.all.end, numbers.start);
 }
 
 async fn status(site: &Site, topic: &str) -> TopicStorage {
@@ -141,7 +173,7 @@ fn lost_page_stops_no_uploads() {
         site.create("t", 1, &[TIERED[0], TIERED[2], ("local.retention.bytes", "100000")]).await;
         site.write("t", 0..600).await;
         site.evict("t", 100).await;
-        site.buckets.with_objects(|all| all.retain(|_, data| !data.starts_with(b"HRLINKPG")));
+        drop(hide_pages(&site));
         site = site.restart().await;
         site.await_leaders().await;
         site.write("t", 600..700).await;
@@ -152,6 +184,109 @@ fn lost_page_stops_no_uploads() {
         assert!(lost_end < 300, "{error}");
         site.handle("t").delete_records(lost_end).await.unwrap();
         assert_eq!(site.numbers("t").await, dense(lost_end..700));
+    });
+}
+
+#[test]
+fn lost_page_shortens_no_retention_and_can_be_put_back() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, &[TIERED[0], TIERED[2], ("local.retention.bytes", "100000")]).await;
+        let start_ms = now_ms() - 1_000;
+        site.write_at("t", 0..600, |number| start_ms + number).await;
+        site.evict("t", 100).await;
+        let limit = (status(&site, "t").await.uploaded_bytes + 4096).to_string();
+        site.alter_topic("t", &[("retention.bytes", &limit)]).await.unwrap();
+        let put_back = hide_pages(&site);
+        site = site.restart().await;
+        site.await_leaders().await;
+        sleep(DELETE_DELAY * 8).await;
+        assert_eq!(site.handle("t").offsets().log_start, 0);
+        let request = topic("t", "copy", Some(start_ms + 350));
+        let report = site.restore(RestoreRequest { skip_damaged: true, ..request }).await;
+        assert!((340..=351).contains(&report.topics[0].offsets[0].1), "{report:?}");
+
+        put_back();
+        site.alter_topic("t", &TIERED[1..2]).await.unwrap();
+        site.evict("t", 590).await;
+        sleep(DELETE_DELAY * 30).await;
+        site = site.restart().await;
+        site.await_leaders().await;
+        for offset in (0..600).step_by(25) {
+            assert_eq!(site.list_offset("t", start_ms + offset).await.0, offset);
+        }
+        assert_eq!(site.numbers("t").await, dense(0..600));
+    });
+}
+
+#[test]
+fn lost_state_keeps_the_evicted_records() {
+    simulate(async {
+        for uploads in [1, 3] {
+            let mut site = Site::start().await;
+            let pause = |value| [("remote.log.copy.disable", value)];
+            site.create("t", 1, &[TIERED[0], TIERED[2], pause("true")[0]]).await;
+            site.write("t", 0..100).await;
+            site.alter_topic("t", &pause("false")).await.unwrap();
+            for upload in 1..uploads {
+                site.flush().await;
+                site.write("t", upload * 100..upload * 100 + 100).await;
+            }
+            site.alter_topic("t", &TIERED[1..2]).await.unwrap();
+            let end = uploads * 100;
+            evict_last_upload_entry(&mut site, end..end + 20).await;
+            let before_ms = now_ms();
+            site = site.restart_after(lose_states).await;
+            site.await_leaders().await;
+            sleep(DELETE_DELAY * 8).await;
+            assert!(site.handle("t").uploaded().unwrap().head.forked_ms > 0);
+            assert_eq!(site.numbers("t").await, dense(0..end + 20));
+            let report = site.restore(topic("t", "copy", Some(before_ms))).await;
+            assert!(report.warnings.concat().contains("has more records"), "{report:?}");
+            site.broker.stop().await;
+        }
+    });
+}
+
+#[test]
+fn lost_state_and_a_lost_page_stop_no_uploads() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 1, TIERED).await;
+        site.write("t", 0..600).await;
+        evict_last_upload_entry(&mut site, 600..620).await;
+        drop(hide_pages(&site));
+        site = site.restart_after(lose_states).await;
+        site.await_leaders().await;
+        site.write("t", 620..640).await;
+        site.flush().await;
+        assert_eq!(site.handle("t").offsets().log_start, 0);
+        assert_eq!(site.read_from("t", 0, 590).await.len(), 50);
+    });
+}
+
+#[test]
+fn wrong_clock_neither_shortens_nor_prolongs_a_deleted_topics_retention() {
+    const DAY_MS: i64 = 86_400_000;
+    simulate(async {
+        let (mut site, clock) = (Site::start().await, SkewedClock::new(0));
+        site = site.restart_after(|env, _| env.clock = clock.clone()).await;
+        let keep = [("remote.deleted.topic.retention.ms", "120000")];
+        site.alter(ConfigResource::Cluster, &keep).await.unwrap();
+        for (at_deletion_ms, later_ms) in [(0, -DAY_MS), (DAY_MS, 0)] {
+            site.create("t", 1, &TIERED[2..]).await;
+            site.write("t", 0..100).await;
+            site.flush().await;
+            let key = object_key(&site, "t");
+            clock.set(at_deletion_ms);
+            site.delete_topic("t").await;
+            for ahead_ms in [at_deletion_ms, later_ms, 0] {
+                clock.set(ahead_ms);
+                sleep(Duration::from_secs(25)).await;
+            }
+            assert!(!site.keys(&key).is_empty());
+            eventually("it is swept", || site.keys(&key).is_empty()).await;
+        }
     });
 }
 

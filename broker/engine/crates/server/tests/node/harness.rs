@@ -193,8 +193,14 @@ impl TestBroker {
 
     /// Restarts a simulated node from its data directory.
     pub async fn restart(self) -> TestBroker {
-        let (configs, env) = (self.configs.clone(), self.env.clone());
+        self.restart_after(|_, _| {}).await
+    }
+
+    /// Like [`Self::restart`], and lets `change` alter the stopped node's machine and data.
+    pub async fn restart_after(self, change: impl FnOnce(&mut Env, &Path)) -> TestBroker {
+        let (configs, mut env) = (self.configs.clone(), self.env.clone());
         self.stop().await;
+        change(&mut env, &configs.0.data_dir);
         Self::launch(configs, env).await
     }
 

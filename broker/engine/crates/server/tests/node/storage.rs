@@ -1,6 +1,7 @@
 //! A node with a simulated bucket, for the tests of tiering and restores.
 
 use std::ops::Range;
+use std::path::Path;
 use std::time::Duration;
 
 use headrace_cluster::controller::command::{
@@ -8,6 +9,7 @@ use headrace_cluster::controller::command::{
 };
 use headrace_cluster::{ControllerCommand, ControllerReply, PartitionHandle};
 use headrace_env::sim::SimBuckets;
+use headrace_env::Env;
 use headrace_server::backup::{RestoreReport, RestoreRequest};
 use headrace_server::ServerConfig;
 use headrace_wire::aborted::AbortedFilter;
@@ -73,7 +75,11 @@ impl Site {
     }
 
     pub async fn restart(self) -> Site {
-        let broker = self.broker.restart().await;
+        self.restart_after(|_, _| {}).await
+    }
+
+    pub async fn restart_after(self, change: impl FnOnce(&mut Env, &Path)) -> Site {
+        let broker = self.broker.restart_after(change).await;
         Site { client: broker.client().await, broker, buckets: self.buckets }
     }
 
