@@ -300,11 +300,16 @@ tests:
       - expr: count(ALERTS{alertname=~"HeadraceBucket.*"})
         eval_time: 0m
         exp_samples: []
-      - expr: count(ALERTS{alertname=~"HeadraceBucket.*", alertstate="firing"})
+      - expr: count(ALERTS{alertname="HeadraceBucketDamaged", alertstate="firing"})
         eval_time: 1m
         exp_samples:
           - labels: '{}'
-            value: 2
+            value: 1
+      - expr: count(ALERTS{alertname="HeadraceBucketContested", alertstate="firing"})
+        eval_time: 1m
+        exp_samples:
+          - labels: '{}'
+            value: 1
   - name: the default upload interval causes no alert
     interval: 1m
     input_series:
