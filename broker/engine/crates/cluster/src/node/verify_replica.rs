@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_log::{LogSlice, ReadError};
+use headrace_raft::Membership;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::{batches, Record, RecordIter};
 use uuid::Uuid;
@@ -74,7 +75,7 @@ async fn run(inner: &Inner, session: Arc<Session>, query: Query) -> Output {
             Ok((Body::Captured(index), 0))
         }
         Query::State { index, log_start, from_producer } => {
-            if !keeps_members_until(inner, &session, index).await? {
+            if !wait_until_applied(inner, &session, index).await? {
                 return Ok((Body::State(None), 0));
             }
             blocking(inner, move || digest_state(&session, index, log_start, from_producer)).await
@@ -122,16 +123,14 @@ async fn current_state(inner: &Inner, group: ReplicaGroupId) -> Result<GroupStat
     GroupState::decode(state.map_err(|e| e.to_string())?.ok_or(CLOSED)?).map_err(|e| e.to_string())
 }
 
-/// Returns whether the replica has applied `index`, and still has the captured members.
-async fn keeps_members_until(inner: &Inner, session: &Session, index: u64) -> Result<bool, String> {
-    let captured = lock(&session.state).clone().ok_or("no state was captured")?;
-    if captured.index == index {
+/// Returns whether the replica has applied `index` in time.
+async fn wait_until_applied(inner: &Inner, session: &Session, index: u64) -> Result<bool, String> {
+    if lock(&session.state).as_ref().ok_or("no state was captured")?.index == index {
         return Ok(true);
     }
     for _ in 0..APPLY_POLLS {
-        let now = current_state(inner, session.replica.group()).await?;
-        if now.index >= index {
-            return Ok(now.members == captured.members && now.goal_version == captured.goal_version);
+        if current_state(inner, session.replica.group()).await?.index >= index {
+            return Ok(true);
         }
         tokio::time::sleep(APPLY_POLL_INTERVAL).await;
     }
@@ -147,7 +146,8 @@ fn digest_state(session: &Session, index: u64, log_start: i64, from_producer: i6
     if state.index < index {
         let reader = &session.replica.shared().reader;
         let entries = reader.entries(state.index + 1, index + 1, REPLAY_BYTES).unwrap_or_default();
-        if entries.len() as u64 != index - state.index {
+        let changes_members = entries.iter().any(|e| Membership::from_batch(&e.batch).is_some());
+        if changes_members || entries.len() as u64 != index - state.index {
             return Ok((Body::State(None), 0));
         }
         for entry in entries {
