@@ -259,7 +259,12 @@ async fn request_join(
 /// Persists the identity and starts the shards.
 async fn activate(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> {
     let (threads, inner) = (&inner.env.threads, inner.clone());
+    let starting = inner.shards.starting.clone().lock_owned().await;
+    if inner.lifecycle.is_stopping() {
+        return Err("the node is stopping".to_owned());
+    }
     let activated = threads.spawn_blocking(move || {
+        let _starting = starting;
         let activated = inner.data_dir.set_identity(identity).map_err(StartError::from);
         activated.and_then(|()| shard_threads::start(&inner)).map_err(|error| {
             let text = error.to_string();

@@ -444,6 +444,7 @@ impl Node {
     pub async fn shutdown(&self) {
         self.inner.lifecycle.stop_tasks();
         self.inner.links.close();
+        drop(self.inner.shards.starting.lock().await);
         for thread in self.inner.shards.take() {
             let (reply, done) = oneshot::channel();
             let mut stop = Input::Stop { reply };

@@ -13,6 +13,8 @@ use crate::shard::{Input, ShardSender};
 
 #[derive(Default)]
 pub(crate) struct Shards {
+    /// Held while shards start, which continues even if the task that began it is aborted.
+    pub starting: Arc<tokio::sync::Mutex<()>>,
     threads: Mutex<Vec<ShardThread>>,
     /// Empty unless all shards are running, because their count determines a group's shard.
     senders: ArcSwap<Vec<ShardSender>>,
