@@ -161,8 +161,13 @@ impl Faults {
     /// Allows the faults of a bucket, and often adds them.
     pub fn include_bucket(&mut self) {
         self.has_bucket = true;
-        if one_in(2) && !self.enabled.contains(&Fault::BadBucket) {
-            self.enabled.push(Fault::BadBucket);
+        self.often_add(Fault::BadBucket);
+    }
+
+    /// Enables a fault in half of the runs that lack it.
+    pub fn often_add(&mut self, fault: Fault) {
+        if one_in(2) && !self.enabled.contains(&fault) {
+            self.enabled.push(fault);
         }
     }
 

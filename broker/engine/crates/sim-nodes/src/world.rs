@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 
 use crate::clients::admin::Reduction;
 use crate::clients::{self, probe, Client};
-use crate::faults::Faults;
+use crate::faults::{Fault, Faults};
 use crate::machine::Machine;
 use crate::recorder::Recorder;
 use crate::second_node::SecondNode;
@@ -79,13 +79,18 @@ impl World {
         // The probes start later than `faults`, which therefore never cuts them off.
         hosts.clone().for_each(|host| drop(self.spawn("probe", host..host + 1, probe::run)));
         let end_ms = now_ms() + FAULT_PHASE_MS;
-        let only_node = Reduction::ToNode(faults.unlucky_node.into());
+        let [only_node, two_nodes] =
+            [Reduction::ToNode, Reduction::ToTwo].map(|to| to(faults.unlucky_node.into()));
         let reduction = match faults.focuses_on_second_node() {
             true => Reduction::None,
-            false => pick(&[Reduction::None, Reduction::None, Reduction::ToTwo, only_node]),
+            false => pick(&[Reduction::None, Reduction::None, two_nodes, only_node]),
         };
         self.machines[usize::from(faults.unlucky_node)].has_only_replicas = reduction == only_node;
         faults.keeps_three_replicas = reduction == Reduction::None;
+        if reduction == two_nodes {
+            // With two voters, a damaged log can be the longest one.
+            faults.often_add(Fault::LoseJournal);
+        }
         let middle_ms = end_ms - FAULT_PHASE_MS / 2;
         let period_ms = match reduction {
             Reduction::None => 0..pick(&[0, end_ms]),

@@ -133,7 +133,8 @@ pub async fn create_topics(mut client: Client) {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Reduction {
     None,
-    ToTwo,
+    /// This node is often the preferred leader.
+    ToTwo(i32),
     ToNode(i32),
 }
 
@@ -150,7 +151,10 @@ pub async fn run_reassignments(mut client: Client, reduction: Reduction, period_
         let nodes = client.nodes.clone().map(|host| client.recorder.node_id(host as Host));
         let replicas = match if needs_majority || one_in(4) { Reduction::None } else { reduction } {
             Reduction::ToNode(node) => Some(vec![node]),
-            Reduction::ToTwo => Some(sample(nodes.collect(), 2)),
+            Reduction::ToTwo(node) if one_in(2) => {
+                Some(vec![node, pick(&Vec::from_iter(nodes.filter(|&other| other != node)))])
+            }
+            Reduction::ToTwo(_) => Some(sample(nodes.collect(), 2)),
             // Without replicas, the request cancels the partition's reassignment.
             Reduction::None => (!one_in(8)).then(|| sample(nodes.collect(), 3)),
         };
