@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::controller::storage::SavedSettings;
+use headrace_cluster::controller::storage::{SavedSettings, StorageCommand};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::remote::{RemoteError, Store};
 use headrace_tier::{frame, keys, Backup, Coverage, FormatError, ObjectId, TopicBackup};
@@ -20,6 +20,8 @@ pub(crate) const SAVE_INTERVAL: Duration = Duration::from_secs(10);
 const HANDOVER_MS: i64 = 10_000;
 /// Sweeps resume once another cluster with this ID has written nothing for this many intervals.
 const QUIET_INTERVALS: u64 = 12;
+/// How many backups stay known although a listing lacks them. They may appear in a later one.
+const UNLISTED_BACKUPS: usize = 4_096;
 
 async fn read(store: &Store, cluster: Uuid, id: ObjectId) -> Result<Backup, RemoteError> {
     let parse = |data: Bytes| match frame::decode::<Backup>(&data)?.0 {
@@ -29,12 +31,22 @@ async fn read(store: &Store, cluster: Uuid, id: ObjectId) -> Result<Backup, Remo
     store.get_checked(&format!("{}/{id}", keys::backups(cluster)), None, parse).await
 }
 
-/// Returns a cluster's newest readable backup, and how many newer ones are corrupt.
+/// Returns the newest backup that `image` has recorded, if it is about this bucket and cluster.
+fn recorded(image: &Image, store: &Store, cluster: Uuid) -> Option<ObjectId> {
+    let storage = image.storage();
+    let is_own =
+        (storage.url.as_deref(), image.cluster_uuid()) == (Some(store.url()), Some(cluster));
+    storage.newest_backup.filter(|_| is_own)
+}
+
+/// Returns a cluster's newest readable backup, and how many newer ones are corrupt or missing.
 pub(crate) async fn newest(
+    image: &Image,
     store: &Store,
     cluster: Uuid,
 ) -> Result<Option<(Backup, usize)>, RemoteError> {
-    let ids = store.list_ids(&keys::backups(cluster)).await?;
+    let listed = store.list_ids(&keys::backups(cluster)).await?;
+    let ids = BTreeSet::from_iter(listed.into_iter().chain(recorded(image, store, cluster)));
     for (skipped, &id) in ids.iter().rev().enumerate() {
         match read(store, cluster, id).await {
             Err(error) if error.is_damage() && skipped + 1 < ids.len() => {
@@ -49,6 +61,10 @@ pub(crate) async fn newest(
 /// Returns the IDs of the topics that running restores read.
 pub(crate) fn restore_sources(image: &Image) -> BTreeSet<Uuid> {
     image.topics().filter_map(|topic| Some(topic.active_restore()?.source.topic)).collect()
+}
+
+fn deleted_topics(backup: &Backup) -> BTreeSet<Uuid> {
+    backup.topics.iter().filter(|topic| topic.deleted_ms.is_some()).map(|topic| topic.id).collect()
 }
 
 fn describe(topic: &Topic) -> TopicBackup {
@@ -79,6 +95,8 @@ pub(crate) struct Catalog {
     foreign_ms: Option<i64>,
     /// Since when this controller has known each topic to be deleted and not being restored.
     unused_since: BTreeMap<Uuid, Instant>,
+    /// The topics that were already deleted when this controller took over.
+    inherited: BTreeSet<Uuid>,
     /// Set if no earlier backup was readable, so that the deleted topics are unknown.
     pub lost_at: Option<Instant>,
 }
@@ -86,21 +104,19 @@ pub(crate) struct Catalog {
 impl Catalog {
     /// Continues from the newest backup, which knows the deleted topics and the last checkpoint.
     /// With `may_start_over`, it does without if all are corrupt.
-    pub async fn open(
-        service: &Service,
-        image: &Image,
-        epoch: i32,
-        may_start_over: bool,
-    ) -> Result<Catalog> {
+    pub async fn open(service: &Service, epoch: i32, may_start_over: bool) -> Result<Catalog> {
+        let image = &service.current_image().await?;
         let (store, cluster) = service.bucket(image)?;
-        let (saved, lost_at) = match newest(&store, cluster).await {
+        let (saved, lost_at) = match newest(image, &store, cluster).await {
             Err(error) if error.is_damage() && may_start_over => (None, Some(Instant::now())),
             newest => (newest?, None),
         };
         let saved = saved.map(|(backup, _)| backup).unwrap_or_default();
-        let name = (epoch.unsigned_abs().max(saved.id.term), saved.id.revision);
+        let last = saved.id.max(recorded(image, &store, cluster).unwrap_or_default());
+        let name = (epoch.unsigned_abs().max(last.term), last.revision);
         let (known, opened_ms) = (BTreeSet::new(), service.node().cluster_time().now_ms);
         let (foreign_ms, unused_since) = Default::default();
+        let inherited = deleted_topics(&saved);
         Ok(Catalog {
             store,
             cluster,
@@ -110,6 +126,7 @@ impl Catalog {
             opened_ms,
             foreign_ms,
             unused_since,
+            inherited,
             lost_at,
         })
     }
@@ -134,10 +151,11 @@ impl Catalog {
                 contested_ms = Some(now_ms);
             }
         }
-        // A write that timed out may not be listed yet.
-        let oldest = listed.first().copied().unwrap_or_default();
-        self.known.retain(|id| *id >= oldest);
+        let limit = listed.len() + UNLISTED_BACKUPS;
         self.known.extend(listed);
+        while self.known.len() > limit {
+            self.known.pop_first();
+        }
         Ok(contested_ms)
     }
 
@@ -153,20 +171,20 @@ impl Catalog {
             false => i64::MIN,
         };
         let sources = restore_sources(&image);
-        let deleted = backup.topics.iter().filter(|topic| topic.deleted_ms.is_some());
-        let deleted: BTreeSet<Uuid> = deleted.map(|topic| topic.id).collect();
+        let deleted = deleted_topics(&backup);
         self.unused_since.retain(|id, _| deleted.contains(id) && !sources.contains(id));
         backup.topics.retain_mut(|topic| {
             let Some(deleted_ms) = &mut topic.deleted_ms else { return true };
-            if sources.contains(&topic.id) {
-                if *deleted_ms <= expired_before_ms {
-                    *deleted_ms = time.now_ms;
-                }
-                return true;
+            // The time of a deletion may come from a wrong clock, so the elapsed time decides.
+            let is_source = sources.contains(&topic.id);
+            if *deleted_ms <= expired_before_ms
+                && (is_source || !self.inherited.contains(&topic.id))
+            {
+                *deleted_ms = time.now_ms;
             }
-            // The time of the deletion may come from a clock that was ahead.
-            self.unused_since.entry(topic.id).or_insert_with(Instant::now).elapsed()
-                < millis(keep_ms)
+            is_source
+                || self.unused_since.entry(topic.id).or_insert_with(Instant::now).elapsed()
+                    < millis(keep_ms)
         });
         // A clock that has fallen behind must not shorten a deleted topic's retention.
         let deleted_ms = time.now_ms.max(self.saved.written_ms);
@@ -174,13 +192,32 @@ impl Catalog {
         backup.set_topics(topics, deleted_ms, expired_before_ms);
         backup.restored_from = image.storage().imported_cluster;
         amend(&mut backup);
-        if backup == self.saved {
-            return Ok(());
+        if backup != self.saved {
+            self.write(service, backup, time.now_ms).await?;
         }
+        let (url, id) = (self.store.url().to_owned(), self.saved.id);
+        if recorded(&image, &self.store, self.cluster) < Some(id) {
+            service.command(StorageCommand::BackupSaved { url, id }).await?;
+        }
+        Ok(())
+    }
+
+    /// Writes the latest backup again if the bucket has lost it.
+    pub async fn replace_if_lost(&mut self, service: &Service) -> Result<()> {
+        match read(&self.store, self.cluster, self.saved.id).await {
+            Err(error) if error.is_damage() && self.saved != Backup::default() => {
+                self.write(service, self.saved.clone(), service.now_ms()).await
+            }
+            Err(error) if !error.is_damage() => Err(error.into()),
+            _ => Ok(()),
+        }
+    }
+
+    async fn write(&mut self, service: &Service, mut backup: Backup, now_ms: i64) -> Result<()> {
         self.name.1 += 1;
         let id = service.new_id(self.name);
         self.known.insert(id);
-        (backup.id, backup.written_ms) = (id, time.now_ms);
+        (backup.id, backup.written_ms) = (id, now_ms);
         let key = format!("{}/{id}", keys::backups(self.cluster));
         self.store.put(&key, vec![frame::encode(&backup).0]).await?;
         self.saved = backup;

@@ -61,19 +61,18 @@ pub(crate) async fn run(service: Arc<Service>) {
         tokio::select! {
             biased;
             () = deposed => {}
-            () = lead(&service, &image, epoch) => {}
+            () = lead(&service, epoch) => {}
         }
     }
 }
 
-async fn lead(service: &Service, image: &Image, epoch: i32) {
+async fn lead(service: &Service, epoch: i32) {
     let report = |error: Option<BackupError>| {
         service.checkpoints.send_modify(|state| state.error = error.map(|e| e.to_string()));
     };
     let mut failures = 0;
     let catalog = loop {
-        match Catalog::open(service, image, epoch, failures >= FAILURES_BEFORE_STARTING_OVER).await
-        {
+        match Catalog::open(service, epoch, failures >= FAILURES_BEFORE_STARTING_OVER).await {
             Ok(catalog) => break catalog,
             Err(error) => report(Some(error)),
         }

@@ -10,6 +10,8 @@ use crate::error::{unavailable, Result};
 use crate::tracking::Replica;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
+/// How often an empty listing is repeated before a replica that may have lost its state trusts it.
+const EMPTY_LISTINGS: usize = 8;
 
 /// Waits for an entry that the leader has proposed.
 pub(crate) async fn committed<T>(
@@ -20,6 +22,17 @@ pub(crate) async fn committed<T>(
         .map_err(|_| PartitionError::TimedOut)??)
 }
 
+async fn list_manifests(replica: &Replica, archive: &Archive) -> Result<Vec<ObjectId>> {
+    let may_have_evicted = replica.topic.is_tiered() && replica.handle.offsets().local_start > 0;
+    for _ in 0..if may_have_evicted { EMPTY_LISTINGS } else { 1 } {
+        let ids = archive.store.list_ids(&archive.keys.manifests()).await?;
+        if !ids.is_empty() {
+            return Ok(ids);
+        }
+    }
+    Ok(Vec::new())
+}
+
 /// Returns the newest manifest if the bucket has records, revisions or terms that this log never
 /// had, with the highest term and revision in the listing.
 pub(crate) async fn find_fork(
@@ -28,9 +41,12 @@ pub(crate) async fn find_fork(
     epoch: i32,
 ) -> Result<Option<(Manifest, ObjectId)>> {
     let known = || replica.handle.uploaded().map(|u| u.manifest.id).unwrap_or_default();
-    let ids = archive.store.list_ids(&archive.keys.manifests()).await?;
+    let ids = list_manifests(replica, archive).await?;
     let revision = ids.iter().map(|id| id.revision).max().unwrap_or_default();
-    for &id in ids.iter().rev().take_while(|id| !id.is_decided_by(known())) {
+    for &id in ids.iter().rev() {
+        if id.is_decided_by(known()) && !id.contradicts(known()) {
+            continue;
+        }
         let manifest = match archive.read_manifest(id).await {
             Err(error) if error.is_damage() => continue,
             read => read?.0,
@@ -42,6 +58,7 @@ pub(crate) async fn find_fork(
             let has_only_local = manifest.head.all.start >= offsets.local_start;
             (has_only_local || replica.handle.uploaded().is_some())
                 && id.revision <= known().revision + 1
+                && !id.contradicts(known())
                 && id.term <= known().term.max(epoch.unsigned_abs())
                 && manifest.head.all.end <= offsets.log_end
         };
@@ -74,9 +91,7 @@ pub(crate) async fn truncate(
     while let Some(link) = manifest.drop_newest(end) {
         match archive.page(&link).await {
             Err(error) if error.is_damage() => {
-                // The size of the rest is unknown. With too large a one, retention deletes early.
-                let span = &mut manifest.links.back_mut().expect("the page").span;
-                (span.end, span.bytes) = (end, 0);
+                manifest.links.back_mut().expect("the page").shorten(end);
             }
             page => manifest.unfold_newest(&page?),
         }

@@ -14,9 +14,9 @@ use uuid::Uuid;
 
 use crate::audit;
 use crate::catalog::{self, Catalog};
-use crate::error::Result;
+use crate::error::{unavailable, Result};
 use crate::service::{lock, millis, Service};
-use crate::tracking::Replica;
+use crate::tracking::{is_uploaded, Replica};
 
 /// Deletes what was written for `base` or earlier revisions, and is not part of it. `base` has been
 /// committed for `remote.delete.delay.ms`, so no reader still uses an older one.
@@ -70,13 +70,18 @@ async fn sweep_partition(service: &Service, replica: &Replica, base: &Uploaded) 
     for directory in [vec![archive.keys.manifests()], audit::directories(&archive).await?].concat()
     {
         let ids = archive.store.list_ids(&directory).await?;
-        if ids.iter().any(|listed| !listed.is_decided_by(id)) {
+        // The leader has overlooked another history, which may have records that this one lacks.
+        let is_contradicted = ids.iter().any(|listed| listed.contradicts(id));
+        if is_contradicted || ids.iter().any(|listed| !listed.is_decided_by(id)) {
             revise_if_idle();
         }
         let latest = replica.handle.uploaded().map_or(id, |uploaded| uploaded.manifest.id);
-        if ids.last().is_some_and(|listed| !listed.is_decided_by(latest)) {
+        if is_contradicted || ids.last().is_some_and(|listed| !listed.is_decided_by(latest)) {
             // Possibly written by a copy of the cluster, whose history a restore would prefer.
             lock(&service.tracked).entry(group).and_modify(|tracked| tracked.checked_epoch = None);
+        }
+        if is_contradicted {
+            return Err(unavailable("the bucket has objects of another history"));
         }
         let is_unneeded = |listed: &&ObjectId| {
             unseen.remove(listed);
@@ -91,6 +96,8 @@ async fn sweep_partition(service: &Service, replica: &Replica, base: &Uploaded) 
     let missing = still_needed(replica, &archive, missing).await?;
     lock(&service.tracked).entry(group).and_modify(|tracked| {
         (tracked.swept, tracked.lost) = (missing.is_empty().then(|| (id, Instant::now())), None);
+        // No upload clears this while the topic is paused. It is set again below if it still holds.
+        tracked.upload_again_from.take_if(|_| !is_uploaded(&replica.topic));
     });
     audit::report(service, replica, &missing);
     Ok(())
@@ -114,12 +121,13 @@ async fn still_needed(
 }
 
 async fn recent_backup(service: &Service, store: &Store, cluster: Uuid) -> Result<Arc<Backup>> {
-    let max_age = millis(service.node().image().cluster().remote_delete_delay_ms) / 2;
+    let image = service.node().image();
+    let max_age = millis(image.cluster().remote_delete_delay_ms) / 2;
     let mut cached = service.swept_backup.lock().await;
     if let Some((_, backup)) = cached.as_ref().filter(|(read_at, _)| read_at.elapsed() < max_age) {
         return Ok(backup.clone());
     }
-    let backup = catalog::newest(store, cluster).await?.map(|(backup, _)| backup);
+    let backup = catalog::newest(&image, store, cluster).await?.map(|(backup, _)| backup);
     Ok(cached.insert((Instant::now(), Arc::new(backup.unwrap_or_default()))).1.clone())
 }
 
@@ -156,6 +164,7 @@ async fn sweep_cluster(
     kept.extend(image.topics().map(|topic| topic.id));
     {
         let mut catalog = catalog.lock().await;
+        catalog.replace_if_lost(service).await?;
         catalog.save(service, |_| {}).await?;
         let keep_ms = image.cluster().deleted_topic_retention_ms;
         let is_lost = catalog.lost_at.is_some_and(|at| at.elapsed() < millis(keep_ms));

@@ -7,7 +7,7 @@ use headrace_cluster::clocks::ClusterTime;
 use headrace_cluster::controller::names::{SCHEMAS, TRANSACTION_STATE, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::PartitionHandle;
-use headrace_tier::{Head, ObjectId, Uploaded};
+use headrace_tier::{Head, ObjectId, Retention, Uploaded};
 use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
@@ -126,18 +126,18 @@ impl Replica {
     }
 
     /// Returns the limits of retention for the records that are only in the bucket, if there are
-    /// any: the time before which they expire, and the size to keep there. `now_ms` is `None` while
-    /// the clock is unconfirmed.
-    pub fn remote_retention(&self, now_ms: Option<i64>) -> Option<(Option<i64>, i64)> {
+    /// any. `now_ms` is `None` while the clock is unconfirmed.
+    pub fn remote_retention(&self, now_ms: Option<i64>) -> Option<Retention> {
         let (config, offsets) = (&self.topic.config, self.handle.offsets());
         let applies = config.cleanup_policy.delete && self.topic.active_restore().is_none();
         (applies && offsets.log_start < offsets.local_start).then(|| {
-            let now_ms = now_ms.filter(|_| config.retention_ms >= 0);
+            // An estimate that is too large would delete records early.
+            let local_bytes = || self.handle.segment_bytes_from(self.unsaved_from());
             let keep_bytes = match config.retention_bytes {
                 ..0 => -1,
-                limit => limit.saturating_sub_unsigned(self.unsaved_bytes()).max(0),
+                limit => limit.saturating_sub_unsigned(local_bytes()).max(0),
             };
-            (now_ms.map(|now_ms| now_ms.saturating_sub(config.retention_ms)), keep_bytes)
+            Retention { now_ms, keep_ms: config.retention_ms, keep_bytes }
         })
     }
 }
@@ -156,7 +156,9 @@ impl Tracked {
 
     /// Returns whether the leader in `epoch` has anything to do.
     pub fn is_due(&self, replica: &Replica, epoch: i32, time: ClusterTime) -> bool {
-        let may_have_objects = is_uploaded(&replica.topic) || replica.uploaded().is_some();
+        let may_have_objects = is_uploaded(&replica.topic)
+            || replica.topic.is_tiered()
+            || replica.uploaded().is_some();
         (may_have_objects && self.checked_epoch != Some(epoch))
             || self.is_revision_due(replica, time)
             || replica.eviction_due().is_some()
@@ -172,12 +174,10 @@ impl Tracked {
             let (head, interval_ms) = (&uploaded.head, replica.image.cluster().upload_interval_ms);
             let interval = Duration::from_millis(interval_ms.unsigned_abs());
             let limits = replica.remote_retention(time.is_confirmed.then_some(time.now_ms));
-            let is_expired = |(before_ms, keep_bytes)| {
-                head.oldest.is_expired(before_ms, keep_bytes, head.all.bytes)
-            };
+            let is_expired = |limits| head.oldest.is_expired(limits, head.all.bytes);
             let is_stale = head.all.start < replica.handle.offsets().log_start
                 || replica.is_rebase_due(head, time.now_ms);
-            (head.all.bytes > 0 && limits.is_some_and(is_expired))
+            (head.all.start < head.all.end && limits.is_some_and(is_expired))
                 || (is_stale && self.revised_at.is_none_or(|at| at.elapsed() >= interval))
         };
         self.needs_revision

@@ -100,9 +100,8 @@ impl Revision<'_> {
         let limits = self.replica.remote_retention(time.is_confirmed.then_some(time.now_ms));
         let (log_start, deleted_before) = (handle.offsets().log_start, self.deleted_before());
         let is_removed = |span: &Span, bytes| {
-            let is_expired =
-                |(before_ms, keep_bytes)| span.is_expired(before_ms, keep_bytes, bytes);
-            span.end <= deleted_before || limits.is_some_and(is_expired)
+            span.end <= deleted_before
+                || limits.is_some_and(|limits| span.is_expired(limits, bytes))
         };
         drop_oldest(self.archive, &mut self.manifest, is_removed).await?;
         let start = self.manifest.head.all.start;

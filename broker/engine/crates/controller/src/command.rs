@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
-use headrace_tier::Cut;
+use headrace_tier::{Cut, ObjectId};
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -466,6 +466,8 @@ impl ControllerCommand {
 pub enum StorageCommand {
     /// `keeps_objects` states that the new location has the objects of the old one.
     SetBucket { url: Option<String>, keeps_objects: bool },
+    /// Ignored unless `url` is still the cluster's bucket.
+    BackupSaved { url: String, id: ObjectId },
     /// Begins a cluster restore, unless it has begun. `random` selects new producer IDs.
     ImportSettings { cluster: Uuid, settings: Box<SavedSettings>, random: u32 },
     /// Creates topics that clients cannot use until their partitions are restored. Reply: `Topics`.

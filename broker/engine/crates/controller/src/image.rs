@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use headrace_tier::Cut;
+use headrace_tier::{Cut, ObjectId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -237,6 +237,8 @@ pub struct Storage {
     pub url: Option<String>,
     /// Uploads of an earlier generation are in another bucket.
     pub generation: u32,
+    /// The newest backup that is known to be at `url`, even if a listing omits it.
+    pub newest_backup: Option<ObjectId>,
     /// The cluster that this one was restored from.
     pub imported_cluster: Option<Uuid>,
     pub is_import_finished: bool,

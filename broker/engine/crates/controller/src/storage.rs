@@ -84,6 +84,12 @@ impl State {
             StorageCommand::SetBucket { url, keeps_objects } => {
                 self.set_bucket(url, keeps_objects)?;
             }
+            StorageCommand::BackupSaved { url, id } => {
+                let storage = Arc::make_mut(&mut self.image.storage);
+                if storage.url == Some(url) {
+                    storage.newest_backup = storage.newest_backup.max(Some(id));
+                }
+            }
             StorageCommand::ImportSettings { cluster, settings, random } => {
                 self.import_settings(cluster, *settings, random)?;
             }
@@ -121,7 +127,9 @@ impl State {
             return reject(ErrorCode::POLICY_VIOLATION, reason);
         }
         let generation = storage.generation + u32::from(starts_over);
-        self.image.storage = Arc::new(Storage { url, generation, ..Storage::clone(storage) });
+        let newest_backup = storage.newest_backup.filter(|_| url == storage.url);
+        self.image.storage =
+            Arc::new(Storage { url, generation, newest_backup, ..Storage::clone(storage) });
         Ok(())
     }
 

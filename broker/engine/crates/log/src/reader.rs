@@ -206,6 +206,15 @@ impl LogReader {
         self.with(|s| s.segments_from_offset(offset).iter().map(share).sum())
     }
 
+    /// Returns the size of the segments that begin at or after `offset`. Unlike
+    /// [`LogReader::bytes_from`], it never counts an earlier record.
+    pub fn segment_bytes_from(&self, offset: i64) -> u64 {
+        self.with(|s| {
+            let later = s.segments.iter().rev().take_while(|s| s.header.base_offset >= offset);
+            later.map(|segment| segment.len()).sum()
+        })
+    }
+
     /// The offset after the batch at `index`, for `first_index() - 1 ..= last_index()`; clamped
     /// to what the log holds. An unreadable batch gives the log start, so use this only where a
     /// lower bound is safe.

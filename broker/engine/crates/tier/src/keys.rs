@@ -26,6 +26,12 @@ impl ObjectId {
     pub fn is_decided_by(self, committed: ObjectId) -> bool {
         (self.term, self.revision) <= (committed.term, committed.revision)
     }
+
+    /// Returns whether an earlier term had a later revision than `committed`, which never happens
+    /// within one history.
+    pub fn contradicts(self, committed: ObjectId) -> bool {
+        self.term < committed.term && self.revision > committed.revision
+    }
 }
 
 impl fmt::Display for ObjectId {

@@ -15,5 +15,5 @@ pub use frame::FormatError;
 pub use keys::ObjectId;
 pub use manifest::{Base, Head, Link, Manifest, Page};
 pub use object::{Block, Index, ObjectBuilder};
-pub use span::{Aborted, Span};
+pub use span::{Aborted, Retention, Span};
 pub use state::{Change, Pointer, TierState, Uploaded};

@@ -26,6 +26,16 @@ pub struct Link {
     pub span: Span,
 }
 
+impl Link {
+    /// Drops the records from `end` on. The size of the rest is unknown and counts as 0, because
+    /// too large a size makes retention delete early.
+    pub fn shorten(&mut self, end: i64) {
+        if end < self.span.end {
+            (self.span.end, self.span.bytes) = (end, 0);
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Page {
     pub links: Vec<Link>,
@@ -169,7 +179,7 @@ impl Manifest {
             if last.level > 0 {
                 return Some(*last);
             }
-            last.span.end = end;
+            last.shorten(end);
         }
         self.head.all = Span { end, ..Span::of(start, self.links.iter().map(|link| &link.span)) };
         self.head.epochs.retain(|&(_, from)| from < end);

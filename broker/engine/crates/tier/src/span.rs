@@ -43,13 +43,29 @@ impl Span {
         parts.into_iter().fold(Span::empty(start), Span::join)
     }
 
+    /// Returns the age for retention. A timestamp that looked implausible to a clock which was
+    /// behind counts once it has passed.
+    pub fn age_ms(&self, now_ms: i64) -> i64 {
+        let passed_ms = if self.newest_ms <= now_ms { self.newest_ms } else { -1 };
+        now_ms.saturating_sub(self.dated_ms.max(passed_ms))
+    }
+
     /// Returns whether retention removes this span from the front of a log of `log_bytes`.
-    /// Negative limits are off.
-    pub fn is_expired(&self, before_ms: Option<i64>, keep_bytes: i64, log_bytes: u64) -> bool {
+    pub fn is_expired(&self, limits: Retention, log_bytes: u64) -> bool {
+        let Retention { now_ms, keep_ms, keep_bytes } = limits;
         let remaining = log_bytes.saturating_sub(self.bytes);
-        before_ms.is_some_and(|before_ms| self.dated_ms < before_ms)
+        now_ms.is_some_and(|now_ms| keep_ms >= 0 && self.age_ms(now_ms) > keep_ms)
             || u64::try_from(keep_bytes).is_ok_and(|keep| remaining >= keep)
     }
+}
+
+/// Limits for the records in the bucket. Negative ones are off.
+#[derive(Clone, Copy, Debug)]
+pub struct Retention {
+    /// `None` while the clock is unconfirmed.
+    pub now_ms: Option<i64>,
+    pub keep_ms: i64,
+    pub keep_bytes: i64,
 }
 
 /// An aborted transaction: its producer ID, first offset and marker offset.

@@ -183,6 +183,13 @@ proptest! {
             prop_assert_eq!(manifest.head.all.bytes, template.span.bytes * live.len() as u64);
             prop_assert_eq!(flatten(manifest.links.make_contiguous(), &pages), live);
             prop_assert!(manifest.links.len() < 10 * 64);
+            // An end inside an object must not leave the size of what it drops.
+            let mut shortened = manifest.clone();
+            while let Some(link) = shortened.drop_newest(end - 1) {
+                shortened.unfold_newest(&pages[&link.id]);
+            }
+            let whole_bytes = manifest.head.all.bytes.saturating_sub(template.span.bytes);
+            prop_assert!(log_start >= end - 1 || shortened.head.all.bytes == whole_bytes);
             prop_assert!(manifest.links.front().is_none_or(|link| link.level == 0));
         }
     }

@@ -116,7 +116,7 @@ async fn replay_topic<S: Default>(
                 ));
             }
         }
-        warnings.extend(plan.warning);
+        warnings.extend(plan.warnings);
         let archive = source.archive(service, saved.id, index);
         if let Some(mut reader) = Reader::open(archive, cut, 0).await? {
             while let Some(step) = reader.next().await? {

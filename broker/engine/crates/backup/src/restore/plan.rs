@@ -1,5 +1,6 @@
 //! Decides which manifest and offsets each partition is restored from.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headrace_cluster::controller::command::NewTopic;
@@ -8,7 +9,7 @@ use headrace_cluster::controller::properties::{Overrides, TopicConfig};
 use headrace_cluster::controller::storage::RestoredTopic;
 use headrace_cluster::image::{Image, RestoreSource};
 use headrace_cluster::remote::{Archive, RemoteError};
-use headrace_tier::{Coverage, Cut, Head, Link, Manifest, Span, TopicBackup};
+use headrace_tier::{Coverage, Cut, Head, Link, Manifest, ObjectId, Span, TopicBackup};
 use headrace_wire::marker::Marker;
 use headrace_wire::records::batches;
 use uuid::Uuid;
@@ -20,6 +21,7 @@ use crate::error::{refusal, unavailable, BackupError, Result};
 use crate::service::{try_all, Service};
 
 const CONCURRENT_PARTITIONS: usize = 32;
+const MAX_PARTITION_WARNINGS: usize = 10;
 
 #[derive(Clone)]
 pub(super) struct TopicPlan {
@@ -31,7 +33,7 @@ pub(super) struct TopicPlan {
 pub(super) struct PartitionPlan {
     pub cut: Cut,
     pub head: Option<Head>,
-    pub warning: Option<String>,
+    pub warnings: Vec<String>,
 }
 
 /// Plans a topic under the name `name`. `properties` are the cluster's once its settings are
@@ -67,9 +69,10 @@ pub(super) async fn topic(
         newest_ms: heads().map(|head| head.all.newest_ms).max().filter(|&ms| ms >= 0),
         aborts_transactions: parts.iter().any(PartitionPlan::aborts_transactions),
     };
-    let mut warnings = Vec::from_iter(parts.iter().find_map(|part| part.warning.clone()));
-    let expired_ms = service.now_ms().saturating_sub(config.retention_ms);
-    let has_expired = |head: &Head| head.all.bytes > 0 && head.oldest.dated_ms < expired_ms;
+    let mut warnings = partition_warnings(&parts);
+    let now_ms = service.now_ms();
+    let has_expired =
+        |head: &Head| head.all.bytes > 0 && head.oldest.age_ms(now_ms) > config.retention_ms;
     if config.cleanup_policy.delete && config.retention_ms >= 0 && heads().any(has_expired) {
         let hint = "to keep them, add --config retention.ms=-1";
         warnings.push(format!("retention.ms will delete its oldest records; {hint}"));
@@ -108,6 +111,18 @@ pub(super) async fn topic(
     let warnings =
         warnings.into_iter().map(|warning| format!("topic '{name}': {warning}")).collect();
     Ok(TopicPlan { restored, report, warnings })
+}
+
+/// Returns the first few distinct warnings, and counts the rest.
+fn partition_warnings(parts: &[PartitionPlan]) -> Vec<String> {
+    let mut seen = BTreeSet::new();
+    let all = parts.iter().flat_map(|part| &part.warnings).filter(|warning| seen.insert(*warning));
+    let mut warnings: Vec<String> = all.cloned().collect();
+    if warnings.len() > MAX_PARTITION_WARNINGS + 1 {
+        let more = warnings.split_off(MAX_PARTITION_WARNINGS).len();
+        warnings.push(format!("its other partitions have {more} more warnings"));
+    }
+    warnings
 }
 
 pub(super) async fn partitions(
@@ -156,7 +171,7 @@ impl PartitionPlan {
              restore its other records, add --skip-damaged"
         );
         let cut = Cut { until_ms: self.cut.until_ms, ..Cut::default() };
-        PartitionPlan { cut, head: None, warning: Some(warning) }
+        PartitionPlan { cut, head: None, warnings: vec![warning] }
     }
 
     fn aborts_transactions(&self) -> bool {
@@ -176,8 +191,16 @@ pub(super) async fn choose_manifest(
     archive: &Archive,
     is_acceptable: impl Fn(&Head) -> bool,
 ) -> Result<Option<(Manifest, bool)>, RemoteError> {
+    let ids = archive.store.list_ids(&archive.keys.manifests()).await?;
+    choose_last(archive, ids, is_acceptable).await
+}
+
+async fn choose_last(
+    archive: &Archive,
+    mut ids: Vec<ObjectId>,
+    is_acceptable: impl Fn(&Head) -> bool,
+) -> Result<Option<(Manifest, bool)>, RemoteError> {
     let (mut fallback, mut damage) = (None, None);
-    let mut ids = archive.store.list_ids(&archive.keys.manifests()).await?;
     while let Some(id) = ids.pop() {
         // The loser of two attempts at one revision can arrive after a sweep took its objects.
         let has_rival = ids.last().is_some_and(|earlier| id.is_decided_by(*earlier));
@@ -222,7 +245,10 @@ async fn choose(
     let head = &manifest.head;
     if let Some(until_ms) = rules.until_ms.filter(|&ms| ms < head.forked_ms) {
         let is_earlier = |head: &Head| head.forked_ms <= until_ms;
-        let earlier = choose_manifest(archive, is_earlier).await?;
+        // A leader that overlooked the earlier history wrote lower revisions in a higher term.
+        let mut ids = archive.store.list_ids(&archive.keys.manifests()).await?;
+        ids.sort_by_key(|id| id.revision);
+        let earlier = choose_last(archive, ids, is_earlier).await?;
         let Some((earlier, is_amiss)) = earlier.filter(|(m, _)| is_earlier(&m.head)) else {
             let warning = format!("partition {index} lacks what a later forced recovery lost");
             return Ok(Some((manifest, Some(warning))));
@@ -274,37 +300,38 @@ async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
     let (covered_end, unsettled_ms) = (coverage.end(index), coverage.unsettled_ms);
     let mut cut = Cut { covered_end, unsettled_ms, until_ms: *until_ms, ..Cut::default() };
     let tolerate = |damage: String| match rules.skips_damage {
-        true => Ok(Some(damage)),
+        true => Ok(damage),
         false => Err(refusal(damage)),
     };
     let chosen = match choose(archive, rules, &mut cut).await {
         Err(error) if error.is_damage() => {
             let warning = tolerate(format!("partition {index} has no manifest: {error}"))?;
-            return Ok(PartitionPlan { cut, head: None, warning });
+            return Ok(PartitionPlan { cut, head: None, warnings: vec![warning] });
         }
         chosen => chosen?,
     };
     let end = chosen.as_ref().map_or(0, |(manifest, _)| manifest.head.all.end);
-    let (covered_end, mut warning) = (cut.covered_end, None);
+    let (covered_end, mut warnings) = (cut.covered_end, Vec::new());
     if rules.is_complete && end < covered_end {
-        warning = tolerate(format!(
+        warnings.push(tolerate(format!(
             "partition {index} reached offset {covered_end}, but the bucket ends at {end}"
-        ))?;
+        ))?);
     }
     let Some((manifest, caveat)) = chosen else {
-        return Ok(PartitionPlan { cut, head: None, warning });
+        return Ok(PartitionPlan { cut, head: None, warnings });
     };
+    warnings.extend(caveat);
     let start = manifest.head.all.start;
     (cut.manifest, cut.start, cut.stop, cut.end) = (Some(manifest.id), start, end, end);
     if let Some(until_ms) = *until_ms {
         if until_ms < manifest.head.base.newest_ms {
             let text =
                 "it was compacted after that time, so keys that changed later may be missing";
-            warning = Some(text.to_owned());
+            warnings.push(text.to_owned());
         }
         match cut_at(archive, &manifest, &mut cut, until_ms).await {
             Err(error) if error.is_damage() => {
-                warning = tolerate(error.to_string())?;
+                warnings.push(tolerate(error.to_string())?);
                 cut_before_later_object(archive, &manifest, &mut cut, until_ms).await?;
             }
             result => result?,
@@ -312,9 +339,9 @@ async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
     }
     let links = audit::links(archive, &manifest, cut.start..cut.end).await?;
     if let Some(link) = audit::unlisted(archive, links).await?.first() {
-        warning = tolerate(RemoteError::NotFound(archive.keys.object(link.id)).to_string())?;
+        warnings.push(tolerate(RemoteError::NotFound(archive.keys.object(link.id)).to_string())?);
     }
-    Ok(PartitionPlan { cut, head: Some(manifest.head), warning: warning.or(caveat) })
+    Ok(PartitionPlan { cut, head: Some(manifest.head), warnings })
 }
 
 /// Approximates [`cut_at`] without reading any records.

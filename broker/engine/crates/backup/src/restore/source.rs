@@ -18,7 +18,7 @@ pub(super) struct Source {
     pub backup: Backup,
     pub settings: SavedSettings,
     pub skips_damage: bool,
-    /// The number of newer backups that are corrupt.
+    /// The number of newer backups that are corrupt or missing.
     skipped: usize,
 }
 
@@ -64,7 +64,9 @@ impl Source {
         };
         let mut found = Vec::new();
         for cluster in named {
-            found.extend(catalog::newest(&store, cluster).await?.map(|newest| (cluster, newest)));
+            found.extend(
+                catalog::newest(image, &store, cluster).await?.map(|newest| (cluster, newest)),
+            );
         }
         if request.topic.is_none() && found.len() > 1 {
             found.retain(|(cluster, _)| Some(*cluster) != own);
@@ -94,7 +96,9 @@ impl Source {
             )));
         }
         if skipped > 0 && !request.skip_damaged {
-            return Err(refusal(format!("the newest backup of cluster {cluster} is corrupt")));
+            return Err(refusal(format!(
+                "the newest backup of cluster {cluster} is corrupt or missing"
+            )));
         }
         let settings = serde_json::from_value(backup.settings.clone());
         let newer = |_| BackupError::Invalid("the backup needs a newer release of Headrace".into());
@@ -109,8 +113,10 @@ impl Source {
     }
 
     pub fn report(&self, dry_run: bool) -> RestoreReport {
-        let corrupt =
-            format!("the newest {} backups are corrupt; using an older one", self.skipped);
+        let corrupt = format!(
+            "the newest {} backups are corrupt or missing; using an older one",
+            self.skipped
+        );
         RestoreReport {
             dry_run,
             url: self.url.clone(),

@@ -79,7 +79,7 @@ impl Archive {
         let page: Arc<Page> = self.cached(self.keys.object(id), Pointer { id, size, crc }).await?;
         let mut links = page.links.clone();
         links.retain(|inner| inner.span.start < span.end);
-        links.iter_mut().for_each(|inner| inner.span.end = inner.span.end.min(span.end));
+        links.iter_mut().for_each(|inner| inner.shorten(span.end));
         Ok(Page { links })
     }
 

@@ -50,9 +50,8 @@ impl Shard {
         let (app, settings) = (replica.app.borrow(), &replica.settings);
         let (log_start, local_start) = (app.log_start(&replica.log), app.local_start(&replica.log));
         if let Some(uploaded) = app.tier.uploaded.as_ref().filter(|_| log_start < local_start) {
-            let dated_ms = uploaded.head.all.dated_ms;
             let has_expired =
-                |now_ms: &i64| now_ms.saturating_sub(dated_ms) > settings.log.retention_ms;
+                |&now_ms: &i64| uploaded.head.all.age_ms(now_ms) > settings.log.retention_ms;
             check.now_ms = check.now_ms.filter(has_expired);
         }
         let start = self.with_log(replica.group, |log| log.retention_start(&check))?;

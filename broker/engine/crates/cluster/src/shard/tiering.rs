@@ -46,6 +46,11 @@ impl PartitionHandle {
         self.shared().reader.bytes_from(offset)
     }
 
+    /// Returns the size of the local segments that begin at or after `offset`.
+    pub fn segment_bytes_from(&self, offset: i64) -> u64 {
+        self.shared().reader.segment_bytes_from(offset)
+    }
+
     /// Returns the aborted transactions that overlap `from..to` and end in the local log.
     pub fn aborted(&self, from: i64, to: i64) -> Vec<Aborted> {
         let overlapping = self.shared().aborted().overlapping(from, to).into_iter();

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::command::ConfigResource;
+use headrace_env::sim::BucketFault;
 use headrace_env::Env;
 use headrace_server::backup::{RestoreRequest, TopicStorage};
 use headrace_sim_runtime::scenario::{disk, simulate};
@@ -13,6 +14,8 @@ use tokio::time::sleep;
 use crate::harness::{batch_at, SkewedClock};
 use crate::restores::topic;
 use crate::storage::*;
+
+const DAY_MS: i64 = 86_400_000;
 
 /// Returns the key of the object that has a topic's record 20.
 fn object_key(site: &Site, topic: &str) -> String {
@@ -167,6 +170,53 @@ fn running_restore_waits_for_a_corrupt_object_until_told_to_skip_it() {
 }
 
 #[test]
+fn report_has_the_warnings_of_every_partition() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("t", 14, &[]).await;
+        for partition in 0..14 {
+            let batch = batch_at(now_ms(), &[&value(0)]);
+            assert_eq!(site.client.produce("t", partition, batch).await.error_code, 0);
+        }
+        site.flush().await;
+        let keys = site.keys_of("t");
+        let is_lost = |key: &String| keys.contains(key) && !key.contains("manifests");
+        site.buckets.with_objects(|all| all.retain(|key, _| !is_lost(key)));
+        let request =
+            RestoreRequest { skip_damaged: true, dry_run: true, ..topic("t", "copy", None) };
+        let warnings = site.restore(request).await.warnings;
+        assert_eq!(warnings.len(), 11, "{warnings:#?}");
+        assert!(warnings[10].contains("4 more warnings"), "{warnings:#?}");
+    });
+}
+
+#[test]
+fn incomplete_listings_hide_no_backup_from_its_own_cluster() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.alter(ConfigResource::Cluster, &[("remote.delete.delay.ms", "3600000")])
+            .await
+            .unwrap();
+        for round in 0..12 {
+            // Only the newest backup has this topic.
+            let name = format!("t{round}");
+            site.create(&name, 1, &[]).await;
+            site.flush().await;
+            site.buckets.set_fault(Some(BucketFault::WrongList), 1);
+            let request = RestoreRequest { dry_run: true, ..topic(&name, "copy", None) };
+            site.restore(request.clone()).await;
+
+            // A new controller must learn about the topic from that backup.
+            site.delete_topic(&name).await;
+            site = site.restart().await;
+            site.flush().await;
+            site.buckets.set_fault(None, 1);
+            site.restore(request).await;
+        }
+    });
+}
+
+#[test]
 fn lost_page_stops_no_uploads() {
     simulate(async {
         let mut site = Site::start().await;
@@ -248,6 +298,114 @@ fn lost_state_keeps_the_evicted_records() {
     });
 }
 
+/// Returns a site whose topic has one manifest, and none of its entries in the local log.
+async fn with_evicted_upload_entries() -> Site {
+    let mut site = Site::start().await;
+    site.create("t", 1, &[TIERED[0], TIERED[2]]).await;
+    for from in (0..100).step_by(20) {
+        site.write("t", from..from + 20).await;
+        site.flush().await;
+    }
+    site.alter_topic("t", &TIERED[1..2]).await.unwrap();
+    evict_last_upload_entry(&mut site, 100..120).await;
+    site
+}
+
+#[test]
+fn lost_state_keeps_the_evicted_records_if_paused_or_listings_are_incomplete() {
+    simulate(async {
+        for round in 0..8 {
+            let mut site = with_evicted_upload_entries().await;
+            let is_paused = (round % 2 == 0).to_string();
+            site.alter_topic("t", &[("remote.log.copy.disable", &is_paused)]).await.unwrap();
+            site.buckets.set_fault(Some(BucketFault::WrongList), 1);
+            sleep(DELETE_DELAY * round).await;
+            site = site.restart_after(lose_states).await;
+            sleep(DELETE_DELAY * 8).await;
+            assert_eq!(site.numbers("t").await, dense(0..120));
+            site.broker.stop().await;
+        }
+    });
+}
+
+#[test]
+fn sweep_spares_a_history_that_its_leader_overlooked() {
+    simulate(async {
+        let mut site = with_evicted_upload_entries().await;
+        let (before_ms, buckets) = (now_ms(), site.buckets.clone());
+        let mut hidden = buckets.with_objects(|all| all.clone());
+        hidden.retain(|key, _| site.keys_of("t").contains(key) && key.contains("manifests"));
+        let hide = |env: &mut Env, data_dir: &Path| {
+            lose_states(env, data_dir);
+            buckets.with_objects(|all| all.retain(|key, _| !hidden.contains_key(key)));
+        };
+        site = site.restart_after(hide).await;
+        site.await_leaders().await;
+        site.flush().await;
+        sleep(DELETE_DELAY * 2).await;
+        buckets.with_objects(|all| all.extend(hidden));
+        sleep(DELETE_DELAY * 30).await;
+        site.restore(topic("t", "copy", Some(before_ms))).await;
+        assert_eq!(site.numbers("copy").await, dense(0..100));
+    });
+}
+
+#[test]
+fn lost_backup_is_written_again_while_no_checkpoint_completes() {
+    simulate(async {
+        let mut site = Site::start().await;
+        site.create("tiered", 1, TIERED).await;
+        site.create("idle", 1, &TIERED[2..]).await;
+        for name in ["tiered", "idle"] {
+            site.write(name, 0..100).await;
+        }
+        site.evict("tiered", 90).await;
+        site.buckets.with_objects(|all| all.clear());
+        site.write("tiered", 100..101).await;
+        site.broker.server.backups().flush(None).await.unwrap();
+        sleep(DELETE_DELAY * 30).await;
+        site.restore(topic("idle", "copy", None)).await;
+        assert_eq!(site.numbers("copy").await, dense(0..100));
+    });
+}
+
+#[test]
+fn upload_by_a_clock_that_is_behind_shortens_no_retention() {
+    simulate(async {
+        let (mut site, clock) = (Site::start().await, SkewedClock::new(0));
+        site = site.restart_after(|env, _| env.clock = clock.clone()).await;
+        let pause = |value| [("remote.log.copy.disable", value)];
+        let configs = [TIERED[0], TIERED[2], ("retention.ms", "86400000"), pause("true")[0]];
+        site.create("t", 1, &configs).await;
+        site.write("t", 0..100).await;
+        clock.set(-2 * DAY_MS);
+        site.alter_topic("t", &pause("false")).await.unwrap();
+        site.flush().await;
+        clock.set(0);
+        site.alter_topic("t", &TIERED[1..2]).await.unwrap();
+        site.evict("t", 90).await;
+        sleep(DELETE_DELAY * 30).await;
+        assert_eq!(site.numbers("t").await, dense(0..100));
+    });
+}
+
+#[test]
+fn incomplete_listings_are_not_taken_for_a_copy_of_the_cluster() {
+    simulate(async {
+        let site = Site::start().await;
+        site.alter(ConfigResource::Cluster, &[("remote.delete.delay.ms", "3600000")])
+            .await
+            .unwrap();
+        site.buckets.set_fault(Some(BucketFault::WrongList), 1);
+        for _ in 0..45 {
+            sleep(Duration::from_secs(11)).await;
+            site.flush().await;
+        }
+        let is_contested = |data: &Bytes| data.windows(9).any(|part| part == b"contested");
+        assert!(!site.buckets.with_objects(|all| all.values().any(is_contested)));
+    });
+}
+
 #[test]
 fn lost_state_and_a_lost_page_stop_no_uploads() {
     simulate(async {
@@ -267,18 +425,18 @@ fn lost_state_and_a_lost_page_stop_no_uploads() {
 
 #[test]
 fn wrong_clock_neither_shortens_nor_prolongs_a_deleted_topics_retention() {
-    const DAY_MS: i64 = 86_400_000;
     simulate(async {
         let (mut site, clock) = (Site::start().await, SkewedClock::new(0));
         site = site.restart_after(|env, _| env.clock = clock.clone()).await;
         let keep = [("remote.deleted.topic.retention.ms", "120000")];
         site.alter(ConfigResource::Cluster, &keep).await.unwrap();
-        for (at_deletion_ms, later_ms) in [(0, -DAY_MS), (DAY_MS, 0)] {
+        for (at_deletion_ms, later_ms) in [(0, -DAY_MS), (DAY_MS, 0), (-DAY_MS, 0)] {
             site.create("t", 1, &TIERED[2..]).await;
             site.write("t", 0..100).await;
             site.flush().await;
             let key = object_key(&site, "t");
             clock.set(at_deletion_ms);
+            site.flush().await;
             site.delete_topic("t").await;
             for ahead_ms in [at_deletion_ms, later_ms, 0] {
                 clock.set(ahead_ms);
@@ -299,7 +457,14 @@ fn paused_topic_keeps_the_objects_after_a_missing_one() {
         site.flush().await;
         let pause = |value| [("remote.log.copy.disable", value)];
         site.alter_topic("t", &pause("true")).await.unwrap();
+        let put_back = hide_object(&site, "t");
+        sleep(DELETE_DELAY * 30).await;
+        assert!(status(&site, "t").await.error.is_some());
+        put_back();
+        sleep(DELETE_DELAY * 30).await;
+        assert_eq!(status(&site, "t").await.error, None);
         drop(hide_object(&site, "t"));
+        site = site.restart().await;
         sleep(DELETE_DELAY * 30).await;
         assert_eq!(site.handle("t").uploaded().unwrap().head.all.end, 100);
         assert!(status(&site, "t").await.error.is_some());

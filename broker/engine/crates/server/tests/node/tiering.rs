@@ -187,6 +187,26 @@ fn retention_counts_both_tiers_and_the_sweep_follows() {
 }
 
 #[test]
+fn retention_counts_a_large_uploaded_batch_once() {
+    simulate(async {
+        let mut site = Site::start().await;
+        let segments = ("internal.segment.bytes", "200000");
+        site.create("t", 1, &[TIERED[0], TIERED[1], segments, ("retention.bytes", "300000")]).await;
+        // The first is evicted. The second shares its segment with small, later records.
+        for _ in 0..2 {
+            let large = batch(&[&"x".repeat(150_000)]);
+            assert_eq!(site.client.produce("t", 0, large).await.error_code, 0);
+            site.flush().await;
+        }
+        site.evict("t", 1).await;
+        site.alter_topic("t", &[("retention.bytes", "250000")]).await.unwrap();
+        site.write("t", 2..20).await;
+        sleep(DELETE_DELAY * 4).await;
+        assert_eq!(site.handle("t").offsets().log_start, 0);
+    });
+}
+
+#[test]
 fn retention_continues_after_local_retention_is_lifted() {
     simulate(async {
         let mut site = Site::start().await;
