@@ -86,6 +86,25 @@ def test_nothing_is_written_to_an_empty_mount_point(cli, bucket):
     eventually(lambda: cli.topic("orders")["remote_only_records"], "uploads resume")
 
 
+def test_directory_that_is_mounted_late_is_not_taken_for_an_empty_one(cli, bucket):
+    cli.kafka.create("orders")
+    cli.kafka.send("orders", 100)
+    cli("storage", "flush")
+    cli.kafka.delete("orders")
+    cli("storage", "flush")
+    cli.cluster.down()
+    mounted = bucket.rename(bucket.with_name("unmounted"))
+    bucket.mkdir()
+    cli.cluster.restart_stopped()
+    # A controller gives up on backups that stay missing for 16 seconds.
+    time.sleep(25)
+    bucket.rmdir()
+    mounted.rename(bucket)
+    cli("storage", "flush")
+    cli("topic", "restore", "orders")
+    assert len(cli.kafka.records("orders")) == 100
+
+
 def test_older_disk_keeps_its_remote_records_and_spares_the_later_ones(cli, bucket, tmp_path):
     """A forced recovery from a replica that was behind leaves the same state."""
     kafka, topics = cli.kafka, ("tiered", "plain")

@@ -11,7 +11,7 @@ use headrace_tier::{frame, keys, Backup, Coverage, FormatError, ObjectId, TopicB
 use tokio::time::Instant;
 use uuid::Uuid;
 
-use crate::error::Result;
+use crate::error::{unavailable, Result};
 use crate::service::{millis, Service};
 
 /// How long a change of the metadata may wait for its backup.
@@ -22,6 +22,7 @@ const HANDOVER_MS: i64 = 10_000;
 const QUIET_INTERVALS: u64 = 12;
 /// How many backups stay known although a listing lacks them. They may appear in a later one.
 const UNLISTED_BACKUPS: usize = 4_096;
+pub(crate) const VANISHED: &str = "the bucket has lost a backup; checking all partitions";
 
 async fn read(store: &Store, cluster: Uuid, id: ObjectId) -> Result<Backup, RemoteError> {
     let parse = |data: Bytes| match frame::decode::<Backup>(&data)?.0 {
@@ -99,6 +100,8 @@ pub(crate) struct Catalog {
     inherited: BTreeSet<Uuid>,
     /// Set if no earlier backup was readable, so that the deleted topics are unknown.
     pub lost_at: Option<Instant>,
+    /// A backup that has vanished, perhaps with other objects. The next checkpoint checks them.
+    pub vanished: Option<ObjectId>,
 }
 
 impl Catalog {
@@ -112,7 +115,8 @@ impl Catalog {
             newest => (newest?, None),
         };
         let saved = saved.map(|(backup, _)| backup).unwrap_or_default();
-        let last = saved.id.max(recorded(image, &store, cluster).unwrap_or_default());
+        let vanished = recorded(image, &store, cluster).filter(|&id| id > saved.id);
+        let last = vanished.unwrap_or(saved.id);
         let name = (epoch.unsigned_abs().max(last.term), last.revision);
         let (known, opened_ms) = (BTreeSet::new(), service.node().cluster_time().now_ms);
         let (foreign_ms, unused_since) = Default::default();
@@ -128,6 +132,7 @@ impl Catalog {
             unused_since,
             inherited,
             lost_at,
+            vanished,
         })
     }
 
@@ -193,6 +198,11 @@ impl Catalog {
         backup.restored_from = image.storage().imported_cluster;
         amend(&mut backup);
         if backup != self.saved {
+            // The next backup would hide the loss of this one, and a checkpoint must start over.
+            let vanished = self.vanished;
+            if self.is_lost().await? && self.vanished != vanished {
+                return Err(unavailable(VANISHED));
+            }
             self.write(service, backup, time.now_ms).await?;
         }
         let (url, id) = (self.store.url().to_owned(), self.saved.id);
@@ -204,13 +214,24 @@ impl Catalog {
 
     /// Writes the latest backup again if the bucket has lost it.
     pub async fn replace_if_lost(&mut self, service: &Service) -> Result<()> {
-        match read(&self.store, self.cluster, self.saved.id).await {
-            Err(error) if error.is_damage() && self.saved != Backup::default() => {
-                self.write(service, self.saved.clone(), service.now_ms()).await
-            }
-            Err(error) if !error.is_damage() => Err(error.into()),
-            _ => Ok(()),
+        if self.is_lost().await? {
+            self.write(service, self.saved.clone(), service.now_ms()).await?;
         }
+        Ok(())
+    }
+
+    /// Returns whether the latest backup is corrupt or missing, and notes if it is missing.
+    async fn is_lost(&mut self) -> Result<bool> {
+        if self.saved.id == ObjectId::default() {
+            return Ok(false);
+        }
+        let Err(error) = read(&self.store, self.cluster, self.saved.id).await else {
+            return Ok(false);
+        };
+        if matches!(error, RemoteError::NotFound(_)) {
+            self.vanished = Some(self.saved.id);
+        }
+        error.is_damage().then_some(true).ok_or_else(|| error.into())
     }
 
     async fn write(&mut self, service: &Service, mut backup: Backup, now_ms: i64) -> Result<()> {

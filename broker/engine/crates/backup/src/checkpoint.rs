@@ -13,12 +13,12 @@ use std::time::Duration;
 use headrace_cluster::controller::names::{CONSUMER_OFFSETS, TRANSACTION_STATE};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::{NodeId, ReplicaGroupId};
-use headrace_tier::{Backup, Coverage};
+use headrace_tier::{Backup, Coverage, ObjectId};
 use tokio::sync::Mutex;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use crate::catalog::{Catalog, SAVE_INTERVAL};
+use crate::catalog::{Catalog, SAVE_INTERVAL, VANISHED};
 use crate::error::{unavailable, BackupError, Result};
 use crate::messages::{
     CoordinatorHorizon, FlushProgress, FlushTicket, Flushed, Positions, Request,
@@ -157,8 +157,12 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
         (topic.id, Coverage { ends, unsettled_ms: from_ms.zip(to_ms) })
     };
     let mut coverages = image.topics().filter(|t| is_uploaded(t)).map(coverage).collect();
-    await_uploads(service, ends, &mut coverages).await?;
+    let vanished = catalog.lock().await.vanished;
+    await_uploads(service, ends, vanished, &mut coverages).await?;
     let mut catalog = catalog.lock().await;
+    if catalog.vanished != vanished {
+        return Err(unavailable(VANISHED));
+    }
     let contested_ms = catalog.find_copy(service).await?;
     service.checkpoints.send_modify(|state| state.is_contested = contested_ms.is_some());
     let amend = |backup: &mut Backup| {
@@ -170,6 +174,7 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
         }
     };
     catalog.save(service, amend).await?;
+    catalog.vanished = None;
     Ok(started_ms)
 }
 
@@ -225,6 +230,7 @@ async fn high_watermarks(
 async fn await_uploads(
     service: &Service,
     mut waiting: Ends,
+    vanished: Option<ObjectId>,
     coverages: &mut BTreeMap<Uuid, Coverage>,
 ) -> Result<()> {
     let mut is_overtaken = false;
@@ -235,7 +241,8 @@ async fn await_uploads(
             |group| image.group(group).is_some_and(|(t, ..)| coverages.contains_key(&t.id));
         waiting.retain(|&group, &mut end| end > 0 && is_needed(group));
         let Some(&first) = waiting.keys().next() else { break };
-        let request = Request::Upload(waiting.iter().map(|(&group, &end)| (group, end)).collect());
+        let targets = waiting.iter().map(|(&group, &end)| (group, end)).collect();
+        let request = Request::Upload { targets, vanished };
         let responses = service.ask_all::<Vec<Flushed>>(|_| request.clone()).await;
         let mut obstacle =
             format!("{} is uploading (partitions left: {})", name(&image, first), waiting.len());

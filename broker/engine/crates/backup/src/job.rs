@@ -86,13 +86,18 @@ async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: 
     let (failures, again_from) = track(service, group, |t| (t.failures, t.repair_due(replica)))?;
     // Read before the manifest, so that this revision loses if another commits in between.
     let known = replica.handle.uploaded().map(|uploaded| uploaded.manifest.id).unwrap_or_default();
-    let forked_ms = replica.uploaded().map_or(0, |uploaded| uploaded.head.forked_ms);
+    // Another history without a readable manifest is outranked here, so that sweeps can resume.
+    let revision = track(service, group, |tracked| tracked.other_revision)?.max(known.revision);
+    let forked_ms = match revision > known.revision {
+        true => started_ms,
+        false => replica.uploaded().map_or(0, |uploaded| uploaded.head.forked_ms),
+    };
     let mut manifest =
         history::load(replica, archive, failures >= FAILURES_BEFORE_REPLACING).await?;
     if let Some(offset) = again_from {
         history::truncate(replica, archive, &mut manifest, offset).await?;
     }
-    let name = after(known, epoch);
+    let name = after(ObjectId { revision, ..known }, epoch);
     let start = upload::Start { manifest, name, forked_ms, epoch, keeps_start: false };
     upload::revise(service, replica, archive, start).await?;
     track(service, group, |tracked| {

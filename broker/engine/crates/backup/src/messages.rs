@@ -1,7 +1,7 @@
 //! Requests between the backup services of nodes, as JSON.
 
 use headrace_cluster::{NodeId, ReplicaGroupId};
-use headrace_tier::Head;
+use headrace_tier::{Head, ObjectId};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -15,8 +15,9 @@ pub(crate) enum Request {
     Horizons,
     /// Response: [`Positions`].
     Positions,
-    /// Uploads partitions up to these offsets. Response: a [`Flushed`] for each led here.
-    Upload(Vec<(ReplicaGroupId, i64)>),
+    /// Uploads partitions up to these offsets. If a backup has `vanished`, each first writes a
+    /// revision, which replaces a lost manifest. Response: a [`Flushed`] for each led here.
+    Upload { targets: Vec<(ReplicaGroupId, i64)>, vanished: Option<ObjectId> },
     /// Response: [`crate::status::NodeStatus`].
     Status,
     /// To the controller. Response: [`FlushProgress`].

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use headrace_cluster::controller::names::TRANSACTION_STATE;
 use headrace_cluster::ReplicaGroupId;
+use headrace_tier::ObjectId;
 use serde::Serialize;
 
 use crate::error::Result;
@@ -16,7 +17,7 @@ pub(crate) async fn handle(service: &Service, frame: &[u8]) -> Result<Bytes, Str
     match serde_json::from_slice(body).map_err(|error| error.to_string())? {
         Request::Horizons => encode(Ok(horizons(service).await)),
         Request::Positions => encode(Ok(positions(service))),
-        Request::Upload(targets) => encode(Ok(upload(service, targets))),
+        Request::Upload { targets, vanished } => encode(Ok(upload(service, targets, vanished))),
         Request::Status => encode(Ok(status::local(service))),
         Request::Flush(ticket) => encode(checkpoint::await_flush(service, ticket).await),
         Request::ProbeWrite { url, key } => encode(probe::write(service, &url, &key).await),
@@ -62,7 +63,11 @@ fn positions(service: &Service) -> Positions {
     positions
 }
 
-fn upload(service: &Service, targets: Vec<(ReplicaGroupId, i64)>) -> Vec<Flushed> {
+fn upload(
+    service: &Service,
+    targets: Vec<(ReplicaGroupId, i64)>,
+    vanished: Option<ObjectId>,
+) -> Vec<Flushed> {
     let (image, mut all) = (service.node().image(), lock(&service.tracked));
     let progress = |(group, end)| {
         let handle = service.node().partition(group).filter(|handle| handle.offsets().is_leader)?;
@@ -72,11 +77,15 @@ fn upload(service: &Service, targets: Vec<(ReplicaGroupId, i64)>) -> Vec<Flushed
         if std::mem::replace(&mut tracked.flush_to, end) != end {
             service.wakeup.notify_one();
         }
+        if vanished.is_some() && std::mem::replace(&mut tracked.vanished, vanished) != vanished {
+            tracked.needs_revision = true;
+        }
+        let is_checked = vanished.is_none() || !tracked.needs_revision;
         let head = replica.uploaded().map(|uploaded| uploaded.head.clone());
         let compacted = head.filter(|head| head.base.commit_ms >= 0);
         Some(Flushed {
             group,
-            is_done: replica.is_saved_to(end),
+            is_done: is_checked && replica.is_saved_to(end),
             compacted,
             error: tracked.error.clone(),
         })

@@ -71,16 +71,17 @@ async fn sweep_partition(service: &Service, replica: &Replica, base: &Uploaded) 
     {
         let ids = archive.store.list_ids(&directory).await?;
         // The leader has overlooked another history, which may have records that this one lacks.
-        let is_contradicted = ids.iter().any(|listed| listed.contradicts(id));
-        if is_contradicted || ids.iter().any(|listed| !listed.is_decided_by(id)) {
+        let other = ids.iter().filter(|listed| listed.contradicts(id)).map(|id| id.revision).max();
+        if other.is_some() || ids.iter().any(|listed| !listed.is_decided_by(id)) {
             revise_if_idle();
         }
         let latest = replica.handle.uploaded().map_or(id, |uploaded| uploaded.manifest.id);
-        if is_contradicted || ids.last().is_some_and(|listed| !listed.is_decided_by(latest)) {
+        if other.is_some() || ids.last().is_some_and(|listed| !listed.is_decided_by(latest)) {
             // Possibly written by a copy of the cluster, whose history a restore would prefer.
             lock(&service.tracked).entry(group).and_modify(|tracked| tracked.checked_epoch = None);
         }
-        if is_contradicted {
+        if let Some(revision) = other {
+            lock(&service.tracked).entry(group).and_modify(|t| t.other_revision = revision);
             return Err(unavailable("the bucket has objects of another history"));
         }
         let is_unneeded = |listed: &&ObjectId| {

@@ -30,6 +30,10 @@ pub(crate) struct Tracked {
     pub flush_to: i64,
     /// A sweep has found objects that only a further revision can condemn.
     pub needs_revision: bool,
+    /// The last backup whose loss has caused a revision.
+    pub vanished: Option<ObjectId>,
+    /// The highest revision of another history that a sweep has seen.
+    pub other_revision: u64,
     /// The epoch in which the bucket was compared with this log.
     pub checked_epoch: Option<i32>,
     /// The objects from this offset on are missing, and their records are still local.

@@ -85,8 +85,9 @@ impl Client {
         Path::from(format!("{}/{key}", self.prefix))
     }
 
-    /// Refuses to write below a directory that has lost the cluster's folder, such as the mount
-    /// point of an unmounted file system. Only setting the bucket creates that folder.
+    /// Fails for a directory that has lost the cluster's folder, such as the mount point of an
+    /// unmounted file system. Nothing may be written there, or taken for lost. Only setting the
+    /// bucket creates that folder.
     pub async fn check_mounted(&self, key: &str) -> Result<(), Error> {
         let parts: Vec<&str> = key.splitn(3, '/').collect();
         let (Some(directory), [cluster, "topics" | "backups", _]) = (&self.directory, &parts[..])

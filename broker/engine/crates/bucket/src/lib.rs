@@ -116,7 +116,11 @@ impl Buckets for RealBuckets {
         let key = key.to_owned();
         self.request(url, |client| async move {
             let options = GetOptions::new().with_range(range);
-            client.store.get_opts(&client.path(&key), options).await?.bytes().await
+            let found = client.store.get_opts(&client.path(&key), options).await;
+            if matches!(found, Err(Error::NotFound { .. })) {
+                client.check_mounted(&key).await?;
+            }
+            found?.bytes().await
         })
     }
 

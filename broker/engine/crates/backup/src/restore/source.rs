@@ -96,6 +96,12 @@ impl Source {
             )));
         }
         if skipped > 0 && !request.skip_damaged {
+            if Some(cluster) == own && Some(&url) == own_url {
+                return Err(BackupError::Conflict(String::from(
+                    "the newest backup is corrupt or missing; write a new one with `headrace \
+                     storage flush`, or use an older one with --skip-damaged",
+                )));
+            }
             return Err(refusal(format!(
                 "the newest backup of cluster {cluster} is corrupt or missing"
             )));

@@ -351,6 +351,55 @@ fn sweep_spares_a_history_that_its_leader_overlooked() {
 }
 
 #[test]
+fn sweeps_resume_after_a_history_that_has_no_manifest() {
+    simulate(async {
+        let mut site = with_evicted_upload_entries().await;
+        let keep = [("remote.deleted.topic.retention.ms", "60000")];
+        site.alter(ConfigResource::Cluster, &keep).await.unwrap();
+        let (key, buckets) = (object_key(&site, "t"), site.buckets.clone());
+        // As if the partition had been uploading for a long time.
+        let name = key.rsplit('/').next().unwrap();
+        let later = key.replace(&name[11..23], "000000000200");
+        let lose = |env: &mut Env, data_dir: &Path| {
+            lose_states(env, data_dir);
+            buckets.with_objects(|all| {
+                all.retain(|key, _| !key.contains("manifests"));
+                all.insert(later.clone(), Bytes::new());
+            });
+        };
+        site = site.restart_after(lose).await;
+        sleep(Duration::from_secs(55)).await;
+        assert!(!site.keys(&key).is_empty());
+        sleep(Duration::from_secs(55)).await;
+        assert!(site.keys(&key).is_empty() && site.keys(&later).is_empty());
+    });
+}
+
+#[test]
+fn flush_after_a_wipe_uploads_idle_partitions_again() {
+    simulate(async {
+        for restarts in [false, true] {
+            let mut site = Site::start().await;
+            let no_sweep = [("remote.delete.delay.ms", "3600000")];
+            site.alter(ConfigResource::Cluster, &no_sweep).await.unwrap();
+            site.create("t", 1, &TIERED[2..]).await;
+            site.write("t", 0..600).await;
+            site.flush().await;
+            site.buckets.with_objects(|all| all.clear());
+            if restarts {
+                site = site.restart().await;
+            }
+            site.create("changes-the-backup", 1, &[]).await;
+            sleep(Duration::from_secs(11)).await;
+            site.flush().await;
+            site.restore(topic("t", "copy", None)).await;
+            assert_eq!(site.numbers("copy").await, dense(0..600));
+            site.broker.stop().await;
+        }
+    });
+}
+
+#[test]
 fn lost_backup_is_written_again_while_no_checkpoint_completes() {
     simulate(async {
         let mut site = Site::start().await;

@@ -295,8 +295,10 @@ fn idle_and_paused_partitions_send_no_requests() {
         site.write("paused", 0..50).await;
         site.evict("idle", 40).await;
         let counts = site.broker.node.remote().counts.clone();
-        // Checkpoints still list and write the cluster's backups.
-        let reads = || counts.requests[1].load(Ordering::Relaxed);
+        // Checkpoints still write the cluster's backups, and each first reads the previous one.
+        let reads = || {
+            counts.requests[1].load(Ordering::Relaxed) as i64 - site.keys("/backups/").len() as i64
+        };
         let before = (site.keys("/topics/"), reads(), site.handle("idle").size_bytes());
         sleep(Duration::from_secs(10)).await;
         assert_eq!((site.keys("/topics/"), reads()), (before.0, before.1));
