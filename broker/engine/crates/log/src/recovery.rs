@@ -12,8 +12,8 @@
 //! 5. A damaged journal may be older than the segments, so it never truncates them.
 //! 6. Entries before a `Synced` frame are never replayed, because that could overwrite later
 //!    entries that only the segments have. If they are missing, the log is damaged.
-//! 7. A directory with records that the journal neither lists nor removes is kept as a damaged log,
-//!    because the journal's last rounds can be lost without a trace.
+//! 7. A directory with records or damage that the journal neither lists nor removes is kept as a
+//!    damaged log, because the journal's last rounds can be lost without a trace.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -64,7 +64,7 @@ struct Replay<'a> {
     plans: HashMap<LogId, ReplayPlan>,
     /// The round after the last durable one.
     next_round: u64,
-    /// Empty logs with a directory but no record in the damaged journal.
+    /// Empty logs that the journal does not list, whose directory marks them as damaged.
     unknown: Vec<LogId>,
     report: RecoveryReport,
 }
@@ -314,17 +314,22 @@ impl Replay<'_> {
         Ok(())
     }
 
-    /// Keeps the logs that have records, although the journal does not know them.
+    /// Keeps the logs that have records or damage, although the journal does not know them.
     fn keep_unlisted(&mut self, log_dirs: &[LogId]) -> Result<(), StoreError> {
         for &id in log_dirs {
             if self.replayed.contains_key(&id) || self.plans.get(&id).is_some_and(|p| p.is_removed)
             {
                 continue;
             }
-            let Some(meta) = Log::stored_meta(self.disk, &log_dir(self.dir, id))? else { continue };
+            let dir = log_dir(self.dir, id);
+            let is_damaged = damage::has_traces(self.disk, &dir)?;
+            let Some(meta) = Log::stored_meta(self.disk, &dir)? else {
+                self.unknown.extend(is_damaged.then_some(id));
+                continue;
+            };
             self.open(id, meta)?;
             let mut state = self.replayed.remove(&id).expect("just opened");
-            if state.log.end_offset() > 0 {
+            if is_damaged || state.log.end_offset() > 0 {
                 (state.journal_damaged, state.end.term) = (true, UNKNOWN_TERM);
                 self.replayed.insert(id, state);
                 self.report.unlisted.push(id);

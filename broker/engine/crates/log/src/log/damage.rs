@@ -42,6 +42,17 @@ pub(crate) fn survives_reset(name: &str) -> bool {
         || name.ends_with(QUARANTINE_INDEX_SUFFIX)
 }
 
+/// Whether a file is a segment that a salvage would read.
+pub(crate) fn is_quarantined(name: &str) -> bool {
+    parse_quarantine_name(name).is_some()
+}
+
+/// Whether a directory shows that its log is damaged, and so may hold records outside the log.
+pub(crate) fn has_traces(disk: &dyn Disk, dir: &Path) -> Result<bool, StoreError> {
+    let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
+    Ok(names.iter().any(|name| name == DAMAGE_FILE || is_quarantined(name)))
+}
+
 /// The parts of a damaged log beyond its valid prefix.
 #[derive(Debug, Default)]
 pub(crate) struct DamagedSuffix {
@@ -300,7 +311,7 @@ fn parse_quarantine_name(name: &str) -> Option<(i64, u64, u32)> {
 /// records that compaction has removed since. What replaces them must be durable.
 pub(crate) fn retire_quarantined(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-    for name in names.iter().filter(|name| parse_quarantine_name(name).is_some()) {
+    for name in names.iter().filter(|name| is_quarantined(name)) {
         let retired = name.replacen('.', &format!("{RETIRED_INFIX}."), 1);
         let path = dir.join(name);
         disk.rename(&path, &dir.join(retired)).map_err(StoreError::io("rename", &path))?;

@@ -234,10 +234,11 @@ impl Log {
         segments.iter().map(|segment| segment.path.clone()).collect()
     }
 
-    /// Reads the topic-partition from the segment headers in `dir`.
+    /// Reads the topic-partition from the segment headers in `dir`, including quarantined ones.
     pub(crate) fn stored_meta(disk: &dyn Disk, dir: &Path) -> Result<Option<LogMeta>, StoreError> {
         let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
         let segments = names.iter().filter(|name| name.ends_with(".log"));
+        let segments = segments.chain(names.iter().filter(|name| damage::is_quarantined(name)));
         let mut headers = segments.map(|name| Segment::stored_header(disk, &dir.join(name)));
         Ok(headers.find_map(Result::transpose).transpose()?.map(|header| header.meta))
     }

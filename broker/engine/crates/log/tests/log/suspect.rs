@@ -50,6 +50,35 @@ fn a_journal_that_ends_early_deletes_no_log() {
 }
 
 #[test]
+fn no_series_of_starts_deletes_quarantined_segments_or_the_damage_marker() {
+    for (series, removed) in (0..64).flat_map(|series| [(series, 1), (series, usize::MAX)]) {
+        let sim = populated_env();
+        let all = segments(&sim);
+        let first = all.get(removed).map_or(u64::MAX, |path| first_index(path));
+        let expected = all_but(|index| index < first);
+        all.iter().take(removed).for_each(|path| sim.disk.remove_file(path).unwrap());
+        // The first start always lacks its journal. Each may end before the log is created again.
+        for (loses_journal, creates) in (0..3).map(|at| ((series | 1) >> at, series >> (3 + at))) {
+            if loses_journal & 1 == 1 {
+                sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+            }
+            let (mut store, _) = open(&sim);
+            if creates & 1 == 1 {
+                store.create_log(LOG, LogMeta::default(), config()).unwrap();
+                round(&mut store);
+            }
+            drop(store);
+            sim.disk.kill();
+        }
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), config()).unwrap();
+        assert!(store.damage(LOG).is_some(), "series {series:06b}, {removed} removed");
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
+        assert_eq!(records(&store), expected, "series {series:06b}, {removed} removed");
+    }
+}
+
+#[test]
 fn no_unreadable_file_changes_the_log() {
     let states: [fn() -> SimEnv; 2] = [populated_env, killed_env];
     for state in states {
