@@ -37,7 +37,9 @@ TESTS :=
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
 # Tests of live clusters mostly wait, so there are more workers than cores.
 WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 3 * cores : 12)))
-PYTEST := $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+# Ansible mostly computes.
+HOST_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 6 ? cores + 1 : 6)))
+PYTEST = $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 LOOPBACK_TESTS := tests $(addprefix --ignore tests/,package e2e kube)
 heading = @printf '\n== %s\n' "$(1)"
 
@@ -188,12 +190,13 @@ instructions: test-tools ## compare the optimized engine's instruction counts wi
 	$(call heading,instruction counts)
 	$(PY) bench/instructions.py
 
+test-hosts: WORKERS = $(HOST_WORKERS)
 test-hosts: build deb rpm ## test packages, Pulumi and Ansible on systemd hosts (needs podman and root)
 	@tools/setup extras
 	@tools/setup hosts
 	@tools/setup repo
 	$(call heading,pytest: hosts)
-	$(PY) -m pytest tests/package tests/infra tests/e2e -m 'not long and not integration'
+	$(PYTEST) $(or $(TESTS),tests/package tests/infra tests/e2e) -m 'hosts and not long'
 
 test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster (root, 20 minutes)
 	@tools/setup kube
@@ -309,7 +312,7 @@ release: wheel repo airgap image dev-image chart collection ## build every artif
 
 # Keep the stamp file outside the staging directory, whose entire content is packaged.
 build/stage.done: $(PACKAGED)
-	@make --no-print-directory build
+	@MAKEFLAGS= make --no-print-directory build
 	@tools/setup deb
 	$(call heading,package contents (1 minute))
 	@rm -rf build/stage && mkdir -p build && packaging/stage build/stage.new

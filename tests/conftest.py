@@ -20,6 +20,8 @@ from rawkafka import RawConnection
 from records import eventually
 from seed import SEED
 
+from headrace_infra.local import image, podman
+
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
@@ -41,6 +43,17 @@ SLOW = {
     "registry",
     "storage",
 }
+# The longest modules of the host suite. Started last, each would run alone for a long time.
+LONGEST = (
+    "tests/infra/test_molecule.py",
+    "tests/e2e/test_operations.py",
+    "tests/e2e/test_securing.py",
+    "tests/e2e/test_connect.py",
+    "tests/infra/test_real_kernel.py",
+    "tests/e2e/test_cluster.py",
+    "tests/e2e/test_scaling.py",
+    "tests/infra/test_one_host.py",
+)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -85,9 +98,10 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """In a parallel run, mix modules that wait with those that compute, and end with quick ones."""
 
-    def position(item: pytest.Item) -> tuple[bool, int]:
+    def position(item: pytest.Item) -> tuple[int, bool, int]:
         module = item.nodeid.partition("::")[0]
-        return item.path.parent.name not in SLOW, zlib.crc32(module.encode())
+        rank = LONGEST.index(module) if module in LONGEST else len(LONGEST)
+        return rank, item.path.parent.name not in SLOW, zlib.crc32(module.encode())
 
     repeated = [name for name, count in Counter(item.nodeid for item in items).items() if count > 1]
     assert not repeated, "xdist runs only one test of each ID"
@@ -97,6 +111,16 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
 
 def pytest_sessionfinish() -> None:
     SHARED_JVMS.close()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def keep_host_image(request: pytest.FixtureRequest, worker_id: str) -> None:
+    """Keep one worker's `pulumi destroy` from deleting the image that another is about to run."""
+    needs_hosts = any(item.get_closest_marker("hosts") for item in request.session.items)
+    if needs_hosts and worker_id != "master":
+        name = f"headrace-test-image-{worker_id}"
+        podman.run("create", "--replace", f"--name={name}", image.ensure(image.Recipe()), "true")
+        request.config.add_cleanup(partial(podman.run, "rm", "--ignore", name))
 
 
 @pytest.fixture(scope="session")

@@ -1,4 +1,4 @@
-"""The `make up` cluster shared by the end-to-end tests."""
+"""A `make up` cluster for each module of end-to-end tests."""
 
 from __future__ import annotations
 
@@ -13,12 +13,13 @@ from typing import Any
 
 import httpx
 import pytest
-from playbooks import PlaybookResult, encrypt, play
+import yaml
+from playbooks import PlaybookResult, encrypt, play, play_until
 
+from headrace_infra import stacks
 from headrace_infra.local import podman
 
 ROOT = Path(__file__).parents[2]
-INVENTORY = ROOT / "inventories/e2e"
 # Molecule and the upgrade test cover the default of several health checks around each restart.
 ONE_SAMPLE = "--extra-vars=headrace_roll_samples=1"
 UP_TIMEOUT_SECONDS = 1800
@@ -29,7 +30,16 @@ HEALTH_TIMEOUT_SECONDS = 180
 class Hosts:
     """The contents of cluster.json, with helpers to query and operate the cluster."""
 
+    stack: str
     cluster: dict[str, Any]
+
+    @property
+    def inventory(self) -> Path:
+        return stacks.inventory_directory(self.stack) / "hosts.yml"
+
+    @property
+    def private(self) -> Path:
+        return self.inventory.with_name("private")
 
     @property
     def bootstrap(self) -> str:
@@ -40,11 +50,14 @@ class Hosts:
         return [node["host"] for node in self.cluster["nodes"]]
 
     def play(self, playbook: str, *options: str) -> PlaybookResult:
-        return play(playbook, INVENTORY / "hosts.yml", ONE_SAMPLE, *options)
+        return play(playbook, self.inventory, ONE_SAMPLE, *options)
+
+    def play_until(self, task: str, playbook: str, *options: str) -> None:
+        play_until(task, playbook, self.inventory, ONE_SAMPLE, *options)
 
     def client(self, **changes: str) -> dict[str, str]:
         """Return the generated librdkafka configuration with `changes` applied."""
-        lines = (INVENTORY / "private/client.properties").read_text().splitlines()
+        lines = (self.private / "client.properties").read_text().splitlines()
         properties = dict(line.split("=", 1) for line in lines if not line.startswith("#"))
         return properties | {key.replace("_", "."): value for key, value in changes.items()}
 
@@ -53,8 +66,8 @@ class Hosts:
         return podman.exec_in(host, ["sh", "-c", command])
 
     def shell(self, command: str) -> str:
-        """Run a README command locally, adapted to the e2e stack, and return its output."""
-        adapted = command.replace("inventories/local/", "inventories/e2e/")
+        """Run a README command locally, adapted to this stack, and return its output."""
+        adapted = command.replace("inventories/local/", f"inventories/{self.stack}/")
         adapted = adapted.replace(" hr-a1 ", f" {self.names[0]} ")
         process = subprocess.run(
             ["bash", "-c", adapted],
@@ -110,12 +123,12 @@ class Hosts:
         return max(set(leaders), key=leaders.count)
 
 
-def make(target: str) -> None:
+def make(target: str, stack: str) -> None:
     process = subprocess.run(
         ["make", "--no-print-directory", target],
         check=False,
         cwd=ROOT,
-        env={**os.environ, "HEADRACE_STACK": "e2e"},
+        env={**os.environ, "HEADRACE_STACK": stack},
         capture_output=True,
         text=True,
         timeout=UP_TIMEOUT_SECONDS,
@@ -125,29 +138,43 @@ def make(target: str) -> None:
     )
 
 
-@pytest.fixture(scope="session")
-def hosts():
-    make("up")
+@pytest.fixture(scope="module")
+def stack_settings():
+    """Return the settings that differ from the `local` stack. A module can override this."""
+    return {}
+
+
+@pytest.fixture(scope="module")
+def hosts(request, stack_settings):
+    stack = f"e2e-{request.path.stem.split('_')[1]}"
+    # An interrupted run leaves its hosts behind.
+    make("down", stack)
+    file = stacks.project_directory(stack) / f"Pulumi.{stack}.yaml"
+    document = yaml.safe_load(file.read_text())
+    document["config"] |= stack_settings
+    file.write_text(yaml.safe_dump(document))
     try:
-        yield Hosts(json.loads((INVENTORY / "cluster.json").read_text()))
+        make("up", stack)
+        cluster = stacks.inventory_directory(stack) / "cluster.json"
+        yield Hosts(stack, json.loads(cluster.read_text()))
     finally:
-        make("down")
+        make("down", stack)
 
 
 @pytest.fixture
-def second_clone(tmp_path):
+def second_clone(hosts, tmp_path):
     """Return a function that runs a playbook from a copy of the inventory without `private/`.
 
     With `vault`, the copy has the three secrets that security.md tells a team to share.
     """
 
     def run(playbook: str, *options: str, vault: bool) -> PlaybookResult:
-        shutil.copy(INVENTORY / "hosts.yml", tmp_path)
+        shutil.copy(hosts.inventory, tmp_path)
         if vault:
             private = tmp_path / "private"
             private.mkdir(exist_ok=True)
             for name in ("ca.crt", "ca.key", "admin.password"):
-                shutil.copy(INVENTORY / "private" / name, private)
+                shutil.copy(hosts.private / name, private)
             options += (encrypt(tmp_path, private / "ca.key", private / "admin.password"),)
         return play(playbook, tmp_path / "hosts.yml", ONE_SAMPLE, *options)
 

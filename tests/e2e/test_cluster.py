@@ -1,4 +1,4 @@
-"""Installation, failover and rolling restart on three systemd hosts.
+"""Installation, failover, rolling restart and links on three systemd hosts.
 
 The tests run in file order and share the hosts of one `make up`.
 """
@@ -11,6 +11,8 @@ from pathlib import Path
 import flights
 import pytest
 import steadyload
+from linking import Side
+from records import eventually
 
 from headrace_infra.local import podman
 
@@ -19,6 +21,8 @@ ROOT = Path(__file__).parents[2]
 FLIGHTS = 336_776
 # Records per second during the rolling restart.
 ROLL_RATE = 200
+LINKED, SOURCE = "linked", "/srv/source"
+SOURCE_PORTS = {"kafka_api": 19092, "rpc_server": 19093, "admin": 19094}
 
 
 def test_three_hosts_form_one_healthy_cluster(hosts):
@@ -128,3 +132,40 @@ def test_rolling_restart_causes_no_produce_errors(hosts):
     restarted = hosts.started()
     assert all(restarted[node] != started[node] for node in started), "a node was not restarted"
     load.check()
+
+
+@pytest.fixture
+def source(hosts):
+    """Run another cluster, as a second broker process on the first host."""
+    host, address = hosts.names[0], hosts.cluster["nodes"][0]["admin"].split(":")[0]
+    config = {name: {"address": address, "port": port} for name, port in SOURCE_PORTS.items()}
+    config |= {"kafka_api": [config["kafka_api"]], "data_directory": f"{SOURCE}/data"}
+    config |= {"node_id": 0, "developer_mode": True, "shards": 1}
+    config |= {
+        name: {"address": "127.0.0.1", "port": port}
+        for port, name in enumerate(("schema_registry", "http_proxy", "console"), 19095)
+    }
+    file = f"{SOURCE}/headrace.yaml"
+    hosts.run(host, f"mkdir {SOURCE} && echo '{json.dumps({'headrace': config})}' >{file}")
+    hosts.run(host, f"systemd-run --unit source headrace start --config {file}")
+    yield Side(f"{address}:{SOURCE_PORTS['kafka_api']}")
+    hosts.run(host, f"systemctl stop source && rm -r {SOURCE}")
+
+
+def test_playbook_creates_a_link_that_can_be_switched(hosts, source):
+    def link(arguments: str) -> str:
+        return hosts.run(hosts.names[1], f"headrace link {arguments}")
+
+    source.send(source.create(LINKED), 3)
+    variables = {"headrace_links": {"old": {"from": source.bootstrap, "topics": [LINKED]}}}
+    options = ("--tags=cluster", f"--extra-vars={json.dumps(variables)}")
+    for changes in (1, 0):
+        assert sum(hosts.play("site.yml", *options).must_pass().changed.values()) == changes
+    target = Side(hosts.bootstrap)
+    assert target.send(LINKED, 1, enable_idempotence=True) == [3]
+    link("switch old --force")
+    assert target.send(LINKED, 1) == [4]
+    eventually(lambda: source.records(LINKED) == target.records(LINKED), "the source has followed")
+    link("end-reverse old --yes")
+    link("delete old --yes")
+    target.delete(LINKED)

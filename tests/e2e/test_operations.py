@@ -1,6 +1,6 @@
 """Failed and resumed rolling restarts, upgrades, removal and reinstallation.
 
-The tests run in file order on the hosts of test_cluster.py.
+The tests run in file order.
 """
 
 from __future__ import annotations
@@ -13,7 +13,6 @@ from typing import TYPE_CHECKING
 import pytest
 import steadyload
 from confluent_kafka.admin import AdminClient
-from playbooks import ROOT, play_until
 from singlehost import newest_package
 
 if TYPE_CHECKING:
@@ -22,7 +21,6 @@ if TYPE_CHECKING:
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 RATE = 200
-INVENTORY = ROOT / "inventories/e2e/hosts.yml"
 # Tasks at which a rolling restart is killed.
 STEPS = (
     "Create the restart marker file",
@@ -179,7 +177,7 @@ def test_rolling_restart_resumes_after_ansible_is_killed_at_any_step(hosts):
     with steadyload.SteadyLoad(hosts.bootstrap, "killed", RATE) as load:
         for step in STEPS:
             started = hosts.started()
-            play_until(step, "roll-restart.yml", INVENTORY, limit)
+            hosts.play_until(step, "roll-restart.yml", limit)
             load.wait_for(RATE)
             hosts.play("roll-restart.yml", limit).must_pass()
             restarted = hosts.started()
@@ -215,7 +213,7 @@ def test_a_package_whose_canary_crashes_goes_no_further(hosts, newer):
         tags,
         f"--extra-vars=headrace_package_file={package} headrace_upgrade_bake_seconds=5",
     )
-    play_until("Wait for the canary bake time", "roll-upgrade.yml", INVENTORY, *options)
+    hosts.play_until("Wait for the canary bake time", "roll-upgrade.yml", *options)
     upgraded = versions(hosts)
     canary, other = (hosts.names[upgraded.index(wanted)] for wanted in (version, before[0]))
     hosts.run(canary, "systemctl kill --signal=KILL headrace.service")
@@ -276,8 +274,8 @@ def test_removal_requires_confirmation_and_keeps_the_data(hosts):
     records = steadyload.read_topic(hosts.bootstrap, UPGRADED)
     assert records
     run = hosts.play("remove.yml").must_fail()
-    assert "-e headrace_remove_confirm=e2e" in run.one_line
-    confirm = "--extra-vars=headrace_remove_confirm=e2e"
+    assert f"-e headrace_remove_confirm={hosts.stack}" in run.one_line
+    confirm = f"--extra-vars=headrace_remove_confirm={hosts.stack}"
     hosts.play("remove.yml", confirm, "--check").must_pass()
     assert hosts.wait_healthy()
     hosts.play("remove.yml", confirm).must_pass()
@@ -291,7 +289,7 @@ def test_removal_requires_confirmation_and_keeps_the_data(hosts):
 
 
 def test_removing_with_the_data_leaves_bare_hosts(hosts):
-    confirm = "--extra-vars=headrace_remove_confirm=e2e"
+    confirm = f"--extra-vars=headrace_remove_confirm={hosts.stack}"
     hosts.play("remove.yml", confirm, "--extra-vars=headrace_remove_data=true").must_pass()
     for name in hosts.names:
         assert [path for path in PACKAGE_PATHS if hosts.exists(name, path)] == []

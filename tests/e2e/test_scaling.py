@@ -1,14 +1,10 @@
-"""Scaling from three nodes to five and back, and replacing a lost node, under load.
-
-Runs after test_operations.py, on the same hosts.
-"""
+"""Scaling from three nodes to five and back, and replacing a lost node, under load."""
 
 from __future__ import annotations
 
 import statistics
 import sys
 from contextlib import contextmanager
-from pathlib import Path
 
 import pytest
 import steadyload
@@ -18,27 +14,21 @@ from headrace_infra import stacks, up
 from headrace_infra.local import podman
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
-STACK, TOPIC, RATE = "e2e", "always-written", 200
-ROOT = Path(__file__).parents[2]
-INVENTORY = ROOT / "inventories" / STACK
+TOPIC, RATE = "always-written", 200
 EXTRA_NODES = {"d1": {"zone": "a", "host_number": 14}, "e1": {"zone": "b", "host_number": 15}}
 
 
-def provision(nodes: dict | None = None) -> list[str]:
+def provision(hosts, nodes: dict | None = None) -> list[str]:
     """Provision the three base hosts plus `nodes`, and return all host names."""
-    file = stacks.project_directory(STACK) / f"Pulumi.{STACK}.yaml"
+    file = stacks.project_directory(hosts.stack) / f"Pulumi.{hosts.stack}.yaml"
     settings = yaml.safe_load(file.read_text())
     current = settings["config"]["headrace:nodes"]
     if nodes is not None:
         base = {name: current[name] for name in ("a1", "b1", "c1")}
         settings["config"]["headrace:nodes"] = base | nodes
         file.write_text(yaml.safe_dump(settings))
-    up.up(STACK, INVENTORY, up.find_package(None), machines_only=True)
-    return list(
-        yaml.safe_load((INVENTORY / "hosts.yml").read_text())["all"]["children"]["headrace"][
-            "hosts"
-        ]
-    )
+    up.up(hosts.stack, hosts.inventory.parent, up.find_package(None), machines_only=True)
+    return list(yaml.safe_load(hosts.inventory.read_text())["all"]["children"]["headrace"]["hosts"])
 
 
 @contextmanager
@@ -57,8 +47,7 @@ def members(hosts) -> set[str]:
 
 @pytest.fixture(scope="module")
 def load(hosts):
-    if TOPIC not in [topic["name"] for topic in hosts.admin("/v1/topics")]:
-        steadyload.make_topic(hosts.bootstrap, TOPIC, 12)
+    steadyload.make_topic(hosts.bootstrap, TOPIC, 12)
     with steadyload.SteadyLoad(hosts.bootstrap, TOPIC, rate=RATE) as steady:
         with report_latency(steady, "steady state"):
             steady.wait_for(5 * RATE)
@@ -68,7 +57,7 @@ def load(hosts):
 
 def test_new_hosts_join_and_nothing_else_changes(hosts, load, second_clone):
     started = hosts.started()
-    names = provision(EXTRA_NODES)
+    names = provision(hosts, EXTRA_NODES)
     assert len(names) == 5
     refused = second_clone("add-nodes.yml", vault=False).must_fail()
     assert "The cluster already has a CA" in refused.one_line
@@ -83,11 +72,11 @@ def test_new_hosts_join_and_nothing_else_changes(hosts, load, second_clone):
 
 def test_nodes_are_decommissioned_one_at_a_time(hosts, load):
     with report_latency(load, "two nodes leave"):
-        new = ",".join(name for name in provision() if name.endswith(("-d1", "-e1")))
+        new = ",".join(name for name in provision(hosts) if name.endswith(("-d1", "-e1")))
         hosts.play("decommission.yml", f"--limit={new}").must_pass()
     assert len(members(hosts)) == 3
     hosts.wait_healthy()
-    provision({})
+    provision(hosts, {})
 
 
 def test_empty_host_replaces_a_lost_node(hosts, load):
@@ -96,7 +85,7 @@ def test_empty_host_replaces_a_lost_node(hosts, load):
     podman.run("rm", "--force", "--time=0", lost)
     podman.run("volume", "rm", f"{lost}-data")
     with report_latency(load, "a host is lost and replaced"):
-        provision()
+        provision(hosts)
         hosts.play("replace-node.yml", f"--limit={lost}").must_pass()
         hosts.wait_healthy()
     after = {node["node_id"] for node in hosts.admin("/v1/brokers")}

@@ -8,7 +8,6 @@ import socket
 import ssl
 import subprocess
 import time
-from pathlib import Path
 
 import pytest
 import steadyload
@@ -17,7 +16,6 @@ from confluent_kafka.admin import AdminClient
 from records import eventually
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
-PRIVATE = Path(__file__).parents[2] / "inventories/e2e/private"
 TOPIC = "secured"
 # Low enough that the bounded load outlasts the playbook timeout.
 RATE = 100
@@ -73,7 +71,7 @@ def test_a_clone_with_the_vault_rotates_certificates_without_a_restart(hosts, se
     assert hosts.started() == started
     # The CA and password of the first clone still work for new connections.
     assert AdminClient(hosts.client()).list_topics(timeout=30).topics
-    trust = ssl.create_default_context(cafile=PRIVATE / "ca.crt")
+    trust = ssl.create_default_context(cafile=hosts.private / "ca.crt")
     with socket.create_connection((hosts.bootstrap.partition(":")[0], 9093), 30) as connection:
         trust.wrap_socket(connection, server_hostname="bootstrap.example.com").close()
 
@@ -84,7 +82,7 @@ def test_tls_cannot_be_disabled_in_one_step(hosts):
 
 
 def test_securing_a_cluster_causes_no_produce_errors(hosts):
-    removal = "--extra-vars=headrace_remove_confirm=e2e headrace_remove_data=true"
+    removal = f"--extra-vars=headrace_remove_confirm={hosts.stack} headrace_remove_data=true"
     hosts.play("remove.yml", removal).must_pass()
     hosts.play("site.yml", OPEN).must_pass()
     hosts.wait_healthy()
@@ -107,7 +105,7 @@ def test_superuser_credentials_work_locally_and_on_the_nodes(hosts):
         AdminClient(hosts.client(sasl_password="wrong")).list_topics(timeout=5)
     listing = json.loads(hosts.run(hosts.names[0], "headrace topic list --format json"))
     assert TOPIC in json.dumps(listing)
-    assert oct((PRIVATE / "client.properties").stat().st_mode & 0o777) == "0o600"
+    assert oct((hosts.private / "client.properties").stat().st_mode & 0o777) == "0o600"
 
 
 def test_users_are_created_and_deleted_from_the_inventory(hosts):

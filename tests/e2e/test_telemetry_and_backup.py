@@ -1,7 +1,4 @@
-"""Monitoring, backup, support bundles and teardown on a fully secured cluster.
-
-Must run after test_securing.py, which closes the unauthenticated ports.
-"""
+"""Monitoring, backup, support bundles and teardown on a fully secured cluster."""
 
 from __future__ import annotations
 
@@ -36,17 +33,20 @@ def wait_for(condition, diagnostics=lambda: None):
 
 
 @pytest.fixture(scope="module")
+def stack_settings():
+    return {"headrace:open_ports": False}
+
+
+@pytest.fixture(scope="module")
 def monitoring(hosts, tmp_path_factory):
     inventory = tmp_path_factory.mktemp("monitoring") / "monitoring.yml"
     inventory.write_text(
         f"headrace_monitoring: {{hosts: {{{hosts.names[0]}: }}}}\n"
-        "headrace: {vars: {headrace_open_ports: false}}\n"
         # Tests must not depend on Grafana's repository.
         "all: {vars: {headrace_monitoring_grafana: false}}\n"
     )
     options = (f"--inventory={inventory}",)
-    if "PLAINTEXT" in hosts.run(hosts.names[0], "headrace config get headrace.kafka_api"):
-        hosts.play("site.yml", *options).must_pass()
+    assert "PLAINTEXT" not in hosts.run(hosts.names[0], "headrace config get headrace.kafka_api")
     hosts.play("monitoring.yml", *options).must_pass()
     return options
 
@@ -124,7 +124,7 @@ def test_a_support_bundle_has_every_node_and_no_password(hosts, tmp_path):
 @pytest.mark.usefixtures("monitoring")
 def test_a_destroyed_cluster_leaves_bare_hosts(hosts):
     hosts.play("destroy.yml").must_fail()
-    hosts.play("destroy.yml", "--extra-vars=headrace_remove_confirm=e2e").must_pass()
+    hosts.play("destroy.yml", f"--extra-vars=headrace_remove_confirm={hosts.stack}").must_pass()
     for name in hosts.names:
         # The data disk stays mounted but is empty.
         assert hosts.run(name, "find /var/lib/headrace -mindepth 1") == ""

@@ -13,11 +13,11 @@ from headrace_infra import up
 from headrace_infra.local import podman
 
 ROOT = Path(__file__).resolve().parents[2]
-SCENARIO_SECONDS = 3000
+SCENARIO_SECONDS = 5400
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(SCENARIO_SECONDS + 300)]
 
 
-@pytest.mark.parametrize("scenario", ["default", "secured", "company"])
+@pytest.mark.parametrize("scenario", ["company", "default", "secured"])
 def test_a_scenario_passes(scenario):
     package = up.find_package(None)
     program = Path(sys.executable).with_name("molecule")

@@ -32,7 +32,7 @@ def test_debian_13():
 
 def test_site_playbook_on_debian_13_with_a_host_name(tmp_path):
     name = "headrace-test-trixie"
-    with single_host(name, "--cap-add=SYS_ADMIN", address="10.88.0.79", suite="trixie") as host:
+    with single_host(name, "--cap-add=SYS_ADMIN", address="10.88.0.81", suite="trixie") as host:
         inventory = host.write_inventory(
             tmp_path,
             headrace_package_file=f"dist/{newest_package().name}",
@@ -45,7 +45,7 @@ def test_site_playbook_on_debian_13_with_a_host_name(tmp_path):
 def test_the_rpm_works_without_any_python():
     """Use rpm on Debian as a stand-in for a Red Hat system."""
     name = "headrace-test-rpm"
-    with single_host(name, "--cap-add=SYS_ADMIN", address="10.88.0.78") as host:
+    with single_host(name, "--cap-add=SYS_ADMIN", address="10.88.0.80") as host:
         host.run("apt-get", "update")
         host.run("apt-get", "install", "-y", "--no-install-recommends", "rpm")
         podman.run("cp", str(newest_package("headrace-*.rpm")), f"{name}:/srv/headrace.rpm")
