@@ -28,4 +28,4 @@ ansible:
     verify: verify.yml
     destroy: ../default/destroy.yml
 scenario:
-  test_sequence: [destroy, create, prepare, converge, idempotence, verify, destroy]
+  test_sequence: [destroy, create, prepare, check, converge, idempotence, verify, destroy]

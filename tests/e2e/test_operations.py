@@ -33,6 +33,7 @@ STEPS = (
 )
 UPGRADED = "upgraded"
 MARKER = "/var/cache/headrace-install/roll-in-progress"
+INSTALLED = "/var/cache/headrace-install/installed"
 DROP_IN = "/etc/systemd/system/headrace.service.d"
 PACKAGE_PATHS = (
     "/etc/headrace",
@@ -213,7 +214,10 @@ def test_a_package_whose_canary_crashes_goes_no_further(hosts, newer):
         tags,
         f"--extra-vars=headrace_package_file={package} headrace_upgrade_bake_seconds=5",
     )
-    hosts.play_until("Wait for the canary bake time", "roll-upgrade.yml", *options)
+    hosts.play_until(
+        "Mark the node as the canary until it has passed", "roll-upgrade.yml", *options
+    )
+    hosts.play_until("Wait for the canary bake time", "site.yml", *options)
     upgraded = versions(hosts)
     canary, other = (hosts.names[upgraded.index(wanted)] for wanted in (version, before[0]))
     hosts.run(canary, "systemctl kill --signal=KILL headrace.service")
@@ -223,6 +227,11 @@ def test_a_package_whose_canary_crashes_goes_no_further(hosts, newer):
     assert not hosts.admin("/v1/restart_permit")
     limited = hosts.play("site.yml", *options, f"--limit={other}").must_fail()
     assert f"has not passed its bake time on {canary}" in limited.one_line
+    # Without this record, a host counts as new.
+    hosts.run(other, f"mv {INSTALLED} {INSTALLED}.kept")
+    limited = hosts.play("site.yml", *options, f"--limit={other}").must_fail()
+    assert f"has not passed its bake time on {canary}" in limited.one_line
+    hosts.run(other, f"mv {INSTALLED}.kept {INSTALLED}")
     hosts.play("roll-restart.yml", f"--limit={other}").must_pass()
     refused = hosts.play("site.yml").must_fail()
     assert f"downgrade Headrace from {version} to {before[0]}" in refused.one_line
@@ -238,6 +247,8 @@ def test_rolling_upgrade_causes_no_produce_errors(hosts, newer):
     steadyload.make_topic(hosts.bootstrap, UPGRADED, 6)
     hosts.wait_healthy()
     before = hosts.started()
+    # A killed dpkg leaves its journal behind.
+    hosts.run(hosts.names[0], "touch /var/lib/dpkg/updates/0000")
     with steadyload.SteadyLoad(hosts.bootstrap, UPGRADED, RATE) as load:
         load.wait_for(RATE)
         run = hosts.play("site.yml", package_option).must_pass()
@@ -252,6 +263,19 @@ def test_rolling_upgrade_causes_no_produce_errors(hosts, newer):
     assert hosts.play("site.yml", package_option).must_pass().changed == dict.fromkeys(
         hosts.names, 0
     )
+
+
+def test_a_configuration_that_fails_is_withdrawn_and_keeps_the_version(hosts, newer):
+    version, package = newer
+    variables = {
+        "headrace_package_file": str(package),
+        "headrace_node_properties": {"tls": {"key": "/missing"}},
+    }
+    run = hosts.play("site.yml", "--tags=configure,roll", "-e", json.dumps(variables)).must_fail()
+    assert "The node was rolled back" in run.one_line
+    assert versions(hosts) == [version] * len(hosts.names)
+    preview = hosts.play("roll-restart.yml", "--check").must_pass()
+    assert preview.one_line.count(": restart requested") == len(hosts.names)
 
 
 def test_package_that_fails_to_start_is_rolled_back(hosts, broken):

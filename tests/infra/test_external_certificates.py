@@ -35,7 +35,7 @@ def state(**files):
 def plan(pki, **changes):
     directory = pki.directory.parent
     request = {
-        "hosts": {"a": {"names": ["10.0.0.1", "A.example.com"], "renew": True}},
+        "hosts": {"a": {"names": ["10.0.0.1", "A.example.com"], "renew": True, "keep_key": False}},
         "keys": {file.stem: encode(file.read_text()) for file in directory.glob("*.key")},
         "states": {"a": state()},
         "group": ["a"],
@@ -155,3 +155,47 @@ def test_a_rotation_needs_an_answer_that_is_newer_than_the_installed_certificate
     states = {"a": state(**running_node(pki, "a"))}
     assert "is older than" in plan(pki, states=states)["problems"][0]
     assert plan(pki, states=states, allow_older=True)["changes"]
+
+
+def test_a_rotation_needs_an_answer_for_every_host(pki, tmp_path):
+    a, b = running_node(pki, "a"), running_node(pki, "b")
+    pki.answer(pki.request(tmp_path / "a", NAMES))
+    (tmp_path / "b.crt").write_text(b["node_crt"])
+    hosts = {host: {"names": [], "renew": True} for host in "ab"}
+    result = plan(pki, hosts=hosts, states={"a": state(**a), "b": state(**b, next_key="-")})
+    assert "no answer to the request of b;" in result["problems"][0]
+
+
+@pytest.mark.parametrize(
+    "damage",
+    [
+        pytest.param(lambda pem: pem.replace("\n", " "), id="one line"),
+        pytest.param(lambda pem: pem + pem[:100], id="cut off"),
+        pytest.param(lambda pem: pem.strip() + pem, id="joined"),
+    ],
+)
+def test_files_that_openssl_cannot_read_are_refused(pki, tmp_path, damage):
+    pki.answer(pki.request(tmp_path / "a", NAMES))
+    root, key = pki.root.read_text(), (tmp_path / "a.key").read_text()
+    for external in (True, False):
+        result = plan(pki, ca=encode(damage(root)), external=external, hosts={})
+        assert "ca.crt has a PEM block" in result["problems"][-1]
+    assert "a.key has a PEM block" in plan(pki, keys={"a": encode(damage(key))})["problems"][0]
+    root, key = (encode("\ufeff" + pem.replace("\n", "\r\n")) for pem in (root, key))
+    assert plan(pki, ca=root, keys={"a": key})["problems"] == []
+
+
+@pytest.mark.parametrize("fault", ["restored", "empty certificate", "invalid configuration"])
+def test_a_damaged_host_outside_the_play_does_not_change_whom_peers_trust(pki, tmp_path, fault):
+    a, b = running_node(pki, "a"), running_node(pki, "b")
+    (tmp_path / "a.crt").write_text(a["node_crt"])
+    trusted = a["nodes_crt"] = b["nodes_crt"] = leaf(a["node_crt"]) + leaf(b["node_crt"])
+    old = running_node(pki, "old")
+    b |= {
+        "restored": old | {"nodes_crt": leaf(old["node_crt"])},
+        "empty certificate": {"node_crt": ""},
+        "invalid configuration": {"running": "x: ["},
+    }[fault]
+    result = plan(pki, states={"a": state(**a), "b": state(**b)}, group=["a", "b"], prune=True)
+    files = {(host, name): text for host, name, text in result["outdated"]}
+    assert sorted(files.get(("a", "nodes.crt"), trusted).split()) == sorted(trusted.split())

@@ -56,7 +56,7 @@
 - name: Apply users, ACLs and quotas
   ansible.builtin.import_tasks: apply.yml
   run_once: true
-  when: __headrace_access_program.stat.exists
+  when: __headrace_access_has_broker
 
 - name: Write superuser credentials for root on the node
   ansible.builtin.template:
@@ -68,7 +68,7 @@
   vars:
     __headrace_access_ca_file: /etc/headrace/tls/ca.crt
   no_log: true
-  when: __headrace_access_program.stat.exists
+  when: __headrace_access_has_broker
 
 - name: Write superuser credentials on the control node
   ansible.builtin.template:
@@ -83,4 +83,4 @@
   become: false
   no_log: true
   run_once: true
-  when: __headrace_access_program.stat.exists
+  when: __headrace_access_has_broker

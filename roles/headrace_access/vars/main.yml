@@ -36,3 +36,6 @@ __headrace_access_mechanism: >-
   {{ __headrace_access_listener.sasl_mechanisms | default(['SCRAM-SHA-512'], true) | map('upper')
      | reject('eq', 'OAUTHBEARER') | sort | last | default('')
      if 'SASL' in __headrace_access_protocol else '' }}
+# Check mode neither installs nor starts it.
+__headrace_access_has_broker: >-
+  {{ __headrace_access_program.stat.exists and __headrace_bootstrap_preview | default({}) is not changed }}

@@ -6,6 +6,13 @@
   changed_when: false
   check_mode: false
 
+- name: Report a broker that only the real run starts (check mode)
+  ansible.builtin.debug:
+    msg: start the broker; until it runs, this host cannot preview users, ACLs and topics
+  register: __headrace_bootstrap_preview
+  changed_when: true
+  when: ansible_check_mode and 'ActiveState=active' not in __headrace_bootstrap_unit.stdout_lines
+
 - name: Reset the start limit of a failed broker
   ansible.builtin.command: # noqa: command-instead-of-module
     cmd: systemctl reset-failed headrace.service

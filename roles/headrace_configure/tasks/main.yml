@@ -134,6 +134,7 @@
 - name: Apply the configuration if the broker is stopped
   ansible.builtin.include_tasks: apply.yml
   when:
+    - not ansible_check_mode
     - __headrace_configure_state.stdout_lines[0] == 'installed'
     - __headrace_configure_state.stdout_lines[1] in ['inactive', 'failed']
       or __headrace_configure_cmp.rc | default(0) != 0

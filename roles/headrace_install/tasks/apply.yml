@@ -7,6 +7,15 @@
   register: __headrace_install_staged
   changed_when: false
 
+- name: Complete an interrupted run of dpkg
+  # Until then, apt refuses to work. If this fails because dpkg is still running, apt waits for it.
+  ansible.builtin.command:
+    cmd: dpkg --force-confdef --force-confold --configure --pending
+    removes: /var/lib/dpkg/updates/[0-9]*
+  environment:
+    DEBIAN_FRONTEND: noninteractive
+  failed_when: false
+
 - name: Install the package
   # Any systemd host satisfies the dependencies, so no repository is needed. Ansible's package
   # modules would skip a different build of the installed version.

@@ -24,7 +24,12 @@
   loop: >-
     {{ groups[headrace_roll_group | default('headrace')] | default([]) | reject('eq', inventory_hostname)
        | reject('in', ansible_play_hosts_all if __headrace_install_service.stdout == 'active' else [])
-       if __headrace_install_needed | bool and __headrace_install_record.stdout else [] }}
+       | reject('in', __headrace_install_fresh_hosts) if __headrace_install_needed | bool else [] }}
+  vars:
+    __headrace_install_fresh_hosts: >-
+      {{ ansible_play_batch | map('extract', hostvars)
+         | selectattr('__headrace_install_record.stdout', 'defined')
+         | rejectattr('__headrace_install_record.stdout') | map(attribute='inventory_hostname') }}
   delegate_to: "{{ item }}"
   changed_when: false
   failed_when: false
@@ -54,14 +59,14 @@
   # Use a subdirectory, because the new package may have the same file name.
   ansible.builtin.shell:
     cmd: |
+      cmp -s installed former/installed && exit 0
+      rm -rf former
       test -e installed || exit 0
       read -r sum file <installed
       sha256sum --check --status <<END || exit 0
       $sum  $file
       END
-      mkdir -p former
-      cmp -s installed former/installed && exit 0
-      rm -f former/*
+      mkdir former
       ln "$file" former/
       cp installed former/
       echo kept

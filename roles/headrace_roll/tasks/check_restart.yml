@@ -12,7 +12,8 @@
       echo "$state"
       packages={{ headrace_roll_package_directory | quote }}
       canary={{ __headrace_roll_canary_file | quote }}
-      if test -e "$canary" && grep -qxFf "$packages/installed" "$canary"; then
+      target={{ __headrace_install_target | default('') | quote }}
+      if test -e "$canary" && grep -qxF "${target:-$(cat "$packages/installed")}" "$canary"; then
         echo bake "$(tail -1 "$canary")"
       fi
       test "$state" = active || exit 0
@@ -22,9 +23,7 @@
       config={{ headrace_roll_config_file | quote }}
       if differs "$packages/wanted" "$packages/installed"; then echo staged package; fi
       if differs {{ headrace_roll_staged_file | quote }} "$config"; then echo staged configuration; fi
-      if grep -qsxF {{ __headrace_install_target | default('') | quote }} "$packages/wanted"; then
-        echo staged as planned
-      fi
+      if grep -qsxF "$target" "$packages/wanted"; then echo staged as planned; fi
       if newer "$config"; then echo the configuration is newer than the process; fi
       if newer "$packages/installed"; then echo the package is newer than the process; fi
       if test -e {{ headrace_roll_mark | quote }}; then echo an earlier restart was interrupted; fi
@@ -44,7 +43,8 @@
          + (['restart requested'] if headrace_roll_force | bool else []) }}
     __headrace_roll_owed_seconds: >-
       {{ __headrace_roll_lines | select('match', 'bake') | first | default('0') | split | last | int
-         if not __headrace_install_needed | default(headrace_roll_force) | bool else 0 }}
+         if __headrace_roll_new_package
+            or not __headrace_install_needed | default(headrace_roll_force) | bool else 0 }}
   vars:
     __headrace_roll_lines: "{{ __headrace_roll_state.stdout_lines }}"
     # A staged package may have been rejected since, so a plain restart never installs it.

@@ -97,7 +97,9 @@
       ansible.builtin.file:
         path: "{{ __headrace_roll_canary_file }}"
         state: absent
-      when: __headrace_roll_package_differs | bool and not __headrace_roll_is_canary
+      when:
+        - __headrace_roll_package_differs | bool
+        - not __headrace_roll_is_canary and __headrace_roll_owed_seconds == 0
 
     - name: Return the node to service
       ansible.builtin.include_tasks: undrain.yml
@@ -122,6 +124,17 @@
         - __headrace_roll_maintenance_exit.status | default(0) in [200, 204]
         # Otherwise the next run has to finish the node, so that those tasks run.
         - headrace_roll_after_tasks == ''
+
+    - name: Withdraw the failed configuration, so that a plain restart does not activate it
+      ansible.builtin.file:
+        path: "{{ headrace_roll_staged_file }}"
+        state: absent
+      loop: "{{ ansible_play_hosts_all }}"
+      delegate_to: "{{ item }}"
+      failed_when: false
+      ignore_unreachable: true
+      any_errors_fatal: false
+      when: __headrace_roll_step == 'stopped' and __headrace_roll_config_differs | bool
 
     - name: Roll back the node
       ansible.builtin.include_tasks: rollback.yml

@@ -10,7 +10,9 @@
       cp --no-preserve=mode,ownership {{ headrace_roll_former_file | quote }} \
         {{ headrace_roll_config_file | quote }}
       cd {{ headrace_roll_package_directory | quote }}
-      if test -e former/installed && ! cmp -s former/installed installed; then
+      # former/ outlives its upgrade, so a failed configuration change must not install it.
+      if {{ __headrace_roll_package_differs | bool | lower }} &&
+        test -e former/installed && ! cmp -s former/installed installed; then
         read -r _ file <former/installed
         case $file in
           *.deb) DEBIAN_FRONTEND=noninteractive dpkg --force-confold --install "former/$file" ;;

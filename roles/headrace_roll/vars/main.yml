@@ -47,5 +47,5 @@ __headrace_roll_lost_hosts: "{{ ansible_play_hosts_all | difference(ansible_play
 __headrace_roll_hook_file: >-
   {{ [playbook_dir if [playbook_dir, __headrace_roll_hook] | path_join is exists
       else '.' | realpath, __headrace_roll_hook | expanduser] | path_join }}
-# Names an installed package that has not passed its bake time, and that time.
+# Names a package that has not passed its bake time, and that time.
 __headrace_roll_canary_file: "{{ headrace_roll_package_directory }}/canary"

@@ -35,6 +35,14 @@ def to_ascii(raw: bytes) -> bytes:
     return b"".join(line.strip() + b"\n" for line in text.splitlines() if line.strip())
 
 
+def is_strict_pem(text: str) -> bool:
+    """Return whether OpenSSL can read every block. `parse` repairs or skips the others."""
+    block = r"^\ufeff?-----BEGIN ([A-Z0-9 ]+)-----\s*\n[\s\w+/=]+\n-----END \1-----\s*$"
+    return (
+        0 < 2 * len(re.findall(block, text, re.MULTILINE)) == len(re.findall("--(BEGIN|END)", text))
+    )
+
+
 def parse(raw: bytes) -> list[Certificate]:
     """Return the certificates of a PEM, DER or PKCS #7 file, or none."""
     with suppress(ValueError):

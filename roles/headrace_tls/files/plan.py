@@ -16,6 +16,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 EXPIRY_WARNING = dt.timedelta(days=14)
+DAMAGED = "has a PEM block that is incomplete, indented or lacks its line breaks"
 REQUEST = "request-certificates.yml writes a signing request"
 
 
@@ -26,8 +27,12 @@ class Node:
         lines = (line.partition(" ") for line in output.splitlines())
         self.files = {name: b64decode(text) for name, _, text in lines}
         self.is_running = "running" in self.files
-        self.config = (yaml.safe_load(self.text("running")) or {}).get("headrace") or {}
-        self.uses_list = bool((self.config.get("tls") or {}).get("node_certificates"))
+        try:
+            self.config = (yaml.safe_load(self.text("running")) or {}).get("headrace") or {}
+            self.uses_list = bool((self.config.get("tls") or {}).get("node_certificates"))
+        except (AttributeError, yaml.YAMLError):
+            # The file was damaged after the broker had read it.
+            self.config, self.uses_list = {}, bool(self.files["nodes.crt"])
         self.chain = chains.parse(self.files["node.crt"])
         self.listed = set(chains.parse(self.files["nodes.crt"]))
         self.address = (self.config.get("advertised_rpc_api") or {}).get("address")
@@ -101,11 +106,14 @@ def plan_external(request: dict[str, Any], nodes: dict[str, Node]) -> Plan:
     _plan_trust(plan, bundle, request, nodes)
     if plan.changes and (absent := _absent(request, nodes)):
         plan.warnings.append(f"run site.yml again once these nodes can get the new keys: {absent}")
-    waiting = [
-        h for h, own in request["hosts"].items() if own["renew"] and nodes[h].text("next.key")
-    ]
-    if waiting and not (plan.changes or plan.problems or plan.postponed):
-        plan.problems.append(f"{directory} has no answer to the request of {', '.join(waiting)}")
+    waiting = ", ".join(
+        host
+        for host, settings in request["hosts"].items()
+        if settings["renew"] and nodes[host].text("next.key") and host not in plan.changes
+    )
+    if waiting and not (plan.problems or plan.postponed):
+        advice = "add it, or exclude the host with --limit"
+        plan.problems.append(f"{directory} has no answer to the request of {waiting}; {advice}")
     return plan
 
 
@@ -150,10 +158,14 @@ def _check_supplied_key(file: Path, pem: str | None, certificate: x509.Certifica
     name = f"{file.stem}.key"
     if pem is None:
         raise CertificateError(f"matches no key on the host, and there is no {name}; {REQUEST}")
+    # Brokers normalize the file in the same way.
+    normalized = chains.to_ascii(b64decode(pem))
     try:
-        key = load_pem_private_key(chains.to_ascii(b64decode(pem)), password=None)
+        key = load_pem_private_key(normalized, password=None)
     except (TypeError, ValueError):
         raise CertificateError(f"needs {name} as PEM without a passphrase") from None
+    if not chains.is_strict_pem(normalized.decode()):
+        raise CertificateError(f"cannot be used, because {name} {DAMAGED}")
     if key.public_key() != certificate.public_key():
         raise CertificateError(f"does not match {name}")
     return "supplied"
@@ -179,17 +191,32 @@ def _absent(request: dict[str, Any], nodes: dict[str, Node]) -> str:
     return ", ".join(sorted(members | (set(request["group"]) - nodes.keys())))
 
 
+def _is_suspect(host: str, nodes: dict[str, Node]) -> bool:
+    """Return whether a host has lost its certificate, or has one that all its peers dropped."""
+    node = nodes[host]
+    if not node.chain:
+        return node.uses_list
+    lists = [peer.listed for peer in nodes.values() if peer.listed and peer is not node]
+    return bool(lists) and not any(node.chain[0] in listed for listed in lists)
+
+
 def _plan_trust(
     plan: Plan, bundle: list[x509.Certificate], request: dict[str, Any], nodes: dict[str, Node]
 ) -> None:
     """Decide which certificates the nodes accept from each other."""
-    used = {node.chain[0] for node in nodes.values() if node.chain}
+    suspects = [host for host in nodes if host not in request["hosts"] and _is_suspect(host, nodes)]
+    for host in suspects:
+        plan.warnings.append(
+            f"the certificate on {host} is damaged or no longer trusted; replaced keys stay "
+            "trusted until a run includes that host"
+        )
+    used = {node.chain[0] for host, node in nodes.items() if node.chain and host not in suspects}
     used |= {chains.parse(change["certificate"].encode())[0] for change in plan.changes.values()}
     lists = [node.listed for node in nodes.values() if node.listed]
     plan.has_unused_keys = any(listed - used for listed in lists)
     # A host that was absent must not spread a key that the others have dropped.
     common = set.intersection(*lists) if lists else set()
-    prunes = request["prune"] and not _absent(request, nodes)
+    prunes = request["prune"] and not suspects and not _absent(request, nodes)
     for host, node in nodes.items():
         listed = used if prunes else used | common | node.listed
         ordered = sorted(listed, key=lambda certificate: certificate.signature)
@@ -206,6 +233,8 @@ def main() -> None:
     request["ca"] = b64decode(request["ca"]).decode(errors="replace")
     nodes = {host: Node(output) for host, output in request["states"].items()}
     plan = (plan_external if request["external"] else plan_own)(request, nodes)
+    if "-----" in request["ca"] and not chains.is_strict_pem(request["ca"]):
+        plan.problems.append(f"{request['directory']}/ca.crt {DAMAGED}")
     json.dump(vars(plan), sys.stdout)
 
 
