@@ -39,6 +39,8 @@ def test_every_form_gives_the_same_connector(tmp_path, name, encoding):
         ("connectors: {x: {state: off}}", "expected one of present"),
         ("connectors: {x: {database: {port: 1}}}", "write nested keys with dots"),
         ("connectors: {x: {password: }}", "has no value"),
+        ("connectors: {x: {acls: [a]}}", "acls: works only in the inventory"),
+        ("connectors: {x: {secrets: {a: b}}}", "secrets: works only in the inventory"),
         ("connectors: {..: {state: absent}}", "expected a connector name"),
     ],
 )

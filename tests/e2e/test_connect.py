@@ -63,7 +63,9 @@ def wait_until_copied() -> None:
 
 def assert_no_secret(text: str) -> None:
     generated = [file.read_text().strip() for file in INVENTORY.glob("private/connect*.password")]
-    assert not [secret for secret in (*connectguide.MARKERS, *generated) if secret in text]
+    assert not [
+        secret for secret in (*connectguide.MARKERS, "r0tated", *generated) if secret in text
+    ]
 
 
 def deploy(playbook: str = "connect.yml", *options: str, **variables) -> PlaybookResult:
@@ -147,7 +149,21 @@ def test_mistakes_leave_the_running_connectors_alone():
     result = deploy(capture_password="c4pture-wrong", headrace_connectors=connectors).must_fail()
     assert "password authentication failed for user" in result.one_line
     assert "no plugin provides S3SinkConnector" in result.one_line
+    assert "schema.evolution" not in result.text, "a rejected configuration may hold a secret"
     assert records("headrace-connect-configs") == before
+
+
+def test_changes_that_would_break_workers_are_refused():
+    before, file = pids(), INVENTORY / "private/connect.password"
+    result = deploy(headrace_connect_plugins=["debezium-postgres"]).must_fail()
+    assert "a connector needs JdbcSinkConnector" in result.one_line
+    password = file.read_text()
+    for text, cause in (("\ufeff\n", "connect.password is empty"), ("r0tated", "no --limit")):
+        file.write_text(text)
+        result = play("connect.yml", INVENTORY / "hosts.yml", f"--limit={WORKERS[0]}")
+        file.write_text(password)
+        assert cause in result.must_fail().one_line
+    assert pids() == before
 
 
 def test_each_update_arrives_once_although_a_broker_and_a_worker_are_killed():
@@ -168,7 +184,8 @@ def test_each_update_arrives_once_although_a_broker_and_a_worker_are_killed():
 
 
 def test_a_roll_stops_at_the_first_worker_that_fails():
-    before, broken = pids(), {"headrace_connect_properties": {"session.timeout.ms": "soon"}}
+    properties = {"session.timeout.ms": "soon", "registry.url": "https://user:c4pture@registry"}
+    before, broken = pids(), {"headrace_connect_properties": properties}
     result = deploy("connect.yml", "--check", **broken).must_pass()
     assert all(f"restart the worker on {host}" in result.text for host in WORKERS)
     assert pids() == before
@@ -180,7 +197,7 @@ def test_passwords_and_keys_are_rotated():
     before = pids()
     sql("shop", "ALTER USER loader PASSWORD 'l0ader-new'")
     for name in ("connect", "connect-rest"):
-        (INVENTORY / f"private/{name}.password").write_text(f'new "{name}" \\ $é:\n')
+        (INVENTORY / f"private/{name}.password").write_text(f'r0tated "{name}" \\ $é:\n')
     deploy(loader_password="l0ader-new", headrace_connect_renew_key=True).must_pass()
     assert not set(pids()) & set(before)
     sql("shop", "UPDATE orders SET item = 'rotated'")

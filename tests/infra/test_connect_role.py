@@ -45,6 +45,19 @@ def test_a_plugin_comes_from_a_mirror_and_then_from_the_cache(tmp_path, member, 
         SCRIPT["plugin"](entry | {"maven": "com.acme:p:2:zip:all"}, *locations)
 
 
+def test_the_cache_hides_neither_damage_nor_a_new_version(tmp_path):
+    old, new = tmp_path / "1/p.zip", tmp_path / "2/p.zip"
+    entry = {"name": "p", "url": old.as_uri(), "sha256": write_zip(old, "a.jar")}
+    locations = ("", tmp_path / "cache", tmp_path)
+    file = SCRIPT["plugin"](entry, *locations)
+    content = file.read_bytes()
+    file.write_bytes(content[:512])
+    assert SCRIPT["plugin"](entry, *locations).read_bytes() == content
+    write_zip(new, "b.jar")
+    with pytest.raises(SCRIPT["ArtifactError"], match="checksum mismatch"):
+        SCRIPT["plugin"](entry | {"url": new.as_uri()}, *locations)
+
+
 @pytest.mark.parametrize(
     ("member", "changes", "cause"),
     [
@@ -52,6 +65,7 @@ def test_a_plugin_comes_from_a_mirror_and_then_from_the_cache(tmp_path, member, 
         ("a.jar", {"sha256": None}, "needs sha256"),
         ("a.jar", {"file": None}, "unknown name; use debezium-postgres"),
         ("a.jar", {"file": "other.zip"}, "cannot read other.zip"),
+        ("a.jar", {"file": "http://127.0.0.1/a b?token=x"}, "http://127.0.0.1/a b is not a valid"),
         ("../a.jar", {}, "the archive has a path outside"),
         ("README", {}, "the archive contains no JAR"),
     ],

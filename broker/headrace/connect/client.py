@@ -190,8 +190,7 @@ class Connect:
             except (httpx.HTTPError, httpx.InvalidURL) as error:
                 failures.append(f"{url}: {_describe(error)}")
             else:
-                # A starting worker and a proxy without a backend send errors that are not JSON.
-                if response.status_code not in {404, 502, 503, 504} or _error_body(response):
+                if not _is_unavailable(response):
                     return response
                 failures.append(f"{url}: {_message(response)}")
             self._urls.remove(url)
@@ -207,6 +206,14 @@ def _error_body(response: httpx.Response) -> str:
         return str(response.json()["message"])
     except (KeyError, TypeError, ValueError):
         return ""
+
+
+def _is_unavailable(response: httpx.Response) -> bool:
+    if response.status_code == HTTPStatus.INTERNAL_SERVER_ERROR:
+        # The answer of a worker that has lost its brokers.
+        return _error_body(response).startswith("Request timed out")
+    # A starting worker and a proxy without a backend send errors that are not JSON.
+    return response.status_code in {404, 502, 503, 504} and not _error_body(response)
 
 
 def _is_missing(response: httpx.Response) -> bool:

@@ -49,6 +49,10 @@ class Change:
     config: dict[str, str] = field(repr=False)
     state: str
 
+    @property
+    def summary(self) -> str:
+        return f"{self.action} connector {self.name}"
+
 
 async def plan(connect: Connect, desired: Desired) -> Change | None:
     """Return the change that a connector needs, if any. Raises ConnectError."""
@@ -135,6 +139,13 @@ async def apply(connect: Connect, change: Change) -> None:
         raise ConnectError(f"{error}\n{await _restore(connect, change.current)}") from None
 
 
+async def confirm(connect: Connect, name: str) -> None:
+    """Wait until an unchanged connector runs, as it may not after its worker has restarted."""
+    current = await connect.find(name)
+    if current and not _has_reached(current, "running"):
+        await wait_for(connect, name, "running", unless_paused=True)
+
+
 async def _restore(connect: Connect, previous: Connector) -> str:
     try:
         await _replace(connect, previous.config)
@@ -154,12 +165,14 @@ async def _replace(connect: Connect, config: dict[str, str]) -> None:
         await connect.resume(config["name"])
 
 
-async def wait_for(connect: Connect, name: str, state: str) -> None:
+async def wait_for(connect: Connect, name: str, state: str, *, unless_paused: bool = False) -> None:
     """Wait until a connector is `running`, `paused` or `stopped`. Raises ConnectError."""
     pending_at = time.monotonic()
     deadline = pending_at + connect.timeout_s
     while True:
         connector, now = await connect.find(name), time.monotonic()
+        if unless_paused and connector and connector.instance.state == "paused":
+            return
         if connector and connector.failures and state == "running":
             errors = {failure.error: failure.label for failure in reversed(connector.failures)}
             lines = [f"connector {name}: {label} failed: {e}" for e, label in errors.items()]

@@ -69,6 +69,9 @@ def fetch(source: str, sha256: str, base: Path) -> bytes:
     try:
         with open_source(source, base) as stream:
             shutil.copyfileobj(stream, content)
+    except http.client.InvalidURL:
+        # Its message repeats the query, which may hold a token.
+        raise ArtifactError(f"{label} is not a valid URL; write a space as %20") from None
     except (OSError, ValueError, http.client.HTTPException) as error:
         raise ArtifactError(f"cannot read {label}: {error}") from None
     if (actual := hashlib.sha256(content.getbuffer()).hexdigest()) != sha256:
@@ -139,12 +142,25 @@ def pack(file: Path, directory: str, members: Members) -> None:
             archive.addfile(entry, io.BytesIO(content))
         if not any(name.endswith(".jar") for name in archive.getnames()):
             raise ArtifactError("the archive contains no JAR file")
+    with creating(file.with_suffix(".sha256")) as stream:
+        stream.write(digest(file))
+
+
+def digest(file: Path) -> bytes:
+    with file.open("rb") as stream:
+        return hashlib.file_digest(stream, "sha256").hexdigest().encode()
+
+
+def is_cached(file: Path) -> bool:
+    """Return whether the file is as `pack` wrote it. tar accepts some truncated archives."""
+    checksum = file.with_suffix(".sha256")
+    return file.exists() and checksum.exists() and checksum.read_bytes() == digest(file)
 
 
 def runtime(repository: str, cache: Path, base: Path) -> Path:
     lock = (HERE / "runtime.sha256").read_text(encoding="ascii")
     file = cache / f"runtime-{hashlib.sha256(lock.encode()).hexdigest()}.tar"
-    if not file.exists():
+    if not is_cached(file):
         checksums = {path: sha256 for sha256, path in map(str.split, lock.splitlines())}
         pack(file, "libs", fetch_artifacts(checksums, repository, base))
     return file
@@ -176,8 +192,9 @@ def plugin(entry: dict[str, str], repository: str, cache: Path, base: Path) -> P
     file = cache / f"{name}-{sha256}.tar"
     source = entry.get("file") or entry.get("url") or maven_path(entry["maven"])
     # A new version with the previous checksum must fail, and not select the previous file.
-    verified = cache / "sources" / f"{PurePosixPath(urlsplit(source).path).name}-{sha256[:16]}"
-    if "file" in entry or not (file.exists() and verified.exists()):
+    origin = f"{urlsplit(source).path} {sha256}"
+    verified = cache / "sources" / hashlib.sha256(origin.encode()).hexdigest()
+    if "file" in entry or not (is_cached(file) and verified.exists()):
         if entry.keys() & {"file", "url"}:
             content = fetch(source, sha256, base)
         else:

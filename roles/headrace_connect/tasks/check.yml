@@ -113,8 +113,15 @@
       {%- set file = __headrace_connect_private_path ~ '/' ~ name ~ '.password' -%}
       {%- set _ = logins.update({name: (given or (file is file and lookup('ansible.builtin.file', file))
       or lookup('ansible.builtin.password', '/dev/null' if ansible_check_mode else file,
-      length=32, chars=['ascii_letters', 'digits'])) | string | trim}) -%}
+      length=32, chars=['ascii_letters', 'digits'])) | string | regex_replace('^\\ufeff', '') | trim}) -%}
       {%- endfor -%}
       {{ logins }}
   run_once: true
   no_log: true
+
+- name: Fail if a password is empty
+  ansible.builtin.fail:
+    msg: "{{ __headrace_connect_private_path }}/{{ item }}.password is empty; write a password to it"
+  loop: "{{ __headrace_connect_passwords | list }}"
+  when: __headrace_connect_logins[item] == ''
+  run_once: true

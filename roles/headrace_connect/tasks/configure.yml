@@ -1,15 +1,22 @@
 ---
-- name: Stage the settings and the unit
+- name: Stage the worker's properties
+  ansible.builtin.template:
+    src: worker.properties.j2
+    dest: "{{ __headrace_connect_staged }}/worker.properties"
+    group: headrace-connect
+    mode: "0640"
+  register: __headrace_connect_settings
+  # Any old or new value in headrace_connect_properties may be a secret.
+  diff: false
+
+- name: Stage the unit and the JVM's settings
   ansible.builtin.template:
     src: "{{ item }}.j2"
     dest: "{{ __headrace_connect_staged }}/{{ item }}"
     group: headrace-connect
     mode: "0640"
-  loop: [worker.properties, headrace-connect.service, jaas.conf, log4j2.properties]
-  register: __headrace_connect_settings
-  diff: >-
-    {{ ansible_diff_mode and not headrace_connect_properties
-       | select('search', '(?i)passw|secret|jaas|token|credential|(info|key)$') }}
+  loop: [headrace-connect.service, jaas.conf, log4j2.properties]
+  register: __headrace_connect_unit
 
 - name: Stage the credentials
   ansible.builtin.copy:

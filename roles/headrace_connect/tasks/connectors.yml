@@ -42,6 +42,8 @@
 - name: Apply the connectors
   when: __headrace_connect_partial is skipped
   vars:
+    __headrace_connect_entry: >-
+      {{ __headrace_connect_plan.connectors | selectattr('name', 'eq', item) | first }}
     # Check mode has not installed the new secrets and plugins that validation would need.
     __headrace_connect_is_preview: >-
       {{ ansible_check_mode and (__headrace_connect_prepared is changed
@@ -49,15 +51,13 @@
   block:
     - name: Validate the connectors
       headrace_connector: &connector
-        name: "{{ item.name }}"
-        state: "{{ item.state }}"
-        config: "{{ item.config }}"
+        name: "{{ item }}"
+        state: "{{ __headrace_connect_entry.state }}"
+        config: "{{ __headrace_connect_entry.config }}"
         timeout: "{{ headrace_connect_timeout_seconds }}"
         validate: "{{ not __headrace_connect_is_preview }}"
-      loop: "{{ __headrace_connect_plan.connectors }}"
-      loop_control:
-        label: "{{ item.name }}"
-      register: __headrace_connect_validated
+      # Ansible prints a failed item, and a configuration may fail because it holds a secret.
+      loop: &names "{{ __headrace_connect_plan.connectors | map(attribute='name') }}"
       check_mode: true
       run_once: true
 
@@ -70,10 +70,7 @@
 
     - name: Change the connectors and wait until they run
       headrace_connector: *connector
-      loop: >-
-        {{ __headrace_connect_validated.results | default([]) | select('changed') | map(attribute='item') }}
-      loop_control:
-        label: "{{ item.name }}"
+      loop: *names
       diff: false
       run_once: true
       when: not ansible_check_mode

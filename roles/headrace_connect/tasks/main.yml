@@ -13,7 +13,7 @@
   ansible.builtin.debug:
     msg: >-
       install Java and {{ __headrace_connect_directories | map('basename') | join(', ') }}, and start a
-      worker at {{ __headrace_connect_url }}
+      worker at {{ __headrace_connect_url }}; connectors can be previewed once every worker runs
   changed_when: true
   when: ansible_check_mode and not __headrace_connect_installed.stat.exists
 
@@ -25,6 +25,26 @@
 
     - name: Store the secrets of the connectors
       ansible.builtin.import_tasks: secrets.yml
+
+    - name: Refuse to remove a plugin that a connector needs
+      # A JAR lists the names of its files uncompressed.
+      ansible.builtin.shell:
+        cmd: |
+          has() { LC_ALL=C grep -rqsE "/${class##*.}(Connector)?[.]class" "$@"; }
+          for class in $classes; do
+            has {{ __headrace_connect_directories | map('quote') | join(' ') }}
+            # Status 2 means that check mode has not installed a new plugin.
+            if [ $? = 1 ] && has /opt/headrace-connect; then
+              echo "a connector needs $class; keep its plugin in headrace_connect_plugins" >&2
+              exit 1
+            fi
+          done
+      environment:
+        classes: >-
+          {{ __headrace_connect_plan.connectors | map(attribute='config') | map('dict2items') | flatten
+             | selectattr('key', 'eq', 'connector.class') | map(attribute='value') | unique | join(' ') }}
+      changed_when: false
+      check_mode: false
 
     - name: Stage the certificate
       ansible.builtin.include_tasks: certificate.yml
@@ -38,6 +58,15 @@
       register: __headrace_connect_state
       changed_when: false
       check_mode: false
+
+    - name: Refuse a new password that some workers would not get
+      ansible.builtin.fail:
+        msg: >-
+          connect.password or connect-rest.password has changed, which needs every worker up and no
+          --limit. Restore the file, or remove lost workers from the inventory
+      when:
+        - "'password' in __headrace_connect_state.stdout"
+        - groups['headrace_connect'] | reject('in', ansible_play_hosts) | length > 0
 
     - name: Create the workers' Kafka user
       ansible.builtin.import_tasks: access.yml

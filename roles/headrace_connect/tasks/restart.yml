@@ -6,6 +6,7 @@
     - "'unhealthy' not in __headrace_connect_state.stdout | default('unhealthy')"
     - "'outdated' in __headrace_connect_state.stdout
        or (ansible_check_mode and (headrace_connect_renew_key | bool or __headrace_connect_settings is changed
+                                   or __headrace_connect_unit is changed
                                    or __headrace_connect_credentials is changed))"
   block:
     - name: Refuse to restart a worker while another is down

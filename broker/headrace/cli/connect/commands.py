@@ -24,6 +24,7 @@ if TYPE_CHECKING:
 
     from headrace.connect.client import Connect
     from headrace.connect.endpoint import Endpoint
+    from headrace.connect.reconcile import Change
     from headrace.connect.status import Connector
 
 T = TypeVar("T")
@@ -148,6 +149,23 @@ def workers(
         raise typer.Exit(REJECTED)
 
 
+async def _execute(connect: "Connect", changes: "list[Change]", names: set[str]) -> None:
+    """Apply the changes and wait for the other connectors. On failure, report what is done."""
+    from headrace.connect import reconcile
+
+    completed = []
+    try:
+        for change in changes:
+            await reconcile.apply(connect, change)
+            completed.append(change)
+        for name in sorted(names - {change.name for change in changes}):
+            await reconcile.confirm(connect, name)
+    except BaseException:
+        for change in completed:
+            note(f"done: {change.summary}")
+        raise
+
+
 @app.command("apply")
 def apply(
     file: Annotated[Path, file_argument("A manifest, Connect's JSON, or a .properties file.")],
@@ -180,21 +198,15 @@ def apply(
         plans = [change for c in connectors if (change := await reconcile.plan(connect, c))]
         for change in () if compare else plans:
             await reconcile.validate(connect, change, allow_secrets=allow_secrets)
-        changes: list[str] = []
+        changes = [change.summary for change in plans]
         before, after = {}, {}
         for change in plans:
             if old := change.current:
                 before[change.name] = {"state": old.state, **await connect.masked(old.config)}
             if change.config:
                 after[change.name] = {"state": change.state, **await connect.masked(change.config)}
-            try:
-                if not dry_run:
-                    await reconcile.apply(connect, change)
-            except BaseException:
-                for completed in changes:
-                    note(f"done: {completed}")
-                raise
-            changes.append(f"{change.action} connector {change.name}")
+        if not dry_run:
+            await _execute(connect, plans, {connector.name for connector in connectors})
         if fmt is Format.JSON:
             emit(fmt, {"changes": changes, "before": before, "after": after}, "")
         else:

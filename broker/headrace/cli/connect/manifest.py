@@ -38,6 +38,9 @@ def parse(document: Document, name: Any, entry: Any, *path: str) -> Desired:
         raise document.error("expected a mapping of PROPERTY: VALUE", *path)
     if not isinstance(name, str) or not NAME.fullmatch(name):
         raise document.error("expected a connector name without /, \\ or %", *path, "name")
+    for key in ("secrets", "acls"):
+        if key in entry:
+            raise document.error("works only in the inventory's headrace_connectors", *path, key)
     config = {key: _text(document, value, *path, key) for key, value in entry.items()}
     state = config.pop("state", "present").lower()
     if state not in get_args(State):
