@@ -315,7 +315,7 @@ build/stage.done: $(PACKAGED)
 	@MAKEFLAGS= make --no-print-directory build
 	@tools/setup deb
 	$(call heading,package contents (1 minute))
-	@rm -rf build/stage && mkdir -p build && packaging/stage build/stage.new
+	@rm -rf build/stage && mkdir -p build && MAKEFLAGS= packaging/stage build/stage.new
 	@mv build/stage.new build/stage && touch $@
 
 .PHONY: help
