@@ -18,6 +18,7 @@ ansible:
       callback_result_format: yaml
       forks: 10
       timeout: 60
+      internal_poll_interval: 0.01
     ssh_connection:
       pipelining: true
       retries: 3
