@@ -30,7 +30,11 @@ def worker(respond):
 
 @pytest.mark.parametrize(
     ("state", "output"),
-    [("FAILED", "failed: Error: no converter"), ("PAUSED", "nothing to change")],
+    [
+        ("FAILED", "failed: Error: no converter"),
+        ("PAUSED", "nothing to change"),
+        ("RUNNING", "nothing to change"),
+    ],
 )
 def test_an_unassigned_connector_is_awaited_on_a_worker_that_has_its_brokers(state, output):
     states = iter(["UNASSIGNED"] * 3)
@@ -49,4 +53,4 @@ def test_an_unassigned_connector_is_awaited_on_a_worker_that_has_its_brokers(sta
         urls = f"--url={isolated},{healthy}"
         result = run_cli("connect", "apply", "-", urls, stdin=json.dumps(CONFIG))
     assert output in result.stdout + result.stderr
-    assert (result.returncode == 0) == (state == "PAUSED")
+    assert (result.returncode == 0) == (state != "FAILED")

@@ -163,6 +163,7 @@ def test_changes_that_would_break_workers_are_refused():
         result = play("connect.yml", INVENTORY / "hosts.yml", f"--limit={WORKERS[0]}")
         file.write_text(password)
         assert cause in result.must_fail().one_line
+    deploy("connect.yml", "--check", f"--limit={WORKERS[0]}").must_pass()
     assert pids() == before
 
 

@@ -142,8 +142,8 @@ async def apply(connect: Connect, change: Change) -> None:
 async def confirm(connect: Connect, name: str) -> None:
     """Wait until an unchanged connector runs, as it may not after its worker has restarted."""
     current = await connect.find(name)
-    if current and not _has_reached(current, "running"):
-        await wait_for(connect, name, "running", unless_paused=True)
+    if current and current.state != "running":
+        await wait_for(connect, name, "running", is_unchanged=True)
 
 
 async def _restore(connect: Connect, previous: Connector) -> str:
@@ -165,13 +165,13 @@ async def _replace(connect: Connect, config: dict[str, str]) -> None:
         await connect.resume(config["name"])
 
 
-async def wait_for(connect: Connect, name: str, state: str, *, unless_paused: bool = False) -> None:
+async def wait_for(connect: Connect, name: str, state: str, *, is_unchanged: bool = False) -> None:
     """Wait until a connector is `running`, `paused` or `stopped`. Raises ConnectError."""
     pending_at = time.monotonic()
     deadline = pending_at + connect.timeout_s
     while True:
         connector, now = await connect.find(name), time.monotonic()
-        if unless_paused and connector and connector.instance.state == "paused":
+        if is_unchanged and connector and _is_idle(connector):
             return
         if connector and connector.failures and state == "running":
             errors = {failure.error: failure.label for failure in reversed(connector.failures)}
@@ -185,6 +185,12 @@ async def wait_for(connect: Connect, name: str, state: str, *, unless_paused: bo
         else:
             pending_at = now
         await asyncio.sleep(POLL_S)
+
+
+def _is_idle(connector: Connector) -> bool:
+    """A running connector can have no tasks, such as a mirror whose topics were deleted."""
+    state = connector.instance.state
+    return state == "paused" or (state == "running" and not connector.tasks)
 
 
 def _has_reached(connector: Connector, state: str) -> bool:

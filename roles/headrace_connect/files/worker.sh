@@ -1,7 +1,7 @@
 #!/bin/sh
 # Operates the worker on this host. It runs from active/; the role writes only staged/.
 #
-#   worker.sh state             print `outdated`, `password` and `unhealthy`, where they apply
+#   worker.sh state             print `outdated` and `unhealthy`, where they apply
 #   worker.sh activate SECONDS  restart an outdated or unhealthy worker, and wait until it is healthy
 set -eu
 cd /etc/headrace-connect
@@ -70,9 +70,6 @@ activate() { # SECONDS
 case $1 in
   state)
     if is_outdated; then echo outdated; fi
-    for file in login/jaas users.properties; do
-      [ ! -e active/$file ] || cmp -s staged/$file active/$file || echo password
-    done
     health >/dev/null 2>&1 || echo unhealthy
     ;;
   activate) activate "$2" ;;

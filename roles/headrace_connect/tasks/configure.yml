@@ -31,8 +31,7 @@
   diff: false
   vars:
     __headrace_connect_contents:
-      # A REST client sends UTF-8, and Java's properties accept JSON's escapes.
-      users.properties: "admin={{ (__headrace_connect_login.password | to_json)[1:-1] }}"
+      users.properties: "{{ __headrace_connect_users }}"
       # For the health check, which must match the running worker.
       connect.yaml: >-
         {{ __headrace_connect_login

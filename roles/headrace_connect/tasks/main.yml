@@ -4,6 +4,12 @@
 - name: Check the settings and download the plugins
   ansible.builtin.import_tasks: check.yml
 
+- name: Check the passwords if some workers are left out
+  ansible.builtin.import_tasks: passwords.yml
+  when:
+    - inventory_hostname == ansible_play_batch | first
+    - groups['headrace_connect'] | reject('in', ansible_play_hosts) | length > 0
+
 - name: Look for an installed worker
   ansible.builtin.stat:
     path: "{{ __headrace_connect_active }}"
@@ -58,15 +64,6 @@
       register: __headrace_connect_state
       changed_when: false
       check_mode: false
-
-    - name: Refuse a new password that some workers would not get
-      ansible.builtin.fail:
-        msg: >-
-          connect.password or connect-rest.password has changed, which needs every worker up and no
-          --limit. Restore the file, or remove lost workers from the inventory
-      when:
-        - "'password' in __headrace_connect_state.stdout"
-        - groups['headrace_connect'] | reject('in', ansible_play_hosts) | length > 0
 
     - name: Create the workers' Kafka user
       ansible.builtin.import_tasks: access.yml

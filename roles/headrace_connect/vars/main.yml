@@ -43,6 +43,8 @@ __headrace_connect_bootstrap: >-
 __headrace_connect_login:
   username: admin
   password: "{{ __headrace_connect_logins['connect-rest'] }}"
+# A REST client sends UTF-8, and Java's properties accept JSON's escapes.
+__headrace_connect_users: "admin={{ (__headrace_connect_login.password | to_json)[1:-1] }}"
 
 __headrace_connect_tls:
   security.protocol: SASL_SSL
