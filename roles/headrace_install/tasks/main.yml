@@ -41,7 +41,8 @@
   ansible.builtin.fail:
     msg: >-
       This package has not passed its bake time on {{ item }}. Run roll-upgrade.yml on that host
-      first, or accept the package by deleting {{ headrace_install_directory }}/canary there
+      first, give this host the previous package, or accept the new one by deleting
+      {{ headrace_install_directory }}/canary there
   loop: >-
     {{ __headrace_install_canaries.results | selectattr('rc', 'defined') | rejectattr('rc')
        | map(attribute='item') }}

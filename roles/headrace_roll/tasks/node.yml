@@ -2,6 +2,7 @@
 - name: Initialize the restart state
   ansible.builtin.set_fact:
     __headrace_roll_step: "before maintenance mode"
+    __headrace_roll_ready: {}
 
 - name: Drain, restart and undrain
   block:
@@ -129,12 +130,14 @@
       ansible.builtin.file:
         path: "{{ headrace_roll_staged_file }}"
         state: absent
-      loop: "{{ ansible_play_hosts_all }}"
+      loop: "{{ groups[headrace_roll_group] }}"
       delegate_to: "{{ item }}"
       failed_when: false
       ignore_unreachable: true
       any_errors_fatal: false
-      when: __headrace_roll_step == 'stopped' and __headrace_roll_config_differs | bool
+      when:
+        - __headrace_roll_step == 'stopped' and __headrace_roll_config_differs | bool
+        - __headrace_roll_ready.status | default(0) != 200
 
     - name: Roll back the node
       ansible.builtin.include_tasks: rollback.yml
