@@ -37,8 +37,8 @@ TESTS :=
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
 # Tests of live clusters mostly wait, so there are more workers than cores.
 WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 3 * cores : 12)))
-# Ansible mostly computes.
-HOST_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 6 ? cores + 1 : 6)))
+# A playbook keeps more than one core busy.
+HOST_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 2 : cores < 12 ? cores / 2 : 6)))
 PYTEST = $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
 LOOPBACK_TESTS := tests $(addprefix --ignore tests/,package e2e kube)
 heading = @printf '\n== %s\n' "$(1)"

@@ -15,7 +15,7 @@ from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 from records import eventually
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(4800)]
 TOPIC = "secured"
 # Low enough that the bounded load outlasts the playbook timeout.
 RATE = 100

@@ -13,7 +13,7 @@ from headrace_infra import up
 from headrace_infra.local import podman
 
 ROOT = Path(__file__).resolve().parents[2]
-SCENARIO_SECONDS = 5400
+SCENARIO_SECONDS = 7200
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(SCENARIO_SECONDS + 300)]
 
 

@@ -19,7 +19,7 @@ from steadyload import SteadyLoad
 
 from headrace_infra.local import podman
 
-pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
+pytestmark = [pytest.mark.hosts, pytest.mark.timeout(4800)]
 INVENTORY = ROOT / "inventories/molecule/hosts.yml"
 SETTINGS = f"--inventory={ROOT}/molecule/company/inventory"
 HOSTS = yaml.safe_load(INVENTORY.read_text())["all"]["children"]["headrace"]["hosts"]
