@@ -14,6 +14,8 @@
     removes: /var/lib/dpkg/updates/[0-9]*
   environment:
     DEBIAN_FRONTEND: noninteractive
+  # The installation reports the change.
+  changed_when: false
   failed_when: false
 
 - name: Install the package
