@@ -143,7 +143,7 @@ def test_compose_file_for_bitnami_with_sasl_and_a_volume(docker):
             login = {"sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": password}
             login["security.protocol"] = "SASL_PLAINTEXT"
             assert_round_trip(f"localhost:{compose.port}", login)
-        with pytest.raises(podman.PodmanError, match="SASL authentication error"):
+        with pytest.raises(podman.PodmanError, match="the broker rejected the credentials"):
             compose.shell(
                 "kafka",
                 "printf '%s\\n' security.protocol=SASL_PLAINTEXT sasl.mechanism=PLAIN "
