@@ -155,12 +155,18 @@ def pem_path(file: Path) -> Iterator[Path]:
     if file.is_file() and pem == read_bytes(file, PEM_MAX_BYTES):
         yield file
         return
-    # Keep keys off the disk. Portable builds of Python lack `os.memfd_create`.
+    with memory_file(pem) as descriptor:
+        yield Path(f"/proc/self/fd/{descriptor}")
+
+
+@contextmanager
+def memory_file(content: bytes) -> Iterator[int]:
+    """Yield the descriptor of an unnamed file, in memory if possible, to keep keys off the disk."""
     directory = _MEMORY_DIRECTORY if os.access(_MEMORY_DIRECTORY, os.W_OK) else None
     with tempfile.TemporaryFile(dir=directory) as copy:
-        copy.write(pem)
+        copy.write(content)
         copy.flush()
-        yield Path(f"/proc/self/fd/{copy.fileno()}")
+        yield copy.fileno()
 
 
 def read_lines(file: Path, encoding: str = AUTO) -> Iterator[tuple[int, bytes]]:

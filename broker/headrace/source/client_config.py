@@ -5,7 +5,6 @@ Properties that only tune an application are ignored. Errors never quote a value
 
 import re
 import ssl
-import tempfile
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -17,7 +16,7 @@ from headrace.readers.client_properties import (
     read_entries,
     restore_line_breaks,
 )
-from headrace.readers.textfile import InputError, read_pem, read_text
+from headrace.readers.textfile import InputError, memory_file, read_pem, read_text
 from headrace.readers.units import InvalidValueError
 from headrace.source.keystores import decrypt_key, read_key_store, read_trust_store
 from headrace.web.trust import trust
@@ -203,14 +202,11 @@ def _tls(properties: _Properties) -> dict[str, Any]:
     except InputError:
         raise _no_certificate(properties) from None
     if identity := _identity(properties):
-        # OpenSSL loads keys only from files. This one has no name, and is in memory if possible.
-        memory = Path("/dev/shm")  # noqa: S108
-        with tempfile.TemporaryFile(dir=memory if memory.is_dir() else None) as file:
-            file.write(identity.encode())
-            file.flush()
+        # OpenSSL loads keys only from files.
+        with memory_file(identity.encode()) as descriptor:
             try:
                 password = properties.get("ssl.key.password")
-                context.load_cert_chain(f"/proc/self/fd/{file.fileno()}", password=lambda: password)
+                context.load_cert_chain(f"/proc/self/fd/{descriptor}", password=lambda: password)
             except ssl.SSLError:
                 reason = "cannot load the client certificate and its key; check that both are set "
                 raise properties.error(f"{reason}and match, and check ssl.key.password") from None

@@ -12,7 +12,7 @@ from typing import Any
 
 from headrace.cli.errors import USAGE, CliError
 from headrace.readers.client_properties import restore_line_breaks
-from headrace.readers.textfile import read_pem, read_text
+from headrace.readers.textfile import memory_file, read_pem, read_text
 from headrace.source.client_config import OAUTH, Login
 from headrace.source.keystores import PASSWORD_VARIABLE
 from headrace.source.oauth import request_token
@@ -83,14 +83,13 @@ def _assertion(settings: dict[str, str]) -> str:
 
 def _sign(message: str, key: dict[str, str]) -> bytes:
     pem = read_pem(Path(key["file"])) if "file" in key else restore_line_breaks(key.get("pem", ""))
-    with os.fdopen(os.memfd_create("key"), "wb", buffering=0) as file:
-        file.write(pem.encode())
-        options = ["-sign", f"/dev/fd/{file.fileno()}", "-passin", f"env:{PASSWORD_VARIABLE}"]
+    with memory_file(pem.encode()) as descriptor:
+        options = ["-sign", f"/dev/fd/{descriptor}", "-passin", f"env:{PASSWORD_VARIABLE}"]
         process = subprocess.run(
             ["openssl", "dgst", "-sha256", *options],
             input=message.encode(),
             env=os.environ | {PASSWORD_VARIABLE: key.get("passphrase", "")},
-            pass_fds=[file.fileno()],
+            pass_fds=[descriptor],
             capture_output=True,
             check=False,
         )
