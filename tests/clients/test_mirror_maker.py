@@ -73,6 +73,7 @@ SYSTEM_SPECIFIC_VALUES = {
         "redpanda.value.schema.id.validation": "true",
         "redpanda.value.subject.name.strategy": "RecordNameStrategy",
         "redpanda.leaders.preference": "racks:a",
+        "redpanda.storage.mode": "local",
         "write.caching": "true",
     },
     "kafka": {"unclean.leader.election.enable": "true"},
