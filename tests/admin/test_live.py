@@ -14,6 +14,7 @@ from confluent_kafka import Consumer, TopicPartition
 from devcluster import DevCluster
 from fuzzing import excluded_checks
 from hypothesis import given, settings
+from prometheus_client.parser import text_string_to_metric_families
 from rawkafka import RawConnection
 from records import produce
 from transforms import Commands
@@ -228,6 +229,15 @@ CONDITIONAL = {
 }
 
 
+def check_histograms(text: str) -> None:
+    """Prometheus computes no quantile unless a `+Inf` bucket holds all observations."""
+    for family in text_string_to_metric_families(text):
+        if family.type == "histogram":
+            counts = [s.value for s in family.samples if s.name.endswith("_count")]
+            unbounded = [s.value for s in family.samples if s.labels.get("le") == "+Inf"]
+            assert unbounded == counts, family.name
+
+
 def samples(client: httpx.Client) -> dict[str, float]:
     """Return the sum of each metric's samples; for a histogram, its count."""
     totals: dict[str, float] = {}
@@ -286,4 +296,6 @@ def test_every_metric_is_documented_and_updated(clients, dev_cluster, make_topic
 
     with httpx.stream("GET", f"{proxy}/events?topic={topic}", timeout=60):
         eventually(all_updated)
+    for client in clients.values():
+        check_histograms(client.get("/metrics").text)
     transform("delete", "counted", "--yes")

@@ -65,7 +65,7 @@ impl EncodeMetric for Latency {
     fn encode(&self, mut encoder: MetricEncoder) -> std::fmt::Result {
         let limits = (0..BUCKETS).map(|bucket| (FIRST_BUCKET_MICROS << bucket) as f64 / 1e6);
         let counts = self.counts.each_ref().map(|count| count.load(Relaxed));
-        let buckets: Vec<_> = limits.chain([f64::MAX]).zip(counts).collect();
+        let buckets: Vec<_> = limits.chain([f64::INFINITY]).zip(counts).collect();
         let sum = self.sum_micros.get() as f64 / 1e6;
         encoder.encode_histogram::<NoLabelSet>(sum, counts.iter().sum(), &buckets, None)
     }
