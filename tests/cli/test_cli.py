@@ -98,6 +98,14 @@ def test_version_and_help_import_no_heavy_libraries() -> None:
     assert imported_packages("--help") & heavy == {"typer"}
 
 
+@pytest.mark.parametrize("command", ["start", "dev"])
+def test_a_node_does_not_load_the_other_commands(command: str) -> None:
+    process = run(command, "--help", PYTHONPROFILEIMPORTTIME="1")
+    assert process.stdout.startswith(f"Usage: headrace {command} ")
+    assert "headrace.cli.runner" in process.stderr
+    assert "headrace.cli.topic" not in process.stderr
+
+
 def test_cli_works_without_rich(tmp_path: Path, closed_port: str) -> None:
     missing = dict.fromkeys(("rich", "pygments", "markdown_it", "mdurl"))
     (tmp_path / "sitecustomize.py").write_text(f"import sys; sys.modules.update({missing})")
