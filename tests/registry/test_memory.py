@@ -12,7 +12,8 @@ from registryclient import RegistryClient
 
 SUBJECTS = 20_000
 THREADS = 8
-RESIDENT_MIB_MAX = 120
+# A subject takes about 1 KiB, and the node's total varies by 3 MiB between starts.
+GROWTH_MIB_MAX = 25
 
 
 def schema(number):
@@ -24,6 +25,11 @@ def schema(number):
     return json.dumps({"type": "record", "name": f"Order{number}", "fields": fields})
 
 
+def allocated_mib(cluster):
+    """Exclude mapped code, whose resident size depends on the page cache."""
+    return resident_mib(cluster.node(0)["pid"], "RssAnon")
+
+
 @pytest.mark.long
 @pytest.mark.timeout(1800)
 def test_memory_stays_bounded_with_twenty_thousand_subjects(tmp_path):
@@ -31,6 +37,8 @@ def test_memory_stays_bounded_with_twenty_thousand_subjects(tmp_path):
     try:
         url = cluster.info["nodes"][0]["registry"]
         with RegistryClient([url]) as client, ThreadPoolExecutor(THREADS) as threads:
+            assert client.get("/subjects") == []
+            limit = allocated_mib(cluster) + GROWTH_MIB_MAX
             responses = threads.map(
                 lambda n: client.register(f"com.acme.topic{n}-value", schema(n)), range(SUBJECTS)
             )
@@ -39,8 +47,7 @@ def test_memory_stays_bounded_with_twenty_thousand_subjects(tmp_path):
         cluster.restart_stopped()
         with RegistryClient([url]) as client:
             eventually(lambda: len(client.get("/subjects")) == SUBJECTS, "all subjects are loaded")
-            pid = cluster.node(0)["pid"]
             # Memory used during startup is released within seconds.
-            eventually(lambda: resident_mib(pid) < RESIDENT_MIB_MAX, "the node is idle")
+            eventually(lambda: allocated_mib(cluster) < limit, f"memory is below {limit:.0f} MiB")
     finally:
         cluster.down()
