@@ -74,6 +74,14 @@ impl CheckpointJob {
                 job.indexes.push((segment, body, generation));
             }
         }
+        for (_, log) in &store.removed {
+            if log.start_dirty {
+                job.starts.extend(log.start_files());
+            }
+            job.dirs.push(log.dir.clone());
+            let segments = log.with(|state| state.segments.clone());
+            job.segments.extend(segments.into_iter().filter(|segment| segment.is_dirty()));
+        }
         for id in store.log_ids() {
             let log = store.logs.get_mut(&id).expect("the ID came from log_ids");
             if std::mem::take(&mut log.start_dirty) {

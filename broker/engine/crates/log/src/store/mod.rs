@@ -126,6 +126,9 @@ pub struct Store {
     pub(crate) done_round: u64,
     /// The first round of the active journal file.
     baseline_round: u64,
+    /// Removed logs, each with the round of its removal. A crash restores them until that round is
+    /// durable, so checkpoints must still sync them.
+    removed: Vec<(u64, Log)>,
     pub(crate) files: FileTasks,
     checkpoint_in_flight: bool,
     /// Whether a compaction pass is running.
@@ -205,6 +208,7 @@ impl Store {
             next_round: recovered.next_round,
             done_round: recovered.next_round - 1,
             baseline_round: 0,
+            removed: Vec::new(),
             files: FileTasks::default(),
             checkpoint_in_flight: false,
             cleaning: false,
@@ -321,8 +325,10 @@ impl Store {
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
         let segments = log.with(|state| state.segments.clone());
-        self.files.waiting.retain(|task| task.log_id != id);
-        self.files.push(id, self.next_round, Task::RemoveDirectory(log.dir, segments));
+        // Checkpoints find the segments before the log start through their tasks.
+        self.files.waiting.retain(|q| q.log_id != id || matches!(q.task, Task::RemoveSegment(_)));
+        self.files.push(id, self.next_round, Task::RemoveDirectory(log.dir.clone(), segments));
+        self.removed.push((self.next_round, log));
         Ok(())
     }
 
@@ -570,6 +576,7 @@ impl Store {
         let in_flight = self.rounds_in_flight() == 1 && seq == self.done_round + 1;
         assert!(in_flight, "round {seq} is not in flight");
         self.done_round = seq;
+        self.removed.retain(|(round, _)| *round > seq);
         self.round_bytes = 0;
     }
 

@@ -191,7 +191,7 @@ struct Run {
     /// Logs truncated, reset or removed since the last synced round. A power loss may leave them
     /// shorter than their durable state.
     truncated: Vec<u64>,
-    /// Logs reset or removed since the last synced round. Only these may be reported as damaged.
+    /// Logs reset since the last synced round. Only these may be reported as damaged.
     reset: Vec<u64>,
     staged: BTreeMap<u64, Staged>,
     job: Option<CheckpointJob>,
@@ -416,7 +416,6 @@ impl Run {
             return true;
         }
         self.truncated.push(id);
-        self.reset.push(id);
         self.removed.push(id);
         self.store().remove_log(id).is_ok()
     }
@@ -673,6 +672,32 @@ fn recovery_after_failed_sync_survives_power_loss() {
             run.kill();
             run.crash();
         }
+    }
+}
+
+/// A checkpoint must not skip a removed log before the removal is durable.
+#[test]
+fn log_is_intact_if_a_crash_undoes_its_removal() {
+    for seed in seeds(60) {
+        let mut run = Run::new(seed);
+        // Without background checkpoints, a full journal eventually forces a blocking one.
+        for _ in 0..=seed / 2 % 30 {
+            assert!((0..12).all(|_| run.append(1, false)) && run.move_start(1, false));
+            let round = run.store().take_round().unwrap().unwrap();
+            round.write_and_sync().unwrap();
+            run.store().round_done(round.seq());
+        }
+        run.durable = run.current.clone();
+        assert!(run.remove(1));
+        if seed % 2 == 0 {
+            assert!(run.checkpoint() && run.checkpoint());
+        } else {
+            assert!((0..60).all(|_| run.append(2, false)));
+            let _never_written = run.store().take_round().unwrap();
+        }
+        let expected = run.durable[&1].clone();
+        run.crash();
+        assert_eq!(run.current[&1], expected);
     }
 }
 
