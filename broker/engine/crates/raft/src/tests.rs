@@ -151,6 +151,25 @@ fn an_append_that_the_reset_has_overtaken_does_not_end_recovery() {
 }
 
 #[test]
+fn a_stale_heartbeat_does_not_replace_the_reset() {
+    for body in [Body::Heartbeat { commit: 7 }, Body::Quiesce { commit: 7 }] {
+        let (log, hard_state) = (MemoryLog::default(), HardState { term: 1, vote: 0, commit: 0 });
+        let mut group = open(&log, hard_state, vec![1, 2, 3], Some(LostLog::default()));
+        let message = |body| RaftMessage { term: 1, body };
+        let append = |entries| message(Body::Append { index: 0, log_term: 0, commit: 1, entries });
+        group.step(2, message(Body::Heartbeat { commit: 0 }));
+        group.step(2, append(Vec::new()));
+        stage(&mut group, &log);
+        group.step(2, message(body));
+        let replies = group.ready().expect("consistent").expect("a reply").messages_now;
+        assert_eq!(replies, [(2, message(Body::LostLog { last_index: 0 }))]);
+        group.staged();
+        group.step(2, append(vec![RaftEntry { term: 1, payload: Payload::Empty }]));
+        assert_eq!(group.status().last_index, 0, "the reset is not confirmed yet");
+    }
+}
+
+#[test]
 fn read_errors_block_a_truncation_only_before_it_starts() {
     let log = MemoryLog::default();
     let mut group = open(&log, HardState::default(), vec![1, 2, 3], None);

@@ -47,6 +47,7 @@ impl RaftGroup {
     ) -> bool {
         let term = message.term;
         let was_reset = lost.reset_term == term;
+        let last_index = self.raw.raft.raft_log.last_index();
         match message.body {
             // Compare against the previous log end, so the winner has every acknowledged entry.
             Body::Vote { index, log_term, .. } => {
@@ -64,17 +65,18 @@ impl RaftGroup {
             }
             // After a snapshot that reaches the log end, an idle leader sends no append, and so no
             // commit index. Another reset makes it probe.
+            //
+            // A commit beyond the log end means that this heartbeat is stale, or that the one that
+            // confirmed the reset was, or that an old acknowledgment has undone the reset.
             Body::Heartbeat { commit } | Body::Quiesce { commit }
-                if !was_reset || (commit > 0 && lost.upto.is_none()) =>
+                if !was_reset || (commit > 0 && lost.upto.is_none()) || commit > last_index =>
             {
-                let last_index = self.raw.raft.raft_log.last_index();
+                if was_reset && commit > last_index {
+                    self.lost = Some(LogRecovery::new(lost.log));
+                }
                 let reply = RaftMessage { term, body: Body::LostLog { last_index } };
                 self.extension_messages.push((from, reply));
                 false
-            }
-            // Drop delayed heartbeats from before the reset.
-            Body::Heartbeat { commit } | Body::Quiesce { commit } => {
-                commit <= self.raw.raft.raft_log.last_index()
             }
             Body::Append { commit, .. } if was_reset => {
                 self.lost = Some(LogRecovery { upto: lost.upto.or(Some(commit)), ..lost });
