@@ -9,13 +9,13 @@ use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
     CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
-    ShardConfig, Throttle, Throttled,
+    ShardConfig, ShardEvent, Throttle, Throttled,
 };
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
 use headrace_log::{CleanJob, Compaction, FileJob, LogConfig, Round, StoreConfig};
-use headrace_raft::{decode_message, ConfState, FrameDecoder};
+use headrace_raft::{decode_message, ConfState, FrameDecoder, PeerId};
 use headrace_wire::batch::BatchHeader;
 use tokio::sync::oneshot;
 use uuid::Uuid;
@@ -77,7 +77,13 @@ pub(crate) struct SimNode {
     chain: Chain,
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
-    truncated: Option<ReplicaGroupId>,
+    pub truncated: Option<ReplicaGroupId>,
+    /// That group's last index before the damage.
+    pub truncated_end: u64,
+    /// The groups in which this node was the only voter when it stopped.
+    sole_voter_of: Vec<ReplicaGroupId>,
+    /// Groups that cannot open until another replica supplies their state.
+    pub needs_state: Vec<ReplicaGroupId>,
     /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
     /// until the reset is durable; an earlier crash leaves them damaged.
     ends: BTreeMap<ReplicaGroupId, u64>,
@@ -87,6 +93,8 @@ pub(crate) struct SimNode {
     write_caching: bool,
     /// Whether the node lost power and has not yet caught up.
     lost_power: bool,
+    /// The voters of each group that has unsynced entries on this node, with write caching.
+    pub unsynced_voters: Vec<Vec<PeerId>>,
     pub throttle: Arc<Throttle>,
 }
 
@@ -154,13 +162,21 @@ impl SimNode {
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
+            truncated_end: 0,
+            sole_voter_of: Vec::new(),
+            needs_state: Vec::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             image: spec.image,
             write_caching: spec.write_caching,
             lost_power: false,
+            unsynced_voters: Vec::new(),
             throttle,
         }
+    }
+
+    pub fn peer(&self) -> PeerId {
+        PeerId::from(self.id.unsigned_abs()) + 1
     }
 
     fn dir(&self) -> PathBuf {
@@ -231,9 +247,7 @@ impl SimNode {
         }
         let mut shard = shard;
         for &group in self.groups.iter().filter(|&&group| self.holds(group)) {
-            shard
-                .open_now(self.replica(group), self.now())
-                .map_err(|e| format!("node {}, group {group}: {e}", self.id))?;
+            self.check_change(group, shard.open_now(self.replica(group), self.now()))?;
         }
         self.replaced.clear();
         self.ends.clear();
@@ -243,6 +257,21 @@ impl SimNode {
         self.next_tick_ms = now_ms + i64::from(self.id);
         self.next_maintain_ms = now_ms;
         Ok(())
+    }
+
+    /// A crash while a log is being discarded can leave it without a state. Like a real node, this
+    /// one then fetches the state and opens the replica again.
+    fn check_change(
+        &self,
+        group: ReplicaGroupId,
+        result: Result<(), PartitionError>,
+    ) -> Result<(), String> {
+        let Err(error) = result else { return Ok(()) };
+        let is_discarded = self.env.env.disk.exists(&self.dir().join(format!("lost-log-{group}")));
+        match is_discarded && error.to_string().contains("its saved state is lost") {
+            true => Ok(()),
+            false => Err(format!("node {}, group {group}: {error}", self.id)),
+        }
     }
 
     /// Returns the group's metadata, if reassignments are enabled.
@@ -265,7 +294,7 @@ impl SimNode {
         let open: Vec<ReplicaGroupId> = shard.groups().collect();
         for group in self.groups.clone().into_iter().filter(|&group| group != MACHINE_GROUP) {
             match self.changing.get_mut(&group).map(oneshot::Receiver::try_recv) {
-                Some(Ok(result)) => result.map_err(|e| format!("group {group}: {e}"))?,
+                Some(Ok(result)) => self.check_change(group, result)?,
                 Some(Err(_)) => continue,
                 None => {}
             }
@@ -345,6 +374,10 @@ impl SimNode {
         if self.partition(group).is_some_and(is_small) {
             return Ok(());
         }
+        // After a canceled reassignment, the metadata does not show that this is the only copy.
+        if self.sole_voter_of.contains(&group) {
+            return Ok(());
+        }
         let log_dir = self.dir().join(format!("groups/{group:016x}"));
         // A new group may exist only in the journal.
         let names = disk.list(&log_dir).unwrap_or_default();
@@ -356,7 +389,17 @@ impl SimNode {
         let half = file.len().map_err(to_message)? / 2;
         file.set_len(half).and_then(|()| file.sync_data()).map_err(to_message)?;
         self.truncated = Some(group);
+        self.truncated_end = self.ends.get(&group).copied().unwrap_or(0);
         Ok(())
+    }
+
+    /// Makes this replica its group's only member. The next metadata update reopens it.
+    pub fn force_recovery(&mut self, group: ReplicaGroupId, above_term: u64) {
+        let (initial_members, now) = (self.replica(group).members, self.now());
+        let Some(shard) = &mut self.shard else { return };
+        let (reply, response) = oneshot::channel();
+        shard.handle(Input::ForceSingleMember { group, initial_members, above_term, reply }, now);
+        self.changing.insert(group, response);
     }
 
     pub fn is_damaged(&self) -> bool {
@@ -390,6 +433,15 @@ impl SimNode {
                 self.replaced.insert(group, 2);
             }
         }
+    }
+
+    fn track_unsynced(&mut self) {
+        let Some(shard) = self.shard.as_ref().filter(|_| self.write_caching) else { return };
+        let voters = |group| {
+            shard.status(group).filter(|status| status.persisted < status.last_index)?;
+            Some(shard.members(group)?.voters)
+        };
+        self.unsynced_voters = shard.groups().filter_map(voters).collect();
     }
 
     /// Picks a random free-space level.
@@ -451,6 +503,10 @@ impl SimNode {
             // Fail during a truncation or removal.
             self.env.disk.cut_power_after(random.below(10));
             job.run();
+        }
+        if let Some(shard) = &self.shard {
+            let is_alone = |group| shard.members(group).is_some_and(|m| m.voters == [self.peer()]);
+            self.sole_voter_of = shard.groups().filter(|&group| is_alone(group)).collect();
         }
         self.changing.clear();
         (self.shard, self.reading) = (None, None);
@@ -530,10 +586,24 @@ impl SimNode {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
-            files, frames, heartbeats, round, checkpoint, catch_up, clean, ..
+            files,
+            frames,
+            heartbeats,
+            round,
+            checkpoint,
+            catch_up,
+            clean,
+            events,
+            ..
         } = without_sync(&self.env, || shard.run_iteration());
         self.files = self.files.take().or(files.map(|job| (job, false)));
         self.track_resets();
+        self.track_unsynced();
+        for event in events {
+            if let ShardEvent::StateNeeded { group } = event {
+                self.needs_state.push(group);
+            }
+        }
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         if let Some(mut job) = checkpoint {
             job.run();

@@ -2,13 +2,14 @@
 
 mod asymmetric;
 mod logs;
+mod operator;
 
 use std::collections::BTreeSet;
 
 use headrace_cluster::shard::{FreeSpace, Input, Shard};
 use headrace_cluster::{NodeId, PartitionError, ReplicaGroupId};
 use headrace_env::sim::SimRandom;
-use headrace_raft::Role;
+use headrace_raft::{PeerId, Role};
 
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -132,6 +133,7 @@ pub struct World {
     /// Acknowledged records lost in a blackout.
     lost: u64,
     deletions: Vec<Deletion>,
+    forced_recoveries: u64,
 }
 
 /// Statistics of a run.
@@ -156,6 +158,7 @@ pub struct Summary {
     pub deleted: i64,
     /// Bytes sent under the replication throttle.
     pub throttled: u64,
+    pub forced_recoveries: u64,
 }
 
 impl World {
@@ -202,6 +205,7 @@ impl World {
             reassignments,
             lost: 0,
             deletions: Vec::new(),
+            forced_recoveries: 0,
         }
     }
 
@@ -221,6 +225,7 @@ impl World {
             reassignments: self.reassignments.as_ref().map_or(0, |moves| moves.finished),
             emptied: self.nodes.iter().map(|node| node.emptied()).sum(),
             lost: self.lost,
+            forced_recoveries: self.forced_recoveries,
             throttled: self.nodes.iter().map(|node| node.throttle.sent_bytes()).sum(),
             deleted: (1..self.plan.groups).filter_map(|g| self.starts(g).into_iter().max()).sum(),
         }
@@ -303,6 +308,9 @@ impl World {
         while !self.has_converged() {
             if self.now_ms >= end_ms {
                 return Err(format!("not converged after {} ms", self.plan.converge_timeout_ms));
+            }
+            if self.now_ms == end_ms - self.plan.converge_timeout_ms / 2 {
+                self.recover_damaged_pair();
             }
             self.restart_due_nodes(true)?;
             self.step(false)?;
@@ -429,9 +437,14 @@ impl World {
     /// Whether `victim` can lose acknowledged entries while a majority stays intact.
     fn can_lose_entries(&mut self, victim: NodeId) -> bool {
         self.nodes.iter_mut().for_each(SimNode::check_repaired);
-        let others = self.nodes.iter_mut().filter(|node| node.id != victim);
-        let lacking = others.map(|node| usize::from(node.lacks_entries())).sum::<usize>();
-        lacking < (self.nodes.len() - 1) / 2
+        let lacks = |n: &mut SimNode| (n.id == victim || n.lacks_entries()).then(|| n.peer());
+        let lacking: Vec<PeerId> = self.nodes.iter_mut().filter_map(lacks).collect();
+        // After a reassignment, a minority of the nodes can be a majority of a partition's voters.
+        let is_majority = |voters: &Vec<PeerId>| {
+            2 * voters.iter().filter(|voter| lacking.contains(voter)).count() > voters.len()
+        };
+        2 * lacking.len() < self.nodes.len()
+            && !self.nodes[victim as usize].unsynced_voters.iter().any(is_majority)
     }
 
     /// A stopped node loses half of a segment.
@@ -482,6 +495,7 @@ impl World {
         if let Some(moves) = &mut self.reassignments {
             moves.step(&mut self.nodes, produce, &self.random)?;
         }
+        self.supply_states();
         self.step_clients(produce)?;
         let faults = NetworkFaults {
             loss: self.plan.loss,
@@ -500,6 +514,21 @@ impl World {
             }
         }
         take_violation().map_or(Ok(()), Err)
+    }
+
+    /// Offers the states of all open replicas to those that have asked for one.
+    fn supply_states(&mut self) {
+        for to in 0..self.nodes.len() {
+            for group in std::mem::take(&mut self.nodes[to].needs_state) {
+                for from in 0..self.nodes.len() {
+                    let (reply, mut response) = oneshot::channel();
+                    self.nodes[from].handle(Input::ReadState { group, reply });
+                    if let Ok(Some(state)) = response.try_recv() {
+                        self.nodes[to].handle(Input::State { group, state });
+                    }
+                }
+            }
+        }
     }
 
     /// Exchanges wall-clock times between running nodes.

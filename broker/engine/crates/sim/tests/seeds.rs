@@ -160,6 +160,14 @@ fn blackout_loses_only_the_newest_cached_writes() {
     assert!(lost > 0, "no blackout came between a write and its sync");
 }
 
+#[test]
+fn an_only_replica_loses_only_its_newest_cached_writes() {
+    let plan = Plan { nodes: 1, sync_ms: 30, write_caching: true, blackout: true, ..fault_free() };
+    let plan = Plan { fault_phase_ms: 2_000, ..plan };
+    let lost: u64 = (0..20).map(|seed| World::new(seed, plan).run().lost).sum();
+    assert!(lost > 0, "no power loss came between a write and its sync");
+}
+
 /// Replicas compact independently under crashes, reassignments, deletions, retention and damage.
 #[test]
 fn compacted_partitions_keep_the_newest_of_every_key() {
@@ -263,6 +271,24 @@ fn a_leader_that_was_removed_steps_down() {
 #[test]
 fn leader_never_reverts_to_a_superseded_target() {
     reassigning(745).run();
+}
+
+/// A replica discards its log while a heartbeat from before its last acknowledgment is under way.
+#[test]
+fn a_replica_that_was_added_again_catches_up() {
+    let seed = 220_322_483;
+    let plan = Plan { nodes: 5, reassign_interval_ms: 400, compact: true, ..Plan::from_seed(seed) };
+    World::new(seed, plan).run();
+}
+
+#[test]
+fn forced_recovery_from_one_of_two_voters_completes_a_reassignment() {
+    assert_eq!(reassigning(220_321_564).run().forced_recoveries, 1);
+}
+
+#[test]
+fn a_partly_discarded_replica_can_be_added_again() {
+    reassigning(220_322_194).run();
 }
 
 #[test]
