@@ -124,9 +124,13 @@ fn without_sync<T>(env: &SimEnv, work: impl FnOnce() -> T) -> T {
     result
 }
 
+fn peer_of(node: NodeId) -> PeerId {
+    PeerId::from(node.unsigned_abs()) + 1
+}
+
 impl SimNode {
     pub fn new(spec: NodeSpec) -> SimNode {
-        let voters = (0..spec.nodes).map(|n| u64::try_from(n).unwrap_or(0) + 1).collect();
+        let voters = (0..spec.nodes).map(peer_of).collect();
         let env = SimEnv::new(spec.seed ^ (0x9e37 * (spec.id as u64 + 1)));
         env.clock.set_wall_ms(START_MS + spec.ahead_ms);
         let throttle = Arc::<Throttle>::default();
@@ -176,7 +180,7 @@ impl SimNode {
     }
 
     pub fn peer(&self) -> PeerId {
-        PeerId::from(self.id.unsigned_abs()) + 1
+        peer_of(self.id)
     }
 
     fn dir(&self) -> PathBuf {
@@ -322,7 +326,7 @@ impl SimNode {
         let machine = group == MACHINE_GROUP;
         let partition = self.partition(group);
         let peers = |nodes: &[NodeId]| -> ConfState {
-            let voters = nodes.iter().filter_map(|&node| u64::try_from(node + 1).ok()).collect();
+            let voters = nodes.iter().copied().map(peer_of).collect();
             ConfState { voters, learners: Vec::new() }
         };
         let preferred = match partition {
