@@ -1,5 +1,6 @@
 //! Checkpoints sync the segments so that full journal files can be recycled.
 
+use std::io::ErrorKind;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -160,16 +161,17 @@ impl CheckpointJob {
         self.spare.as_mut().map_or(Ok(()), |file| file.preallocate(self.journal_bytes))
     }
 
-    /// Ignores the error if the log directory was removed while the job ran.
+    /// Ignores the error if the log directory was removed, or is being emptied for its removal.
     fn ignore_if_removed(
         &self,
         result: Result<(), StoreError>,
         dir: &std::path::Path,
     ) -> Result<(), StoreError> {
-        if result.is_err() && !self.disk.exists(dir) {
-            return Ok(());
+        match result {
+            Err(StoreError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(()),
+            Err(_) if !self.disk.exists(dir) => Ok(()),
+            result => result,
         }
-        result
     }
 
     /// Returns the journal files that can be reused.

@@ -127,6 +127,16 @@ impl Store {
         start: LogStart,
         hard: HardState,
     ) -> Result<(), StoreError> {
+        self.queue_reset(id, start, hard, false)
+    }
+
+    pub(super) fn queue_reset(
+        &mut self,
+        id: LogId,
+        start: LogStart,
+        hard: HardState,
+        is_discard: bool,
+    ) -> Result<(), StoreError> {
         self.check_usable()?;
         let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
         assert!(hard.term >= log.hard.term, "the term must not decrease");
@@ -136,7 +146,8 @@ impl Store {
         log.barrier_round = u64::MAX;
         let (dir, segments) = (log.dir.clone(), log.with(|state| state.segments.clone()));
         // Tasks run in order, so no earlier removal can hit a new segment with the same name.
-        self.files.push(id, self.done_round, Task::Reset(Reset { dir, segments, start, hard }));
+        let reset = Reset { dir, segments, start, hard, is_discard };
+        self.files.push(id, self.done_round, Task::Reset(reset));
         Ok(())
     }
 
@@ -190,12 +201,16 @@ impl Store {
                     }
                     resumable.push((queued.log_id, result));
                 }
-                (Task::Reset(Reset { start, hard, .. }), Ok(())) => {
+                (Task::Reset(Reset { start, hard, is_discard, .. }), Ok(())) => {
                     let Some(log) = self.logs.get_mut(&queued.log_id) else { continue };
                     log.reset(start.clone());
                     (log.hard, log.truncating_to) = (*hard, None);
                     log.barrier_round = self.next_round;
                     self.push(queued.log_id, Change::Reset(start.clone(), *hard));
+                    if *is_discard {
+                        let marker = lost::discard_marker(&self.dir, queued.log_id);
+                        self.files.push(queued.log_id, self.next_round, Task::UnmarkLost(marker));
+                    }
                     resumable.push((queued.log_id, Ok(())));
                 }
                 (Task::UnmarkLost(_), Ok(())) => resumable.push((queued.log_id, Ok(()))),

@@ -1,12 +1,43 @@
 //! The marker of a lost log: one that may lack entries which its node once acknowledged, although
-//! recovery found no damage. It is an empty file in the store's directory.
+//! recovery found no damage. It is an empty file in the store's directory. A second one exists
+//! while the log is being discarded. Neither needs a data block on a full disk.
 
 use std::path::{Path, PathBuf};
 
 use headrace_env::{Disk, OpenMode};
 
 use super::Task;
+use crate::log::{log_dir, remove_log_files};
 use crate::{HardState, LogId, LogStart, Store, StoreError};
+
+const DISCARD_PREFIX: &str = "discarding-";
+
+fn lost_marker(dir: &Path, id: LogId) -> PathBuf {
+    dir.join(format!("lost-log-{id}"))
+}
+
+pub(super) fn discard_marker(dir: &Path, id: LogId) -> PathBuf {
+    dir.join(format!("{DISCARD_PREFIX}{id}"))
+}
+
+/// Returns the logs whose discard a crash has interrupted, and removes their remaining segments,
+/// which recovery would quarantine.
+pub(super) fn resume_discards(disk: &dyn Disk, dir: &Path) -> Result<Vec<LogId>, StoreError> {
+    let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
+    let mut discarded = Vec::new();
+    for id in names.iter().filter_map(|name| name.strip_prefix(DISCARD_PREFIX)?.parse().ok()) {
+        // A release that ignores the second marker may have recovered the log since.
+        if !disk.exists(&lost_marker(dir, id)) {
+            remove_marker(disk, &discard_marker(dir, id))?;
+            continue;
+        }
+        if disk.exists(&log_dir(dir, id)) {
+            remove_log_files(disk, &log_dir(dir, id), &[])?;
+        }
+        discarded.push(id);
+    }
+    Ok(discarded)
+}
 
 /// Creates the marker durably.
 pub(crate) fn write_marker(disk: &dyn Disk, path: &Path) -> Result<(), StoreError> {
@@ -31,7 +62,7 @@ fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), StoreError> {
 
 impl Store {
     fn lost_marker(&self, id: LogId) -> PathBuf {
-        self.dir.join(format!("lost-log-{id}"))
+        lost_marker(&self.dir, id)
     }
 
     /// Whether a log is marked as lost. The result is durable unless the log has file tasks.
@@ -59,15 +90,31 @@ impl Store {
         Ok(())
     }
 
-    /// Marks a log as lost, and then resets it to nothing but its term and vote. See
-    /// [`Store::begin_reset`].
+    /// Marks a log as lost, and then resets it to nothing but its term and vote. A crash leaves it
+    /// whole or empty. It must not be staged to while [`Store::has_file_tasks`] is true.
     pub fn begin_discard(&mut self, id: LogId) -> Result<(), StoreError> {
         if !self.is_marked_lost(id) {
             self.begin_mark_lost(id);
         }
+        self.files.push(id, self.done_round, Task::MarkLost(discard_marker(&self.dir, id)));
         self.begin_clear_damage(id, self.done_round, Task::AbandonDamage)?;
         let hard = HardState { commit: 0, ..self.hard_state(id) };
-        self.begin_reset(id, LogStart::default(), hard)
+        self.queue_reset(id, LogStart::default(), hard, true)
+    }
+
+    /// Completes the discards of [`resume_discards`] after recovery.
+    pub(super) fn finish_discards(&mut self, ids: &[LogId]) -> Result<(), StoreError> {
+        if ids.is_empty() {
+            return Ok(());
+        }
+        for &id in ids {
+            match self.logs.contains_key(&id) {
+                true => self.begin_discard(id)?,
+                false => remove_marker(&*self.disk, &discard_marker(&self.dir, id))?,
+            }
+        }
+        self.run_file_tasks()?;
+        self.write_baseline_and_checkpoint()
     }
 
     fn begin_clear_damage(

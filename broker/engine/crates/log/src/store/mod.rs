@@ -68,6 +68,7 @@ pub(crate) struct Reset {
     pub(crate) segments: Vec<Arc<Segment>>,
     pub(crate) start: LogStart,
     pub(crate) hard: HardState,
+    pub(crate) is_discard: bool,
 }
 
 pub(crate) struct Truncation {
@@ -187,7 +188,8 @@ impl Store {
         for path in created.filter(|path| !path.as_os_str().is_empty()) {
             disk.sync_dir(path).map_err(StoreError::io("sync", path))?;
         }
-        let recovered = recovery::recover(&*disk, &dir)?;
+        let discarded = lost::resume_discards(&*disk, &dir)?;
+        let mut recovered = recovery::recover(&*disk, &dir)?;
         let journal_bytes = staggered(config.journal_bytes, env.random.next_u64());
         let config = StoreConfig { journal_bytes, ..config };
         let mut store = Store {
@@ -228,6 +230,8 @@ impl Store {
             file.quarantine(&*store.disk)?;
             store.disk.sync_dir(&journal).map_err(StoreError::io("sync", &journal))?;
         }
+        store.finish_discards(&discarded)?;
+        recovered.report.damaged.retain(|damage| !discarded.contains(&damage.log_id));
         Ok((store, recovered.report))
     }
 
@@ -533,6 +537,9 @@ impl Store {
     fn build_baseline_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
         let baseline = |id| (id, Change::Baseline(summary(&self.logs[&id])));
         let mut changes: Vec<(LogId, Change)> = self.log_ids().into_iter().map(baseline).collect();
+        // Recovery would keep a directory that the journal does not mention.
+        let removals = self.files.all().filter(|q| matches!(q.task, Task::RemoveDirectory(..)));
+        changes.extend(removals.map(|queued| (queued.log_id, Change::Remove)));
         changes.extend(staged);
         self.baseline_round = self.next_round;
         let mut round = self.journal.round(self.next_round, &changes, &self.poisoned);

@@ -3,6 +3,8 @@
 //! Synced rounds must survive, and a prefix of later writes may. After a process crash, all writes
 //! must survive if `Store::survives_restart` was true.
 
+mod removal;
+
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -568,6 +570,7 @@ impl Run {
         self.reset.clear();
         self.staged.clear();
         assert!(self.round());
+        self.store().run_file_tasks().unwrap();
         self.durable = self.current.clone();
     }
 
@@ -672,32 +675,6 @@ fn recovery_after_failed_sync_survives_power_loss() {
             run.kill();
             run.crash();
         }
-    }
-}
-
-/// A checkpoint must not skip a removed log before the removal is durable.
-#[test]
-fn log_is_intact_if_a_crash_undoes_its_removal() {
-    for seed in seeds(60) {
-        let mut run = Run::new(seed);
-        // Without background checkpoints, a full journal eventually forces a blocking one.
-        for _ in 0..=seed / 2 % 30 {
-            assert!((0..12).all(|_| run.append(1, false)) && run.move_start(1, false));
-            let round = run.store().take_round().unwrap().unwrap();
-            round.write_and_sync().unwrap();
-            run.store().round_done(round.seq());
-        }
-        run.durable = run.current.clone();
-        assert!(run.remove(1));
-        if seed % 2 == 0 {
-            assert!(run.checkpoint() && run.checkpoint());
-        } else {
-            assert!((0..60).all(|_| run.append(2, false)));
-            let _never_written = run.store().take_round().unwrap();
-        }
-        let expected = run.durable[&1].clone();
-        run.crash();
-        assert_eq!(run.current[&1], expected);
     }
 }
 

@@ -281,6 +281,16 @@ fn a_discarded_log_keeps_its_quarantined_files() {
     assert!(sim.disk.list(&log_dir()).unwrap().iter().any(|name| name.ends_with(".aside")));
 }
 
+#[test]
+fn a_leftover_discard_marker_does_not_affect_a_recovered_log() {
+    let sim = populated_env();
+    let before = records(&open(&sim).0);
+    let marker = log_dir().ancestors().nth(2).unwrap().join(format!("discarding-{LOG}"));
+    sim.disk.open(&marker, headrace_env::OpenMode::Create).unwrap();
+    assert_eq!(records(&open(&sim).0), before);
+    assert!(!sim.disk.exists(&marker));
+}
+
 /// A follower must be able to truncate at a conflict even if an earlier batch is corrupt.
 #[test]
 fn log_can_be_truncated_after_a_corrupt_batch() {
