@@ -78,7 +78,8 @@ fn backup() -> Backup {
 }
 
 fn sample(name: &str) -> Vec<u8> {
-    std::fs::read(format!("{}/tests/version-1/{name}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+    // Relative to the crate, because another checkout may have compiled this test.
+    std::fs::read(format!("tests/version-1/{name}")).unwrap()
 }
 
 fn check_sample<D: Document + PartialEq + std::fmt::Debug>(name: &str, expected: &D) {
