@@ -113,11 +113,16 @@ pub struct LogPosition {
     pub(crate) end: (u64, u64),
     /// The last index that the log is known to have reached.
     pub(crate) reached: u64,
+    /// The highest term that a damaged log may have reached.
+    pub(crate) reached_term: Option<u64>,
     /// The last index that the replica knows to be committed.
     pub(crate) committed: u64,
     /// The highest term that the replica has seen.
     pub(crate) term: u64,
     pub(crate) health: LogHealth,
+    /// Whether a power loss may have taken entries that it acknowledged from the page cache.
+    /// Earlier releases do not report it.
+    pub(crate) in_doubt: Option<bool>,
     /// Whether the replica can campaign, if its log is whole.
     pub(crate) is_voter: bool,
     /// The voters after the last entry, in order.
@@ -175,6 +180,13 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
     let is_present = |&voter: &PeerId| {
         voter == peer || others.iter().any(|o| o.peer == voter && o.health == LogHealth::Whole)
     };
+    let needs_another = |voters: &Vec<PeerId>| *voters != [peer] && voters.iter().all(is_present);
+    // The leader that wrote the end of this log cannot have committed more with this replica alone.
+    let bounds_commits = |other: &LogPosition| {
+        own.reached_term.is_some_and(|term| term <= best.0)
+            && others.iter().all(|o| o.in_doubt == Some(false) || o.health != LogHealth::Whole)
+            && needs_another(&other.voters)
+    };
     // Later entries are uncommitted only if they cannot have removed the candidate. A membership
     // change is not committed if all of the candidate's other voters lack it.
     let is_complete = |other: &LogPosition| {
@@ -182,15 +194,16 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         let has_same_voters =
             own.end <= best || own.voters == other.voters || other.voters.iter().all(is_present);
         let is_known = has_same_voters && own.reached <= own.end.1.max(best.1);
-        other.end == best && (is_current || is_known)
+        other.end == best && (is_current || is_known || bounds_commits(other))
     };
     // The longest other log may be that of a replica which has been removed, and so cannot lead.
     let is_witness = |other: &LogPosition| {
-        let knows_voters = other.voters != [peer] && other.voters.iter().all(is_present);
-        other.end == best && other.health == LogHealth::Whole && knows_voters
+        other.end == best
+            && other.health == LogHealth::Whole
+            && needs_another(&other.voters)
+            && (own.reached <= own.end.1 || bounds_commits(other))
     };
-    let is_longest =
-        own.health == LogHealth::Damaged && own.end >= best && own.reached <= own.end.1;
+    let is_longest = own.health == LogHealth::Damaged && own.end >= best;
     match (candidates.any(is_complete), own.end > best) {
         (false, _) if is_longest && others.iter().any(is_witness) => ForElection::Resume,
         (false, _) => ForElection::Wait,
@@ -321,9 +334,11 @@ mod tests {
             peer: 2,
             end: (1, index),
             reached: index,
+            reached_term: Some(u64::MAX),
             committed: 0,
             term: 1,
             health,
+            in_doubt: Some(false),
             is_voter: voters.len() > 1,
             voters: voters.to_vec(),
             assigned_version: 2,
@@ -353,8 +368,21 @@ mod tests {
         let own = |index| LogPosition { peer: 1, ..log(Damaged, index, both) };
         assert_eq!(for_election(&own(9), &others), Resume);
         assert_eq!(for_election(&own(8), &others), Wait, "it may have lost a committed entry");
+        for (term, decision) in [(1, Resume), (2, Wait)] {
+            let own = LogPosition { reached: 12, reached_term: Some(term), ..own(9) };
+            assert_eq!(for_election(&own, &others), decision);
+        }
         let cut = LogPosition { reached: 9, ..log(Damaged, 5, both) };
         assert_eq!(decide(cut.clone(), log(Whole, 7, both)), Wait, "it may have continued alone");
+        let cut_in_term = LogPosition { reached_term: Some(1), ..cut.clone() };
+        for (other, decision) in [
+            (log(Whole, 7, both), VoteFor((1, 7))),
+            (log(Whole, 7, &[1, 2, 3]), Wait),
+            (LogPosition { in_doubt: Some(true), ..log(Whole, 7, both) }, Wait),
+            (LogPosition { in_doubt: None, ..log(Whole, 7, both) }, Wait),
+        ] {
+            assert_eq!(decide(cut_in_term.clone(), other), decision);
+        }
         let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };
         assert_eq!(decide(cut, current), VoteFor((1, 7)));
     }

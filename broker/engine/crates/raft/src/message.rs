@@ -100,7 +100,7 @@ pub enum Body {
     Cached {
         index: u64,
     },
-    /// Requests the leader's last index after a power loss on the sender.
+    /// Requests the leader's last index after the sender has lost power or entries.
     Doubt {
         /// Distinguishes the sender's current process from earlier ones.
         incarnation: u64,

@@ -8,6 +8,7 @@ use headrace_log::{HardState, LogEntry};
 use crate::*;
 
 const ELECTION_TICKS: usize = 10;
+const INCARNATION: u64 = 5;
 
 /// A log of Raft-only entries, and whether reading them fails.
 #[derive(Clone, Default)]
@@ -64,7 +65,8 @@ fn open(
         max_inflight_messages: 8,
         max_committed_bytes: 1 << 20,
         lost_log,
-        doubt: None,
+        in_doubt: false,
+        incarnation: INCARNATION,
     };
     let members = ConfState { voters, learners: Vec::new() };
     let state = PersistedState { hard_state, members, applied: 0 };
@@ -105,6 +107,38 @@ fn sole_voter_is_reelected_only_after_its_entries_are_durable() {
 }
 
 #[test]
+fn sole_voter_commits_nothing_alone_after_proposing_a_second_voter() {
+    let log = MemoryLog::default();
+    let mut group = sole_voter(&log, HardState::default());
+    let commit_after_sync = |group: &mut RaftGroup| {
+        let token = stage(group, &log).expect("entries");
+        group.persisted(token);
+        stage(group, &log);
+        group.status().commit
+    };
+    group.campaign();
+    commit_after_sync(&mut group);
+    for change in [Membership::AddLearner(2), Membership::AddVoter(2)] {
+        group.propose_membership(change, 0).expect("is leader");
+        group.propose_barrier().expect("is leader");
+        assert_eq!(commit_after_sync(&mut group), 3);
+    }
+    let body = Body::AppendResponse { index: 5, commit: 3, reject: None };
+    group.step(2, RaftMessage { term: 1, body });
+    stage(&mut group, &log);
+    assert_eq!((group.status().commit, &group.members().voters[..]), (5, &[1, 2][..]));
+
+    let mut restarted = sole_voter(&log, HardState { term: 1, vote: 1, commit: 3 });
+    stage(&mut restarted, &log);
+    restarted.campaign();
+    let token = stage(&mut restarted, &log).expect("elected");
+    restarted.persisted(token);
+    assert_eq!((restarted.status().commit, restarted.status().established), (6, false));
+    stage(&mut restarted, &log);
+    assert!(restarted.status().established && restarted.members().voters == [1, 2]);
+}
+
+#[test]
 fn unreadable_entries_postpone_a_campaign() {
     let log = MemoryLog::default();
     let mut group = sole_voter(&log, HardState::default());
@@ -130,7 +164,7 @@ fn a_damaged_peer_reports_its_higher_term_to_the_leader() {
 }
 
 #[test]
-fn an_append_that_the_reset_has_overtaken_does_not_end_recovery() {
+fn recovery_ends_at_the_log_end_reported_to_this_incarnation() {
     let (log, hard_state) = (MemoryLog::default(), HardState { term: 1, vote: 0, commit: 0 });
     let mut group = open(&log, hard_state, vec![1, 2, 3], Some(LostLog::default()));
     let append = |index: u64| {
@@ -144,10 +178,13 @@ fn an_append_that_the_reset_has_overtaken_does_not_end_recovery() {
         group.lost_log()
     };
     group.step(2, RaftMessage { term: 1, body: Body::Heartbeat { commit: 0 } });
-    group.step_unordered(2, append(0));
-    assert!(is_lost_after_sync(&mut group));
-    group.step(2, append(1));
-    assert!(!is_lost_after_sync(&mut group));
+    for (index, incarnation, last_index, is_lost) in
+        [(0, INCARNATION - 1, 1, true), (1, INCARNATION, 3, true), (2, INCARNATION, 9, false)]
+    {
+        group.step(2, RaftMessage { term: 1, body: Body::LogEnd { incarnation, last_index } });
+        group.step(2, append(index));
+        assert_eq!(is_lost_after_sync(&mut group), is_lost);
+    }
 }
 
 #[test]
@@ -162,7 +199,7 @@ fn a_stale_heartbeat_does_not_replace_the_reset() {
         stage(&mut group, &log);
         group.step(2, message(body));
         let replies = group.ready().expect("consistent").expect("a reply").messages_now;
-        assert_eq!(replies, [(2, message(Body::LostLog { last_index: 0 }))]);
+        assert_eq!(replies.last(), Some(&(2, message(Body::LostLog { last_index: 0 }))));
         group.staged();
         group.step(2, append(vec![RaftEntry { term: 1, payload: Payload::Empty }]));
         assert_eq!(group.status().last_index, 0, "the reset is not confirmed yet");

@@ -9,9 +9,11 @@ use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
     CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
-    ShardConfig, ShardEvent, Throttle, Throttled,
+    ShardConfig, Throttle, Throttled,
 };
-use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
+use headrace_cluster::{
+    LogPosition, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
+};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
 use headrace_log::{CleanJob, Compaction, FileJob, LogConfig, Round, StoreConfig};
@@ -78,12 +80,8 @@ pub(crate) struct SimNode {
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
     pub truncated: Option<ReplicaGroupId>,
-    /// That group's last index before the damage.
-    pub truncated_end: u64,
     /// The groups in which this node was the only voter when it stopped.
     sole_voter_of: Vec<ReplicaGroupId>,
-    /// Groups that cannot open until another replica supplies their state.
-    pub needs_state: Vec<ReplicaGroupId>,
     /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
     /// until the reset is durable; an earlier crash leaves them damaged.
     ends: BTreeMap<ReplicaGroupId, u64>,
@@ -166,9 +164,7 @@ impl SimNode {
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
-            truncated_end: 0,
             sole_voter_of: Vec::new(),
-            needs_state: Vec::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             image: spec.image,
@@ -251,7 +247,9 @@ impl SimNode {
         }
         let mut shard = shard;
         for &group in self.groups.iter().filter(|&&group| self.holds(group)) {
-            self.check_change(group, shard.open_now(self.replica(group), self.now()))?;
+            shard
+                .open_now(self.replica(group), self.now())
+                .map_err(|e| format!("node {}, group {group}: {e}", self.id))?;
         }
         self.replaced.clear();
         self.ends.clear();
@@ -261,21 +259,6 @@ impl SimNode {
         self.next_tick_ms = now_ms + i64::from(self.id);
         self.next_maintain_ms = now_ms;
         Ok(())
-    }
-
-    /// A crash while a log is being discarded can leave it without a state. Like a real node, this
-    /// one then fetches the state and opens the replica again.
-    fn check_change(
-        &self,
-        group: ReplicaGroupId,
-        result: Result<(), PartitionError>,
-    ) -> Result<(), String> {
-        let Err(error) = result else { return Ok(()) };
-        let is_discarded = self.env.env.disk.exists(&self.dir().join(format!("lost-log-{group}")));
-        match is_discarded && error.to_string().contains("its saved state is lost") {
-            true => Ok(()),
-            false => Err(format!("node {}, group {group}: {error}", self.id)),
-        }
     }
 
     /// Returns the group's metadata, if reassignments are enabled.
@@ -298,7 +281,7 @@ impl SimNode {
         let open: Vec<ReplicaGroupId> = shard.groups().collect();
         for group in self.groups.clone().into_iter().filter(|&group| group != MACHINE_GROUP) {
             match self.changing.get_mut(&group).map(oneshot::Receiver::try_recv) {
-                Some(Ok(result)) => self.check_change(group, result)?,
+                Some(Ok(result)) => result.map_err(|e| format!("group {group}: {e}"))?,
                 Some(Err(_)) => continue,
                 None => {}
             }
@@ -393,17 +376,22 @@ impl SimNode {
         let half = file.len().map_err(to_message)? / 2;
         file.set_len(half).and_then(|()| file.sync_data()).map_err(to_message)?;
         self.truncated = Some(group);
-        self.truncated_end = self.ends.get(&group).copied().unwrap_or(0);
         Ok(())
     }
 
-    /// Makes this replica its group's only member. The next metadata update reopens it.
-    pub fn force_recovery(&mut self, group: ReplicaGroupId, above_term: u64) {
+    pub fn log_position(&mut self, group: ReplicaGroupId) -> Option<LogPosition> {
+        let (reply, mut response) = oneshot::channel();
+        self.handle(Input::LogPosition { group, reply });
+        response.try_recv().ok()?
+    }
+
+    /// A salvage blocks the shard and closes the replica. The next metadata update reopens it.
+    pub fn compare_logs(&mut self, group: ReplicaGroupId, others: Vec<LogPosition>) {
         let (initial_members, now) = (self.replica(group).members, self.now());
         let Some(shard) = &mut self.shard else { return };
-        let (reply, response) = oneshot::channel();
-        shard.handle(Input::ForceSingleMember { group, initial_members, above_term, reply }, now);
-        self.changing.insert(group, response);
+        let (salvage_end, reply) = (None, oneshot::channel().0);
+        shard
+            .handle(Input::CompareLogs { group, initial_members, others, salvage_end, reply }, now);
     }
 
     pub fn is_damaged(&self) -> bool {
@@ -590,24 +578,11 @@ impl SimNode {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
-            files,
-            frames,
-            heartbeats,
-            round,
-            checkpoint,
-            catch_up,
-            clean,
-            events,
-            ..
+            files, frames, heartbeats, round, checkpoint, catch_up, clean, ..
         } = without_sync(&self.env, || shard.run_iteration());
         self.files = self.files.take().or(files.map(|job| (job, false)));
         self.track_resets();
         self.track_unsynced();
-        for event in events {
-            if let ShardEvent::StateNeeded { group } = event {
-                self.needs_state.push(group);
-            }
-        }
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         if let Some(mut job) = checkpoint {
             job.run();

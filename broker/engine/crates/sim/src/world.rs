@@ -1,8 +1,8 @@
 //! The simulation driver: nodes, network, clients and fault injection.
 
 mod asymmetric;
+mod leaderless;
 mod logs;
-mod operator;
 
 use std::collections::BTreeSet;
 
@@ -24,6 +24,8 @@ use logs::{check_log, client_id, missing, read_log, tail_of, Records, POST_BLACK
 
 /// How often nodes exchange wall-clock times.
 const GOSSIP_INTERVAL_MS: i64 = 50;
+/// How often the logs of a leaderless partition are compared once the faults have stopped.
+const COMPARE_INTERVAL_MS: i64 = 2_000;
 
 /// The size and fault rates of a run. Each `*_interval_ms` is the mean time between events, and 0
 /// disables the event.
@@ -133,7 +135,6 @@ pub struct World {
     /// Acknowledged records lost in a blackout.
     lost: u64,
     deletions: Vec<Deletion>,
-    forced_recoveries: u64,
 }
 
 /// Statistics of a run.
@@ -158,7 +159,6 @@ pub struct Summary {
     pub deleted: i64,
     /// Bytes sent under the replication throttle.
     pub throttled: u64,
-    pub forced_recoveries: u64,
 }
 
 impl World {
@@ -205,7 +205,6 @@ impl World {
             reassignments,
             lost: 0,
             deletions: Vec::new(),
-            forced_recoveries: 0,
         }
     }
 
@@ -225,7 +224,6 @@ impl World {
             reassignments: self.reassignments.as_ref().map_or(0, |moves| moves.finished),
             emptied: self.nodes.iter().map(|node| node.emptied()).sum(),
             lost: self.lost,
-            forced_recoveries: self.forced_recoveries,
             throttled: self.nodes.iter().map(|node| node.throttle.sent_bytes()).sum(),
             deleted: (1..self.plan.groups).filter_map(|g| self.starts(g).into_iter().max()).sum(),
         }
@@ -274,7 +272,8 @@ impl World {
         self.converge()?;
         for (before, later) in before.iter().zip(&self.clients) {
             let group = before.group();
-            let shards = self.nodes.iter().filter_map(|node| node.shard.as_ref());
+            let holders = self.nodes.iter().filter(|node| self.holds(node.id, group));
+            let shards = holders.filter_map(|node| node.shard.as_ref());
             let mut logs: Vec<Records> =
                 shards.map(|s| read_log(s, group)).collect::<Result<_, _>>()?;
             // State machine replicas truncate their logs independently.
@@ -309,8 +308,8 @@ impl World {
             if self.now_ms >= end_ms {
                 return Err(format!("not converged after {} ms", self.plan.converge_timeout_ms));
             }
-            if self.now_ms == end_ms - self.plan.converge_timeout_ms / 2 {
-                self.recover_damaged_pair();
+            if (end_ms - self.now_ms) % COMPARE_INTERVAL_MS == 1 {
+                (1..self.plan.groups).for_each(|group| self.assist_leaderless(group));
             }
             self.restart_due_nodes(true)?;
             self.step(false)?;
@@ -352,13 +351,14 @@ impl World {
             })
     }
 
-    fn state(&self) -> String {
+    fn state(&mut self) -> String {
         let mut text = String::new();
-        for node in &self.nodes {
+        for node in &mut self.nodes {
             text += &format!("\n node {}, damaged: {}", node.id, node.is_damaged());
             for group in 0..self.plan.groups {
                 let status = node.shard.as_ref().and_then(|s| s.status(group));
                 text += &format!("\n node {}, group {group}: {status:?}", node.id);
+                text += &format!("\n  {:?}", node.log_position(group));
                 let tail = node.shard.as_ref().and_then(|s| s.with_log(group, tail_of));
                 text += &tail.unwrap_or_default();
             }
@@ -495,7 +495,6 @@ impl World {
         if let Some(moves) = &mut self.reassignments {
             moves.step(&mut self.nodes, produce, &self.random)?;
         }
-        self.supply_states();
         self.step_clients(produce)?;
         let faults = NetworkFaults {
             loss: self.plan.loss,
@@ -514,21 +513,6 @@ impl World {
             }
         }
         take_violation().map_or(Ok(()), Err)
-    }
-
-    /// Offers the states of all open replicas to those that have asked for one.
-    fn supply_states(&mut self) {
-        for to in 0..self.nodes.len() {
-            for group in std::mem::take(&mut self.nodes[to].needs_state) {
-                for from in 0..self.nodes.len() {
-                    let (reply, mut response) = oneshot::channel();
-                    self.nodes[from].handle(Input::ReadState { group, reply });
-                    if let Ok(Some(state)) = response.try_recv() {
-                        self.nodes[to].handle(Input::State { group, state });
-                    }
-                }
-            }
-        }
     }
 
     /// Exchanges wall-clock times between running nodes.

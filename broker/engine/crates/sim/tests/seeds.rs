@@ -150,12 +150,9 @@ fn blackout_loses_only_the_newest_cached_writes() {
     for seed in seeds(20) {
         let base = Plan { damage_interval_ms: 0, compact: false, ..Plan::from_seed(seed) };
         let plan = Plan { retention_bytes: -1, delete_interval_ms: 0, sync_ms: 30, ..base };
-        let summary = World::new(
-            seed,
-            Plan { write_caching: true, blackout: true, kill_percent: 100, ..plan },
-        )
-        .run();
-        lost += summary.lost;
+        let plan = Plan { write_caching: true, blackout: true, kill_percent: 100, ..plan };
+        let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
+        lost += World::new(seed, if seed % 2 == 1 { reassigning } else { plan }).run().lost;
     }
     assert!(lost > 0, "no blackout came between a write and its sync");
 }
@@ -282,13 +279,10 @@ fn a_replica_that_was_added_again_catches_up() {
 }
 
 #[test]
-fn forced_recovery_from_one_of_two_voters_completes_a_reassignment() {
-    assert_eq!(reassigning(220_321_564).run().forced_recoveries, 1);
-}
-
-#[test]
-fn a_partly_discarded_replica_can_be_added_again() {
-    reassigning(220_322_194).run();
+fn two_voters_elect_a_leader_although_one_is_damaged() {
+    for seed in [220_321_594, 220_321_902, 220_322_192, 220_323_421] {
+        reassigning(seed).run();
+    }
 }
 
 #[test]

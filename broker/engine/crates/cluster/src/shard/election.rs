@@ -44,13 +44,16 @@ impl Shard {
             (true, false) => LogHealth::Damaged,
             (true, true) => LogHealth::Lost,
         };
+        let damage = store.damage(group).filter(|_| health == LogHealth::Damaged);
         scanned.ok().map(|()| LogPosition {
             peer: peer_of(self.config.node),
             end: (end.term, end.index),
             reached: end.index.max(store.damage(group).map_or(0, |end| end.index)),
+            reached_term: damage.map(|lost| lost.term.max(end.term)),
             committed: replica.positions.committed,
             term: replica.raft.hard_state().term,
             health,
+            in_doubt: Some(replica.raft.in_doubt()),
             is_voter: members.voters.contains(&peer_of(self.config.node)),
             voters,
             assigned_version: replica.settings.goal.as_ref().map_or(0, |goal| goal.version),

@@ -446,14 +446,11 @@ impl Shard {
                 if let Some(in_sync) = &mut replica.in_sync {
                     in_sync.record_contact(peer, now_ms);
                 }
-                match &credit {
-                    Some(credit) => {
-                        let grown = replica.leader_growth_bytes(credit.channel(), &message.body);
-                        growth_bytes = growth_bytes.saturating_add(grown);
-                        replica.raft.step_unordered(peer, message);
-                    }
-                    None => replica.raft.step(peer, message),
+                if let Some(credit) = &credit {
+                    let grown = replica.leader_growth_bytes(credit.channel(), &message.body);
+                    growth_bytes = growth_bytes.saturating_add(grown);
                 }
+                replica.raft.step(peer, message);
                 Ok(())
             });
             self.dirty.insert(group);

@@ -237,8 +237,9 @@ impl Shard {
             max_inflight_messages: MAX_INFLIGHT_MESSAGES,
             max_committed_bytes: MAX_COMMITTED_BYTES,
             lost_log,
+            in_doubt,
             // Numbers in Raft messages have fewer than 64 bits.
-            doubt: in_doubt.then(|| self.random.next_u64() >> 16),
+            incarnation: self.random.next_u64() >> 16,
         }
     }
 

@@ -234,6 +234,11 @@ impl Cluster {
 
 /// Returns all committed values, from this node's replica.
 pub fn read_values(node: &Node, group: ReplicaGroupId) -> Vec<Bytes> {
+    read_values_except(node, group, None)
+}
+
+/// Like [`read_values`], for a log that has lost the record at one offset.
+pub fn read_values_except(node: &Node, group: ReplicaGroupId, lost: Option<i64>) -> Vec<Bytes> {
     let handle = node.partition(group).expect("is hosted");
     let mut offset = handle.offsets().log_start;
     let mut values = Vec::new();
@@ -245,6 +250,7 @@ pub fn read_values(node: &Node, group: ReplicaGroupId) -> Vec<Bytes> {
         }
         for batches in read.batches {
             for record in read_all(batches).expect("valid") {
+                offset += i64::from(lost == Some(offset));
                 assert_eq!(record.offset, offset, "offsets have no gaps");
                 offset += 1;
                 values.push(record.value.unwrap_or_default());

@@ -14,7 +14,7 @@ use headrace_env::{Disk, OpenMode};
 use headrace_sim_runtime::network::host_of;
 use headrace_sim_runtime::scenario::{disk, network, simulate};
 
-use crate::harness::{batch, new_address, read_values, start, Cluster, WAIT};
+use crate::harness::{batch, new_address, read_values, read_values_except, start, Cluster, WAIT};
 
 const ALL: AppendOptions = AppendOptions::new(Acks::All);
 
@@ -295,6 +295,9 @@ pub async fn reassign(cluster: &Cluster, index: usize, topic: &str, replicas: Ve
         allow_factor_change: true,
         automatic: false,
     };
+    // A request that is forwarded to a node that has just stopped has an unknown outcome.
+    let is_running = |&id: &i32| cluster.up().any(|node| node.node_id() == Some(id));
+    cluster.until("a running controller", |c| c.node(index).controller().filter(is_running)).await;
     let reply = cluster.node(index).controller_request(command).await.expect("a response");
     assert_eq!(reply, ControllerReply::Reassignments(vec![None]));
 }
@@ -648,6 +651,65 @@ fn the_only_voter_loses_its_journal_during_a_reassignment() {
         lose_journals(&cluster, voter);
         reassign(&cluster, (voter + 1) % 3, "t", vec![0, 1, 2]).await;
         cluster.start(voter);
+        cluster.append(group, batch("after")).await;
+        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+        assert_eq!(cluster.read_all(group).await, ["before", "after"]);
+        cluster.stop_all().await;
+    });
+}
+
+/// Cuts the last batch of a stopped node's replica.
+fn truncate_segment(cluster: &Cluster, node: usize, group: u64) {
+    let dir = cluster.data_dir(node).join(format!("shard-{}/groups/{group:016x}", group % 2));
+    let is_segment = |path: &std::path::PathBuf| path.extension().is_some_and(|e| e == "log");
+    let segment = disk().files(&dir).into_iter().filter(is_segment).max().expect("has a segment");
+    disk().tamper(&segment, |bytes| bytes.truncate(bytes.len() - 1));
+}
+
+#[test]
+fn the_only_voter_loses_a_batch_during_a_reassignment() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 1, &[]).await[0];
+        cluster.append(group, batch("before")).await;
+        cluster.append(group, batch("lost")).await;
+        let voter = cluster.leader(group).await;
+        cluster.stop(voter).await;
+        truncate_segment(&cluster, voter, group);
+        reassign(&cluster, (voter + 1) % 3, "t", vec![0, 1, 2]).await;
+        cluster.start(voter);
+        assert_eq!(cluster.append(group, batch("after")).await.base_offset, 2);
+        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+        cluster.caught_up(group).await;
+        for node in cluster.up() {
+            assert_eq!(read_values_except(node, group, Some(1)), ["before", "after"]);
+        }
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn one_of_two_voters_loses_an_uncommitted_batch_during_a_reassignment() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
+        cluster.append(group, batch("before")).await;
+        let added = (0..3).find(|&n| cluster.node(n).partition(group).is_none()).expect("exists");
+        cluster.stop(added).await;
+        reassign(&cluster, (added + 1) % 3, "t", vec![0, 1, 2]).await;
+        tokio::time::sleep(Duration::from_secs(3)).await;
+        let leader = cluster.leader(group).await;
+        let follower = 3 - leader - added;
+        network().cut((leader as u8, follower as u8));
+        let partition = cluster.node(leader).partition(group).expect("is hosted");
+        let append = partition.append(batch("uncommitted"), ALL);
+        assert!(!matches!(tokio::time::timeout(Duration::from_secs(1), append).await, Ok(Ok(_))));
+        assert_eq!(partition.offsets().log_end, 2);
+        drop(partition);
+        cluster.stop_all().await;
+        truncate_segment(&cluster, leader, group);
+        network().heal();
+        [leader, follower, added].into_iter().for_each(|node| cluster.start(node));
         cluster.append(group, batch("after")).await;
         wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
         assert_eq!(cluster.read_all(group).await, ["before", "after"]);

@@ -12,7 +12,9 @@ use headrace_cluster::{
 use headrace_env::sim::SimEnv;
 use headrace_env::OpenMode;
 use headrace_log::{FileJob, LogConfig, LogEntry, StoreConfig};
-use headrace_raft::{decode_message, Body, ConfState, FrameDecoder, RaftMessage};
+use headrace_raft::{
+    decode_message, Body, ConfState, FrameDecoder, Payload, RaftEntry, RaftMessage,
+};
 use tokio::sync::oneshot::{self, error::TryRecvError};
 
 use crate::harness::{batch, idempotent_batch};
@@ -698,4 +700,37 @@ fn only_lasting_read_errors_cut_a_log_that_is_opening() {
         shard.open_now(replica(2), sim.env.clock.moment()).expect("opens");
         assert_eq!(shard.with_log(GROUP, |log| log.end_offset()), Some(i64::from(!is_lasting)));
     }
+}
+
+/// Node 2 acknowledges a batch that node 1 lacks, loses its log, and receives old messages again.
+#[test]
+fn stale_messages_do_not_let_a_lost_log_elect_a_lagging_replica() {
+    fn uncached(node: usize) -> NewReplica {
+        let mut replica = replica(node);
+        Arc::make_mut(&mut replica.settings).config.write_caching = false;
+        replica
+    }
+    let mut shards = Shards::with(uncached);
+    shards.holding = Some(1);
+    let mut response = shards.append(0, batch("x"));
+    shards.settle();
+    response.try_recv().expect("completed").expect("appended");
+    shards.holding = Some(0);
+    shards.handle(2, Input::Remove { group: GROUP, moved: true, reply: oneshot::channel().0 });
+    shards.handle(2, Input::Open { replica: Box::new(uncached(2)), on_open: Box::new(drop) });
+    shards.settle();
+
+    let entries = vec![RaftEntry { term: 1, payload: Payload::Empty }];
+    for body in [
+        Body::Heartbeat { commit: 0 },
+        Body::LogEnd { incarnation: 7, last_index: 1 },
+        Body::Append { index: 0, log_term: 0, commit: 1, entries },
+    ] {
+        shards.deliver(0, 2, RaftMessage { term: 1, body });
+        shards.settle();
+    }
+    shards.tick(&[1, 2], 100);
+    shards.holding = None;
+    shards.tick(&[0, 1, 2], 100);
+    assert_eq!([0, 1, 2].map(|node| shards.offsets(node).high_watermark), [1; 3]);
 }

@@ -5,8 +5,7 @@
 //! entries.
 //!
 //! After a power loss, a peer may have lost entries that it acknowledged. It flags its votes until
-//! it has caught up with a leader ([`Doubt`]), and candidates count flagged votes separately
-//! ([`Ballots`]).
+//! it has caught up with a leader, and candidates count flagged votes separately ([`Ballots`]).
 
 use std::collections::BTreeMap;
 
@@ -36,16 +35,6 @@ impl CachedIndexes {
         let upto = (self.term == term).then(|| self.upto.get(&peer).copied());
         upto.flatten().unwrap_or(0)
     }
-}
-
-/// State of a peer that may have lost acknowledged entries in a power loss.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Doubt {
-    /// Identifies this process, so that responses to an earlier one are ignored.
-    pub incarnation: u64,
-    /// The responding leader's term and last index, which bounds everything this peer may have
-    /// acknowledged.
-    pub upto: Option<(u64, u64)>,
 }
 
 /// The votes received in one election.
@@ -152,26 +141,22 @@ impl RaftGroup {
                 let body = Body::LogEnd { incarnation, last_index };
                 self.extension_messages.push((from, RaftMessage { term, body }));
             }
-            Body::LogEnd { incarnation, last_index } => {
+            Body::LogEnd { incarnation, last_index } if incarnation == self.config.incarnation => {
                 // Keep the term's first response: entries appended after it cannot have been lost.
-                if let Some(doubt) =
-                    self.doubt.as_mut().filter(|doubt| doubt.incarnation == incarnation)
-                {
-                    doubt.upto =
-                        doubt.upto.filter(|upto| upto.0 == term).or(Some((term, last_index)));
-                }
+                let first = self.leader_end.filter(|end| end.0 == term);
+                self.leader_end = first.or(Some((term, last_index)));
+                self.update_recovery();
             }
             _ => {}
         }
     }
 
-    /// Requests the leader's last index, if this peer is in doubt and has no response for `term`.
+    /// Requests the leader's last index, if this peer may have lost entries and has no response for
+    /// `term`.
     pub(crate) fn request_log_end(&mut self, leader: PeerId, term: u64) {
-        let is_pending =
-            |doubt: &Doubt| doubt.upto.is_none_or(|(response_term, _)| response_term != term);
-        if let Some(Doubt { incarnation, .. }) = self.doubt.filter(is_pending) {
-            self.extension_messages
-                .push((leader, RaftMessage { term, body: Body::Doubt { incarnation } }));
+        if (self.in_doubt || self.lost_log()) && self.leader_end.is_none_or(|end| end.0 != term) {
+            let body = Body::Doubt { incarnation: self.config.incarnation };
+            self.extension_messages.push((leader, RaftMessage { term, body }));
         }
     }
 

@@ -19,8 +19,6 @@ pub(crate) struct LogRecovery {
     log: LostLog,
     /// The term in which the leader reset this peer's match index.
     reset_term: u64,
-    /// The leader's commit index at that time, which may rely on the lost entries.
-    upto: Option<u64>,
 }
 
 impl LogRecovery {
@@ -30,14 +28,6 @@ impl LogRecovery {
 }
 
 impl RaftGroup {
-    /// Like [`RaftGroup::step`], for a message that the leader's heartbeats may have overtaken.
-    /// Its commit index may predate the reset, so it must not determine when recovery ends.
-    pub fn step_unordered(&mut self, from: PeerId, message: RaftMessage) {
-        let upto = self.lost.and_then(|lost| lost.upto);
-        self.step(from, message);
-        self.lost = self.lost.map(|lost| LogRecovery { upto, ..lost });
-    }
-
     /// Whether a message is safe to process while the log is damaged.
     pub(crate) fn admit_while_lost(
         &mut self,
@@ -60,16 +50,13 @@ impl RaftGroup {
             Body::Heartbeat { commit: 0 } | Body::Quiesce { commit: 0 }
                 if !was_reset && term >= self.raw.raft.term =>
             {
-                self.lost = Some(LogRecovery { reset_term: term, upto: None, ..lost });
+                self.lost = Some(LogRecovery { reset_term: term, ..lost });
                 true
             }
-            // After a snapshot that reaches the log end, an idle leader sends no append, and so no
-            // commit index. Another reset makes it probe.
-            //
             // A commit beyond the log end means that this heartbeat is stale, or that the one that
             // confirmed the reset was, or that an old acknowledgment has undone the reset.
             Body::Heartbeat { commit } | Body::Quiesce { commit }
-                if !was_reset || (commit > 0 && lost.upto.is_none()) || commit > last_index =>
+                if !was_reset || commit > last_index =>
             {
                 if was_reset && commit > last_index {
                     self.lost = Some(LogRecovery::new(lost.log));
@@ -78,23 +65,19 @@ impl RaftGroup {
                 self.extension_messages.push((from, reply));
                 false
             }
-            Body::Append { commit, .. } if was_reset => {
-                self.lost = Some(LogRecovery { upto: lost.upto.or(Some(commit)), ..lost });
-                true
-            }
             Body::Append { .. } | Body::Snapshot { .. } => was_reset,
             _ => true,
         }
     }
 
-    /// Whether a damaged log has recovered every committed entry. It must durably hold a committed
-    /// entry from the leader's term, which covers earlier terms, and the commit index as of the
-    /// reset.
+    /// Whether a damaged log again has everything that it may have acknowledged. A committed entry
+    /// from the leader's term shows that it matches the leader's log. The required length comes
+    /// from [`Body::LogEnd`], because any other message may predate the loss.
     pub(crate) fn is_recovered(&self, lost: LogRecovery) -> bool {
         let raft = &self.raw.raft;
         let log = &raft.raft_log;
         lost.reset_term == raft.term
-            && lost.upto.is_some_and(|upto| log.persisted >= upto)
+            && self.leader_end.is_some_and(|(term, end)| term == raft.term && log.persisted >= end)
             && log.persisted >= log.committed
             && raft.commit_to_current_term()
     }

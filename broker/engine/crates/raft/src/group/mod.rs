@@ -18,7 +18,7 @@ use headrace_log::{HardState, LogEntry};
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
 
-use self::cached::{Ballots, CachedIndexes, Doubt};
+use self::cached::{Ballots, CachedIndexes};
 use self::lost::{LogRecovery, LostLog};
 use self::replicate::Pipeline;
 use crate::entry::{Membership, Payload};
@@ -48,9 +48,11 @@ pub struct GroupConfig {
     pub max_committed_bytes: u64,
     /// Set if the log is damaged. The peer does not campaign until it has caught up.
     pub lost_log: Option<LostLog>,
-    /// Set to a unique incarnation number if a power loss may have discarded acknowledged entries.
-    /// The peer flags its votes until it has caught up.
-    pub doubt: Option<u64>,
+    /// Whether a power loss may have discarded acknowledged entries. The peer flags its votes until
+    /// it has caught up.
+    pub in_doubt: bool,
+    /// Differs each time the peer is opened, so that responses to an earlier one are ignored.
+    pub incarnation: u64,
 }
 
 /// The persisted state from which a group is opened.
@@ -127,7 +129,7 @@ pub struct Status {
     /// The last durable index.
     pub persisted: u64,
     pub last_index: u64,
-    /// Whether this peer is the leader and has committed an entry in its own term.
+    /// Whether this peer is the leader, has committed an entry in its own term, and may serve.
     pub established: bool,
 }
 
@@ -172,7 +174,10 @@ pub struct RaftGroup {
     /// Set while recovering from a damaged log.
     pub(crate) lost: Option<LogRecovery>,
     pub(crate) cached: CachedIndexes,
-    pub(crate) doubt: Option<Doubt>,
+    in_doubt: bool,
+    /// A leader's term and last index, which bounds everything that an earlier incarnation may have
+    /// acknowledged. It is requested only after a loss.
+    leader_end: Option<(u64, u64)>,
     pub(crate) ballots: Ballots,
     pub(crate) extension_messages: Vec<(PeerId, RaftMessage)>,
     pub(crate) pipelines: BTreeMap<PeerId, Pipeline>,
@@ -226,7 +231,7 @@ impl RaftGroup {
         let adapter = Adapter::new(source, hard_state, durable.members);
         let raw = RawNode::new(&raft_config, adapter, &logger::logger(config.name.clone()))?;
         let lost = config.lost_log.map(LogRecovery::new);
-        let doubt = config.doubt.map(|incarnation| Doubt { incarnation, upto: None });
+        let in_doubt = config.in_doubt;
         Ok(RaftGroup {
             raw,
             config,
@@ -235,7 +240,8 @@ impl RaftGroup {
             members_index: 0,
             lost,
             cached: CachedIndexes::default(),
-            doubt,
+            in_doubt,
+            leader_end: None,
             ballots: Ballots::default(),
             extension_messages: Vec::new(),
             pipelines: BTreeMap::new(),
@@ -260,8 +266,19 @@ impl RaftGroup {
             applied: self.applied_to,
             persisted: raft.raft_log.persisted,
             last_index: raft.raft_log.last_index(),
-            established: role == Role::Leader && raft.commit_to_current_term(),
+            established: role == Role::Leader
+                && raft.commit_to_current_term()
+                && !self.may_inherit_second_voter(),
         }
+    }
+
+    /// Whether an unapplied entry of an earlier term may promote a sole voter's learner. Records
+    /// must wait for it, because a restart undoes the early promotion in `propose_membership`.
+    fn may_inherit_second_voter(&self) -> bool {
+        let raft = &self.raw.raft;
+        !self.members().learners.is_empty()
+            && raft.prs().is_singleton()
+            && !raft.raft_log.match_term(self.applied_to, raft.term)
     }
 
     /// Returns each member's progress, which is meaningful only on the leader.
@@ -337,7 +354,7 @@ impl RaftGroup {
 
     /// Whether a power loss may have discarded entries that this peer acknowledged.
     pub fn in_doubt(&self) -> bool {
-        self.doubt.is_some()
+        self.in_doubt
     }
 
     /// Whether a leadership transfer is in progress.
@@ -434,10 +451,11 @@ impl RaftGroup {
             Body::Cached { .. } | Body::Doubt { .. } | Body::LogEnd { .. } => {
                 return self.step_caching(from, &message);
             }
-            Body::Heartbeat { commit } | Body::Quiesce { commit } => {
+            Body::Heartbeat { commit } | Body::Quiesce { commit }
+                if message.term >= self.raw.raft.term =>
+            {
                 // The leader sends no commit index beyond what this peer has acknowledged.
-                let raft = &self.raw.raft;
-                if message.term >= raft.term && commit > raft.raft_log.last_index() {
+                if commit > self.raw.raft.raft_log.last_index() {
                     self.lost.get_or_insert_default();
                 }
                 self.request_log_end(from, message.term)
@@ -532,7 +550,15 @@ impl RaftGroup {
         let context = change.encode(goal);
         let mut entry = Entry { data: data.into(), context, ..Entry::default() };
         entry.set_entry_type(EntryType::EntryConfChange);
-        self.propose_entries(vec![entry])
+        let index = self.propose_entries(vec![entry])?;
+        // A second voter counts at once, so that no later entry is committed without it. Its log
+        // then shows what is committed if this one is damaged.
+        if matches!(change, Membership::AddVoter(peer) if peer != self.config.peer)
+            && self.raw.raft.prs().is_singleton()
+        {
+            self.raw.apply_conf_change(&change.conf_change()).expect("a voter can be added");
+        }
+        Ok(index)
     }
 
     fn propose_entries(&mut self, entries: Vec<Entry>) -> Result<u64, ProposeError> {
@@ -686,9 +712,7 @@ impl RaftGroup {
         let durable_commit = log.committed.min(log.persisted);
         // `Ballots` guarantees that an elected leader has every acknowledged entry.
         let is_leader = self.raw.raft.state == StateRole::Leader;
-        self.doubt = self
-            .doubt
-            .filter(|d| !is_leader && d.upto.is_none_or(|(_, upto)| durable_commit < upto));
+        self.in_doubt &= !is_leader && self.leader_end.is_none_or(|(_, end)| durable_commit < end);
     }
 
     fn outgoing(&mut self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {
