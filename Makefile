@@ -206,7 +206,7 @@ test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster 
 	@# Repeat two tests on IPv6-only hosts.
 	HEADRACE_KUBE_IPV6=1 $(PY) -m pytest tests/kube -k 'default_values or deleted_pods'
 
-test-long: build ## run long fault tests, randomized tests with a fresh seed and fuzzing (2.5 h)
+test-long: build ## run long fault tests, randomized tests with a fresh seed and fuzzing (hours)
 	@tools/setup test
 	@export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}; \
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
