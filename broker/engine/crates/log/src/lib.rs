@@ -35,5 +35,5 @@ pub use store::{
 pub use types::{
     Cleanable, Compaction, Damage, HardState, LogConfig, LogEnd, LogEntry, LogId, LogMeta,
     LogSlice, LogStart, LostEntries, RecoveryReport, Removable, RetentionCheck, SalvagePreview,
-    StoreConfig, TimestampedOffset,
+    StoreConfig, TimestampedOffset, UNKNOWN_TERM,
 };

@@ -14,6 +14,8 @@
 //!    entries that only the segments have. If they are missing, the log is damaged.
 //! 7. A directory with records or damage that the journal neither lists nor removes is kept as a
 //!    damaged log, because the journal's last rounds can be lost without a trace.
+//! 8. Recovery can be interrupted too. It syncs the journal and markers before it acts on them, and
+//!    the segments before its baseline describes them.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -108,12 +110,16 @@ impl Journal {
         // cache.
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
         spare.iter_mut().try_for_each(JournalFile::retire)?;
+        // A killed process may not have synced its last round, which recovery is about to rely on.
+        if let Some(last) = live.last() {
+            last.file.sync_data().map_err(StoreError::io("sync", &last.path))?;
+        }
         Ok(Journal { live, spare, broken, damage: gap.or(header), has_baseline: false })
     }
 
     /// First pass: builds each log's replay plan and returns the next round number.
     fn scan(&mut self, plans: &mut HashMap<LogId, ReplayPlan>) -> Result<u64, StoreError> {
-        let mut next = None;
+        let (mut next, mut used) = (None, 0);
         for (position, file) in self.live.iter().enumerate() {
             let rounds = file.replay(true, |changes| {
                 for (id, change) in &changes {
@@ -129,6 +135,14 @@ impl Journal {
                 self.damage = Some(reason);
             }
             next = rounds.next.or(next);
+            used = rounds.next.map_or(used, |_| position + 1);
+        }
+        // A file whose first round is torn has no baseline, and must never become the oldest.
+        if self.has_baseline && self.damage.is_none() {
+            for mut file in self.live.drain(used..).rev() {
+                file.retire()?;
+                self.spare.push(file);
+            }
         }
         Ok(next.unwrap_or(1))
     }
@@ -346,8 +360,11 @@ impl Replay<'_> {
             }
             match change {
                 Change::Baseline(summary) if baselines => self.baseline(id, summary)?,
-                // Later baselines only repeat state that was already replayed.
-                Change::Baseline(_) => {}
+                Change::Baseline(summary) => {
+                    if let Some(state) = self.replayed.get_mut(&id) {
+                        state.limit_end(summary.end);
+                    }
+                }
                 Change::Create(meta) => self.open(id, meta)?,
                 Change::Remove => {
                     self.replayed.remove(&id);
@@ -385,6 +402,8 @@ impl Replay<'_> {
         let mut state =
             ReplayedLog { log, opened, end, missing: None, journal_damaged, truncated_from };
         if let Some(index) = truncated_from {
+            // A killed process may not have synced the marker.
+            self.disk.sync_dir(&state.log.dir).map_err(StoreError::io("sync", &state.log.dir))?;
             // The segments may mix truncated entries with their replacements. Truncate again and
             // let replay restore the durable entries.
             state.drop_torn()?;
@@ -538,10 +557,7 @@ impl ReplayedLog {
         let start = self.log.start();
         self.end = if index > start.index { end_of_entry(&entry) } else { end_of(&start) };
         // An append truncates all later entries.
-        self.missing = self
-            .missing
-            .filter(|&(first, _)| first < index)
-            .map(|(first, last)| (first, last.min(index - 1)));
+        self.forget_missing_from(index);
         if index <= self.log.start().index {
             return Ok(false);
         }
@@ -573,6 +589,21 @@ impl ReplayedLog {
         self.log.truncate(disk, index)?;
         self.log.append(disk, &entries, &headers)?;
         Ok(true)
+    }
+
+    /// Applies a later baseline. It repeats what was replayed, unless an earlier recovery wrote it
+    /// after completing a truncation whose round was lost.
+    fn limit_end(&mut self, end: LogEnd) {
+        let start = self.log.start();
+        if end.index < self.end.index {
+            self.end = if end.index > start.index { end } else { end_of(&start) };
+            self.forget_missing_from(end.index + 1);
+        }
+    }
+
+    fn forget_missing_from(&mut self, index: u64) {
+        let missing = self.missing.filter(|&(first, _)| first < index);
+        self.missing = missing.map(|(first, last)| (first, last.min(index - 1)));
     }
 
     /// Records that an entry cannot be stored. Always returns false (not written).
@@ -655,10 +686,6 @@ impl ReplayedLog {
         let start = self.log.start();
         let last = self.log.last_index();
         let reason = self.opened.reason.take();
-        if self.opened.truncation.is_some() {
-            TruncationMarker::remove(disk, &self.log.dir)?;
-            self.log.dirty = true;
-        }
         if self.first_stored().is_some_and(|first| first > start.index + 1) {
             return Ok(Some("the first segments are missing".into()));
         }
@@ -677,7 +704,8 @@ impl ReplayedLog {
             return Ok(Some(format!("entry {last} has an unexpected leader epoch")));
         }
         self.drop_torn()?;
-        for path in std::mem::take(&mut self.opened.stale) {
+        // Newest first, or an interruption would make the first segments appear to be missing.
+        for path in std::mem::take(&mut self.opened.stale).into_iter().rev() {
             let used = self.log.with(|s| s.segments.iter().any(|segment| segment.path == path));
             if !used && disk.exists(&path) {
                 disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;

@@ -50,7 +50,7 @@ pub struct LogConfig {
 }
 
 /// Placeholder for an unknown last term. No candidate's log compares as more up to date.
-pub(crate) const UNKNOWN_TERM: u64 = u64::MAX;
+pub const UNKNOWN_TERM: u64 = u64::MAX;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Compaction {

@@ -38,13 +38,14 @@ impl TruncationMarker {
         disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
     }
 
-    /// Removes the marker if it exists. The caller syncs the directory.
-    pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+    /// Removes the marker, and returns whether it existed. The caller syncs the directory.
+    pub(crate) fn remove(disk: &dyn Disk, dir: &Path) -> Result<bool, StoreError> {
         let path = dir.join(TRUNCATION_FILE);
-        match disk.exists(&path) {
-            true => disk.remove_file(&path).map_err(StoreError::io("remove", &path)),
-            false => Ok(()),
+        let exists = disk.exists(&path);
+        if exists {
+            disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
         }
+        Ok(exists)
     }
 }
 

@@ -48,6 +48,8 @@ pub struct Log {
     /// The round with the latest creation, reset or truncation. Until it is durable, a restart may
     /// discard staged entries.
     pub(crate) barrier_round: u64,
+    /// The log is empty, but a restart would still discard it again.
+    pub(crate) is_discarding: bool,
     /// The active segment when a round last synced the directory.
     durably_named: Weak<Segment>,
     /// The previous log end, while the log is damaged.
@@ -76,7 +78,7 @@ pub(crate) struct OpenedLog {
     pub(crate) torn_bytes: u64,
     /// Why loading stopped early.
     pub(crate) reason: Option<String>,
-    /// Segments that were not loaded because loading stopped early.
+    /// Segments that were not loaded because loading stopped early, in order.
     pub(crate) stale: Vec<PathBuf>,
     pub(crate) truncation: Option<TruncationMarker>,
 }
@@ -121,6 +123,7 @@ impl Log {
             truncation: None,
             truncating_to: None,
             barrier_round: 0,
+            is_discarding: false,
             durably_named: Weak::new(),
             damage: None,
             missing: None,
@@ -148,7 +151,11 @@ impl Log {
         let stored = log.read_start(disk, min_start_index)?;
         let start = choose_start(stored.clone());
         let start_index = start.index;
-        let start_dirty = start != stored.unwrap_or_default();
+        let start_dirty = match stored {
+            Some(stored) => start != stored,
+            // A later recovery may accept the file that this one has rejected.
+            None => start != LogStart::default() || disk.exists(&log.dir.join(START_FILE)),
+        };
         log.set_empty(start.clone());
         let names = disk.list(&log.dir).map_err(StoreError::io("list", &log.dir))?;
         remove_leftovers(disk, &log.dir, &names)?;
@@ -200,7 +207,11 @@ impl Log {
         }
         // Now that the last segment's end is known, it may turn out to precede the start too.
         for segment in log.advance_start(start) {
-            segment.remove(disk)?;
+            match opened.reason {
+                // It may have entries beyond the corruption.
+                Some(_) => opened.stale.insert(0, segment.path.clone()),
+                None => segment.remove(disk)?,
+            }
         }
         log.start_dirty = start_dirty;
         log.dirty = log.with(|s| s.segments.iter().any(|segment| segment.is_dirty()));

@@ -12,11 +12,13 @@ use crate::log::MetadataFile;
 use crate::segment::{Segment, SegmentState};
 use crate::{Store, StoreError};
 
-/// Which changed active segments get a new index file. Closed segments always do.
+/// Which changed segments get a new index file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Indexes {
     All,
+    /// Closed segments, and active ones that have outgrown their index.
     Outgrown,
+    None,
 }
 
 /// Runs `operation` on the items in parallel, and starts no more after the first error.
@@ -100,9 +102,13 @@ impl CheckpointJob {
             log.with(|state| {
                 for (segment, count) in state.segments.iter().zip(1..).filter(|(s, _)| s.is_dirty())
                 {
-                    let is_due = indexes == Indexes::All
-                        || count < state.segments.len()
-                        || segment.has_outgrown_index();
+                    let is_due = match indexes {
+                        Indexes::All => true,
+                        Indexes::Outgrown => {
+                            count < state.segments.len() || segment.has_outgrown_index()
+                        }
+                        Indexes::None => false,
+                    };
                     if is_due && segment.take_dirty() {
                         job.indexes.push((segment.clone(), segment.body(), generation(segment)));
                     }

@@ -74,8 +74,8 @@ impl Task {
             Task::SyncReplacement(renamed) => renamed.sync(disk),
             Task::ClearDamage(dir) => damage::clear(disk, dir),
             Task::AbandonDamage(dir) => damage::abandon(disk, dir),
-            Task::MarkLost(path) => lost::write_marker(disk, path),
-            Task::UnmarkLost(path) => lost::remove_marker(disk, path),
+            Task::WriteMarker(path) => lost::write_marker(disk, path),
+            Task::RemoveMarker(path) | Task::FinishDiscard(path) => lost::remove_marker(disk, path),
         }
     }
 }
@@ -205,15 +205,24 @@ impl Store {
                     let Some(log) = self.logs.get_mut(&queued.log_id) else { continue };
                     log.reset(start.clone());
                     (log.hard, log.truncating_to) = (*hard, None);
-                    log.barrier_round = self.next_round;
+                    (log.barrier_round, log.is_discarding) = (self.next_round, *is_discard);
                     self.push(queued.log_id, Change::Reset(start.clone(), *hard));
                     if *is_discard {
                         let marker = lost::discard_marker(&self.dir, queued.log_id);
-                        self.files.push(queued.log_id, self.next_round, Task::UnmarkLost(marker));
+                        self.files.push(
+                            queued.log_id,
+                            self.next_round,
+                            Task::FinishDiscard(marker),
+                        );
                     }
                     resumable.push((queued.log_id, Ok(())));
                 }
-                (Task::UnmarkLost(_), Ok(())) => resumable.push((queued.log_id, Ok(()))),
+                (Task::RemoveMarker(_), Ok(())) => resumable.push((queued.log_id, Ok(()))),
+                (Task::FinishDiscard(_), Ok(())) => {
+                    let Some(log) = self.logs.get_mut(&queued.log_id) else { continue };
+                    log.is_discarding = false;
+                    resumable.push((queued.log_id, Ok(())));
+                }
                 (_, result) => result?,
             }
         }

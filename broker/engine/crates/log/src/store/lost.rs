@@ -72,7 +72,7 @@ impl Store {
 
     /// Queues a task that marks a log as lost. The log need not exist yet.
     pub fn begin_mark_lost(&mut self, id: LogId) {
-        self.files.push(id, self.done_round, Task::MarkLost(self.lost_marker(id)));
+        self.files.push(id, self.done_round, Task::WriteMarker(self.lost_marker(id)));
     }
 
     /// Removes the marker, blocking until that is durable.
@@ -86,7 +86,7 @@ impl Store {
         // A staged term must be durable first, because the markers are what prevents a second vote.
         let round = self.next_round - u64::from(self.staged.is_empty());
         self.begin_clear_damage(id, round, Task::ClearDamage)?;
-        self.files.push(id, round, Task::UnmarkLost(self.lost_marker(id)));
+        self.files.push(id, round, Task::RemoveMarker(self.lost_marker(id)));
         Ok(())
     }
 
@@ -96,7 +96,7 @@ impl Store {
         if !self.is_marked_lost(id) {
             self.begin_mark_lost(id);
         }
-        self.files.push(id, self.done_round, Task::MarkLost(discard_marker(&self.dir, id)));
+        self.files.push(id, self.done_round, Task::WriteMarker(discard_marker(&self.dir, id)));
         self.begin_clear_damage(id, self.done_round, Task::AbandonDamage)?;
         let hard = HardState { commit: 0, ..self.hard_state(id) };
         self.queue_reset(id, LogStart::default(), hard, true)

@@ -58,9 +58,10 @@ pub(crate) enum Task {
     /// Holds the log's directory.
     ClearDamage(PathBuf),
     AbandonDamage(PathBuf),
-    /// These two hold the marker's path.
-    MarkLost(PathBuf),
-    UnmarkLost(PathBuf),
+    /// These three hold the path of a marker (`lost.rs`).
+    WriteMarker(PathBuf),
+    RemoveMarker(PathBuf),
+    FinishDiscard(PathBuf),
 }
 
 pub(crate) struct Reset {
@@ -223,8 +224,7 @@ impl Store {
             tail_bytes: 0,
             evicted: VecDeque::new(),
         };
-        // Sync the recovered data and free the old journal files.
-        store.write_baseline_and_checkpoint()?;
+        store.persist_recovery()?;
         let journal = store.dir.join("journal");
         for file in &recovered.broken {
             file.quarantine(&*store.disk)?;
@@ -233,6 +233,20 @@ impl Store {
         store.finish_discards(&discarded)?;
         recovered.report.damaged.retain(|damage| !discarded.contains(&damage.log_id));
         Ok((store, recovered.report))
+    }
+
+    /// Syncs the recovered data and frees the old journal files.
+    fn persist_recovery(&mut self) -> Result<(), StoreError> {
+        let mut job = CheckpointJob::new(self, Vec::new(), Indexes::None);
+        job.run();
+        self.checkpoint_done(job)?;
+        self.write_baseline()?;
+        // Only now does the journal account for the truncated entries.
+        for id in self.log_ids() {
+            let log = self.logs.get_mut(&id).expect("the ID came from log_ids");
+            log.dirty |= TruncationMarker::remove(&*self.disk, &log.dir)?;
+        }
+        self.checkpoint_now()
     }
 
     /// Makes compaction and repair share their disk space with the volume's other stores.
@@ -344,7 +358,8 @@ impl Store {
     /// `BadEntry` (nothing is staged), `UnknownLog`, `Poisoned`, or `Io` (poisons the store).
     ///
     /// # Panics
-    /// If `hard` has a lower term than the log's hard state. Nothing is staged.
+    /// If `hard` has a lower term than the log's hard state, or the log is being truncated, reset
+    /// or discarded. Nothing is staged.
     pub fn stage(
         &mut self,
         id: LogId,
@@ -357,6 +372,7 @@ impl Store {
         assert!(hard.is_none_or(|hard| hard.term >= log.hard.term), "the term must not decrease");
         let headers = log.check(&entries)?;
         assert!(log.truncating_to.is_none(), "the log is being truncated");
+        assert!(!log.is_discarding, "the log is being discarded");
         // A finished truncation has already stored the first entry.
         let is_last = |e: &LogEntry| (e.index, e.term) == (log.last_index(), log.last_term());
         let stored = usize::from(entries.first().is_some_and(is_last));
@@ -673,6 +689,13 @@ impl Store {
 
     /// Durably starts a new journal file, then frees the old ones.
     fn write_baseline_and_checkpoint(&mut self) -> Result<(), StoreError> {
+        self.write_baseline()?;
+        assert!(!self.file_job_in_flight(), "one file job at a time");
+        self.run_file_tasks()?;
+        self.checkpoint_now()
+    }
+
+    fn write_baseline(&mut self) -> Result<(), StoreError> {
         assert_eq!(self.rounds_in_flight(), 0, "one round at a time");
         let staged = std::mem::take(&mut self.staged);
         let rotated = self.rotate_journal();
@@ -680,9 +703,7 @@ impl Store {
         let round = self.build_baseline_round(staged);
         round.write_and_sync()?;
         self.round_done(round.seq());
-        assert!(!self.file_job_in_flight(), "one file job at a time");
-        self.run_file_tasks()?;
-        self.checkpoint_now()
+        Ok(())
     }
 }
 

@@ -3,6 +3,7 @@
 //! Synced rounds must survive, and a prefix of later writes may. After a process crash, all writes
 //! must survive if `Store::survives_restart` was true.
 
+mod recovery;
 mod removal;
 
 use std::collections::BTreeMap;
@@ -195,6 +196,8 @@ struct Run {
     truncated: Vec<u64>,
     /// Logs reset since the last synced round. Only these may be reported as damaged.
     reset: Vec<u64>,
+    /// Logs created in a directory that recovery had marked as damaged. They must lose nothing.
+    inherited_damage: Vec<u64>,
     staged: BTreeMap<u64, Staged>,
     job: Option<CheckpointJob>,
     /// A compaction step, and whether it has run.
@@ -229,6 +232,7 @@ impl Run {
             current,
             truncated: Vec::new(),
             reset: Vec::new(),
+            inherited_damage: Vec::new(),
             staged: BTreeMap::new(),
             job: None,
             clean: None,
@@ -257,10 +261,17 @@ impl Run {
             let expected = self.reset.contains(&damage.log_id);
             assert!(expected, "unexpected damage: {damage:?} {:?}", report.journal);
         }
-        for id in &report.unlisted {
-            assert!(!self.durable.contains_key(id) || self.reset.contains(id), "{id} is unlisted");
-        }
-        report.damaged.into_iter().map(|damage| damage.log_id).chain(report.unlisted).collect()
+        // An interrupted recovery may have recorded damage that this one no longer reports.
+        let store = self.store.as_ref().unwrap();
+        let mut damaged = store.log_ids();
+        damaged.retain(|id| {
+            let may_be_damaged = !self.durable.contains_key(id) || self.reset.contains(id);
+            let is_damaged = store.damage(*id).is_some();
+            let is_inherited = self.inherited_damage.contains(id) && !report.unlisted.contains(id);
+            assert!(!is_damaged || may_be_damaged || is_inherited, "{id} is damaged");
+            is_damaged && may_be_damaged
+        });
+        damaged
     }
 
     fn store(&mut self) -> &mut Store {
@@ -275,6 +286,9 @@ impl Run {
         if !self.current.contains_key(&id) {
             if self.store().create_log(id, meta(id), config()).is_err() {
                 return false;
+            }
+            if self.store().damage(id).is_some() {
+                self.inherited_damage.push(id);
             }
             self.current.insert(id, Model::default());
         }
@@ -562,13 +576,13 @@ impl Run {
             let hard = HardState { commit: 0, ..self.store().hard_state(id) };
             let start = LogStart::default();
             self.store().begin_discard(id).unwrap();
-            self.store().run_file_tasks().unwrap();
             self.current.insert(id, Model { start, entries: Vec::new(), hard });
             self.committed.insert(id, 0);
         }
         self.truncated.clear();
         self.reset.clear();
         self.staged.clear();
+        self.store().run_file_tasks().unwrap();
         assert!(self.round());
         self.store().run_file_tasks().unwrap();
         self.durable = self.current.clone();

@@ -6,4 +6,5 @@ mod damage;
 mod reads;
 #[path = "../../../sim/tests/common/seeds.rs"]
 mod seeds;
+mod start;
 mod suspect;

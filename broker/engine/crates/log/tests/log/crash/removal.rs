@@ -57,6 +57,19 @@ fn checkpoint_ignores_files_that_a_removal_has_taken() {
     assert!(run.checkpoint());
 }
 
+/// A restart would repeat the discard, and so drop the new entries.
+#[test]
+#[should_panic(expected = "the log is being discarded")]
+fn log_accepts_no_entries_until_its_discard_is_durable() {
+    let mut run = Run::new(1);
+    assert!(run.append(1, false) && run.round());
+    run.store().begin_discard(1).unwrap();
+    run.store().run_file_tasks().unwrap();
+    assert!(run.round());
+    (run.current, run.min_term) = (Models::new(), run.max_term);
+    run.append(1, false);
+}
+
 #[test]
 fn interrupted_discard_leaves_a_whole_or_an_empty_log() {
     for seed in seeds(6).take(200) {
