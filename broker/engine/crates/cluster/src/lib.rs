@@ -35,7 +35,7 @@ pub use partition::{
     Offsets, PartitionConfig, PeerProgress, ProducerChecks, ProducerInfo, Progress, RecoverableLog,
     TimestampedOffset,
 };
-pub use policy::{LogPosition, DAMAGE_ACTIONS};
+pub use policy::{ForElection, LogPosition, DAMAGE_ACTIONS};
 pub use shard::{PartitionHandle, ReadResult};
 pub use verify::report::{
     Difference, DifferenceKind, NotCompared, Verification, VerificationStatus,

@@ -3,6 +3,7 @@
 //!
 //! Data is given up only if no other replica can have it, and only if it is known to be corrupt.
 
+use headrace_log::UNKNOWN_TERM;
 use headrace_raft::PeerId;
 use serde::{Deserialize, Serialize};
 
@@ -127,6 +128,9 @@ pub struct LogPosition {
     pub(crate) is_voter: bool,
     /// The voters after the last entry, in order.
     pub(crate) voters: Vec<PeerId>,
+    /// Whether the last membership change adds a second voter, and is not applied yet. Earlier
+    /// releases do not report it.
+    pub(crate) adds_second_voter: Option<bool>,
     /// The version of the assignment in the node's metadata, and of the last one that the log has
     /// completed.
     pub(crate) assigned_version: u64,
@@ -145,6 +149,11 @@ pub enum ForElection {
     /// No other replica can lead, but one has entries beyond the valid prefix. Rescue them, and
     /// decide again by where a salvage would end.
     Rescue,
+    /// The longest log is that of `peer`, which cannot lead. Backfill all of it, and decide again.
+    CopyFrom {
+        peer: PeerId,
+        end: (u64, u64),
+    },
 }
 
 /// Decides for an incomplete replica whose group has no leader, given all other replicas. With one
@@ -181,9 +190,12 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         voter == peer || others.iter().any(|o| o.peer == voter && o.health == LogHealth::Whole)
     };
     let needs_another = |voters: &Vec<PeerId>| *voters != [peer] && voters.iter().all(is_present);
-    // The leader that wrote the end of this log cannot have committed more with this replica alone.
+    // This replica cannot have committed more alone, unless a later term replaced the promotion of
+    // its second voter.
     let bounds_commits = |other: &LogPosition| {
-        own.reached_term.is_some_and(|term| term <= best.0)
+        let is_settled = other.adds_second_voter == Some(false);
+        let is_bounded = |term| term <= best.0 || (term != UNKNOWN_TERM && is_settled);
+        own.reached_term.is_some_and(is_bounded)
             && others.iter().all(|o| o.in_doubt == Some(false) || o.health != LogHealth::Whole)
             && needs_another(&other.voters)
     };
@@ -203,16 +215,25 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
             && needs_another(&other.voters)
             && (own.reached <= own.end.1 || bounds_commits(other))
     };
+    // Copied entries must not displace quarantined ones that a later leader may have committed.
+    let is_source = |other: &&LogPosition| {
+        let is_newest = own.reached_term.is_some_and(|term| term <= best.0);
+        let is_longer = other.end == best && best > own.end && best.1 > own.end.1;
+        is_longer && (is_newest || (other.health == LogHealth::Whole && bounds_commits(other)))
+    };
     let is_longest = own.health == LogHealth::Damaged && own.end >= best;
     match (candidates.any(is_complete), own.end > best) {
         (false, _) if is_longest && others.iter().any(is_witness) => ForElection::Resume,
-        (false, _) => ForElection::Wait,
+        (false, _) => match others.iter().find(is_source) {
+            Some(other) => ForElection::CopyFrom { peer: other.peer, end: best },
+            None => ForElection::Wait,
+        },
         (true, false) => ForElection::VoteFor(best),
         (true, true) => ForElection::Resume,
     }
 }
 
-/// A damaged replica without a leader copies the committed entries that it lacks from another one.
+/// A damaged replica without a leader copies the entries that it lacks from another one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Backfill;
 
@@ -294,7 +315,7 @@ impl Decision for ForPrefix {
 impl Decision for ForElection {
     fn action(self) -> Option<&'static str> {
         match self {
-            ForElection::Wait | ForElection::Rescue => None,
+            ForElection::Wait | ForElection::Rescue | ForElection::CopyFrom { .. } => None,
             ForElection::VoteFor(_) => Some("vote_for_complete_log"),
             ForElection::Resume => Some("resume_longest_log"),
             ForElection::Salvage => Some("continue_alone"),
@@ -341,6 +362,7 @@ mod tests {
             in_doubt: Some(false),
             is_voter: voters.len() > 1,
             voters: voters.to_vec(),
+            adds_second_voter: None,
             assigned_version: 2,
             completed_version: 1,
         };
@@ -368,6 +390,10 @@ mod tests {
         let own = |index| LogPosition { peer: 1, ..log(Damaged, index, both) };
         assert_eq!(for_election(&own(9), &others), Resume);
         assert_eq!(for_election(&own(8), &others), Wait, "it may have lost a committed entry");
+        for (term, decision) in [(1, CopyFrom { peer: 3, end: (1, 9) }), (2, Wait)] {
+            let own = LogPosition { reached_term: Some(term), ..own(8) };
+            assert_eq!(for_election(&own, &others), decision);
+        }
         for (term, decision) in [(1, Resume), (2, Wait)] {
             let own = LogPosition { reached: 12, reached_term: Some(term), ..own(9) };
             assert_eq!(for_election(&own, &others), decision);
@@ -382,6 +408,13 @@ mod tests {
             (LogPosition { in_doubt: None, ..log(Whole, 7, both) }, Wait),
         ] {
             assert_eq!(decide(cut_in_term.clone(), other), decision);
+        }
+        let cut_in_later_term = LogPosition { reached_term: Some(3), ..cut.clone() };
+        for (adds_second_voter, decision) in
+            [(Some(false), VoteFor((1, 7))), (Some(true), Wait), (None, Wait)]
+        {
+            let other = LogPosition { adds_second_voter, ..log(Whole, 7, both) };
+            assert_eq!(decide(cut_in_later_term.clone(), other), decision);
         }
         let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };
         assert_eq!(decide(cut, current), VoteFor((1, 7)));

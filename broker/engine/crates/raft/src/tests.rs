@@ -128,14 +128,44 @@ fn sole_voter_commits_nothing_alone_after_proposing_a_second_voter() {
     stage(&mut group, &log);
     assert_eq!((group.status().commit, &group.members().voters[..]), (5, &[1, 2][..]));
 
-    let mut restarted = sole_voter(&log, HardState { term: 1, vote: 1, commit: 3 });
-    stage(&mut restarted, &log);
-    restarted.campaign();
-    let token = stage(&mut restarted, &log).expect("elected");
-    restarted.persisted(token);
-    assert_eq!((restarted.status().commit, restarted.status().established), (6, false));
-    stage(&mut restarted, &log);
-    assert!(restarted.status().established && restarted.members().voters == [1, 2]);
+    // A crash can lose any update of the commit index.
+    for commit in 0..=5 {
+        let mut restarted = sole_voter(&log, HardState { term: 1, vote: 1, commit });
+        for _ in 0..3 {
+            restarted.campaign();
+            stage(&mut restarted, &log);
+        }
+        assert_eq!(restarted.status().role, Role::Candidate, "commit index {commit}");
+    }
+}
+
+/// Peers 3, 4 and 5 are a majority of the last membership, so peers 1 and 2 must not be one.
+#[test]
+fn a_stale_commit_index_does_not_revive_an_old_majority() {
+    let log = MemoryLog::default();
+    let mut group = open(&log, HardState::default(), vec![1, 2, 3], None);
+    let add = |peer| Payload::Membership { change: Membership::AddVoter(peer), goal: 0 };
+    let entries = [4, 5].map(|peer| RaftEntry { term: 1, payload: add(peer) }).into();
+    let body = Body::Append { index: 0, log_term: 0, commit: 1, entries };
+    group.step(3, RaftMessage { term: 1, body });
+    stage(&mut group, &log);
+    let mut restarted = open(&log, HardState { term: 1, vote: 0, commit: 0 }, vec![1, 2, 3], None);
+    for _ in 0..2 {
+        restarted.campaign();
+        stage(&mut restarted, &log);
+    }
+    for (voters, role) in [(2..=2, Role::Candidate), (2..=3, Role::Leader)] {
+        for pre in [true, false] {
+            for voter in voters.clone() {
+                let (reject, commit, commit_term, doubtful) = (false, 0, 0, false);
+                let body = Body::VoteResponse { pre, reject, commit, commit_term, doubtful };
+                if pre || restarted.status().term == 2 {
+                    restarted.step(voter, RaftMessage { term: 2, body });
+                }
+            }
+        }
+        assert_eq!(restarted.status().role, role);
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use headrace_cluster::shard::{
     ShardConfig, Throttle, Throttled,
 };
 use headrace_cluster::{
-    LogPosition, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
+    ForElection, LogPosition, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
 };
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
@@ -295,11 +295,12 @@ impl SimNode {
                     self.changing.insert(group, response);
                 }
                 (true, true) => self.handle(Input::Configure { group, settings: replica.settings }),
-                (false, true) => {
+                (false, false) if !self.has_damage_marker(group) => {}
+                // A crash may have interrupted the removal of a damaged log.
+                (false, _) => {
                     self.handle(Input::Remove { group, moved: true, reply });
                     self.changing.insert(group, response);
                 }
-                (false, false) => {}
             }
         }
         Ok(())
@@ -386,12 +387,17 @@ impl SimNode {
     }
 
     /// A salvage blocks the shard and closes the replica. The next metadata update reopens it.
-    pub fn compare_logs(&mut self, group: ReplicaGroupId, others: Vec<LogPosition>) {
+    pub fn compare_logs(
+        &mut self,
+        group: ReplicaGroupId,
+        others: Vec<LogPosition>,
+        salvage_end: Option<(u64, u64)>,
+    ) -> Option<ForElection> {
         let (initial_members, now) = (self.replica(group).members, self.now());
-        let Some(shard) = &mut self.shard else { return };
-        let (salvage_end, reply) = (None, oneshot::channel().0);
-        shard
-            .handle(Input::CompareLogs { group, initial_members, others, salvage_end, reply }, now);
+        let (reply, mut response) = oneshot::channel();
+        let input = Input::CompareLogs { group, initial_members, others, salvage_end, reply };
+        self.shard.as_mut()?.handle(input, now);
+        response.try_recv().ok()
     }
 
     pub fn is_damaged(&self) -> bool {

@@ -286,6 +286,46 @@ fn two_voters_elect_a_leader_although_one_is_damaged() {
 }
 
 #[test]
+fn a_damaged_voter_copies_the_longest_log_from_a_replica_that_cannot_lead() {
+    let plan = |seed| Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
+    let seed = 4_199_772_455;
+    World::new(seed, Plan { compact: true, ..plan(seed) }).run();
+    let seed = 4_199_773_887;
+    let cached = Plan { write_caching: true, kill_percent: 100, ..plan(seed) };
+    World::new(seed, Plan { crash_interval_ms: 400, ..cached }).run();
+}
+
+fn cutting_logs(seed: u64) -> Plan {
+    let plan = Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
+    let plan = Plan { fault_phase_ms: 3_000, damage_interval_ms: 100, kill_percent: 100, ..plan };
+    Plan { write_caching: seed.is_multiple_of(3), ..plan }
+}
+
+/// The lost entries begin a new term (2013, 4349, 5245), or no other replica can lead (669, 2443).
+#[test]
+fn a_cut_log_needs_no_operator() {
+    for seed in [669, 2013, 2443, 4349, 5245] {
+        World::new(seed, cutting_logs(seed)).run();
+    }
+}
+
+/// A sole voter loses power after sending a promotion and later entries that it has not synced.
+#[test]
+fn a_second_voter_with_a_longer_log_does_not_block_the_election() {
+    World::new(4973, cutting_logs(4973)).run();
+}
+
+#[test]
+fn reassignments_complete_although_logs_are_cut() {
+    for seed in seeds(30) {
+        let plan = cutting_logs(seed);
+        // Write caching survives only a minority's power loss. Two of five nodes can be a majority
+        // of a partition's voters, whereas only one of four may lack entries at a time.
+        World::new(seed, Plan { nodes: if plan.write_caching { 4 } else { 5 }, ..plan }).run();
+    }
+}
+
+#[test]
 fn reassignments_complete_under_load_and_crashes() {
     let mut moves = 0;
     for seed in seeds(30) {

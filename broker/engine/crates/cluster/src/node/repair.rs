@@ -5,12 +5,13 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_log::{InspectJob, LogEntry};
+use headrace_log::{InspectJob, LogEntry, LostEntries};
 
 use super::entries::{self, peers, Fetched, MAX_BYTES};
 use super::inner::Inner;
 use super::{reconcile, recovery, rescue, topic_metrics};
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
+use crate::partition::in_sync::node_of;
 use crate::policy::{Backfill, ForElection, LogPosition};
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
@@ -53,7 +54,7 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     if inner.has_live_leader(group) {
         return;
     }
-    let needs_rescue = compare_logs(inner.clone(), group, None).await == Some(ForElection::Rescue);
+    let decision = compare_logs(inner.clone(), group, None).await;
     let backfills = || inner.backfills.lock().expect("not poisoned");
     if !backfills().insert(group) {
         return;
@@ -61,6 +62,10 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     for node in peers(&inner, group) {
         while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
     }
+    if let Some(ForElection::CopyFrom { peer, end }) = decision {
+        while copy_uncommitted(&inner, group, node_of(peer), end).await == Some(true) {}
+    }
+    let needs_rescue = decision == Some(ForElection::Rescue);
     if needs_rescue && recovery::rescue_lost_entries(&inner, group, false).await.is_ok() {
         let preview = rescue::inspect(&inner, group, InspectJob::run).await.ok().flatten();
         compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
@@ -78,7 +83,31 @@ async fn backfill(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<
     let mut entries = fetch(last_index..last_index + 1).await.ok()?;
     entries.retain(|entry| entry.index == last_index);
     entries.extend(fetch(last_index + 1..other.committed + 1).await.ok()?);
-    inner.shards.call(group, |reply| Input::Backfill { group, entries, reply }).await.ok()
+    let input = |reply| Input::Backfill { group, entries, committed: other.committed, reply };
+    inner.shards.call(group, input).await.ok()
+}
+
+/// Like [`backfill`], including uncommitted entries, as long as the log on `node` has this `end`.
+async fn copy_uncommitted(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    node: NodeId,
+    end: (u64, u64),
+) -> Option<bool> {
+    let own = inner.shards.call(group, |reply| Input::LogPosition { group, reply }).await.ok()?;
+    let (_, last_index) = own.filter(|own| own.end < end && own.end.1 < end.1)?.end;
+    let mut entries = Vec::new();
+    for indexes in [last_index..last_index + 1, last_index + 1..end.1 + 1] {
+        let mut wanted = LostEntries { indexes, terms: [end.0].into() };
+        entries.extend(rescue::fetch_next(inner, group, node, &mut wanted).await.ok()?);
+    }
+    // A new leader may have changed that log since the comparison.
+    let other = log_position(inner, group, node).await?;
+    if other.end != end || inner.has_live_leader(group) {
+        return None;
+    }
+    let input = |reply| Input::Backfill { group, entries, committed: other.committed, reply };
+    inner.shards.call(group, input).await.ok()
 }
 
 async fn log_position(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<LogPosition> {

@@ -38,7 +38,7 @@ pub(super) async fn serve(inner: &Inner, group: ReplicaGroupId, lost: LostEntrie
 }
 
 /// Returns the next of the `lost` entries that `node` has, and advances `lost` past them.
-async fn fetch_next(
+pub(super) async fn fetch_next(
     inner: &Inner,
     group: ReplicaGroupId,
     node: NodeId,

@@ -30,11 +30,13 @@ impl Shard {
         if store.has_file_tasks(group) || replica.raft.status().last_index != end.index {
             return None;
         }
-        let mut voters = members.voters.clone();
+        let (mut voters, mut adds_second_voter) = (members.voters.clone(), false);
         let scanned = scan_after(&replica.log, replica.app.borrow().index, |batch| {
             if let Some(change) = Membership::from_batch(batch) {
+                let was_alone = voters.len() == 1;
                 voters.retain(|&voter| voter != change.peer());
                 voters.extend(matches!(change, Membership::AddVoter(_)).then(|| change.peer()));
+                adds_second_voter = was_alone && voters.len() == 2;
             }
             Ok(())
         });
@@ -56,6 +58,7 @@ impl Shard {
             in_doubt: Some(replica.raft.in_doubt()),
             is_voter: members.voters.contains(&peer_of(self.config.node)),
             voters,
+            adds_second_voter: Some(adds_second_voter),
             assigned_version: replica.settings.goal.as_ref().map_or(0, |goal| goal.version),
             completed_version: replica.app.borrow().goal_version,
         })
@@ -85,7 +88,9 @@ impl Shard {
         });
         tracing::debug!(group, ?decision, ?own, ?others, "compared the logs");
         let lost_log = match decision {
-            ForElection::Wait | ForElection::Rescue => return decision,
+            ForElection::Wait | ForElection::Rescue | ForElection::CopyFrom { .. } => {
+                return decision
+            }
             ForElection::VoteFor(end) => Some(LostLog { end: Some(end) }),
             ForElection::Resume => None,
             ForElection::Salvage => {

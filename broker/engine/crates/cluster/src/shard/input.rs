@@ -226,10 +226,12 @@ pub enum Input {
         /// After a salvage, the replica must be reopened.
         reply: oneshot::Sender<ForElection>,
     },
-    /// Committed entries of another replica, for a damaged log whose group has no leader.
+    /// Entries of another replica, for a damaged log whose group has no leader.
     Backfill {
         group: ReplicaGroupId,
         entries: Vec<LogEntry>,
+        /// That replica's commit index.
+        committed: u64,
         /// Receives whether the log has grown.
         reply: oneshot::Sender<bool>,
     },

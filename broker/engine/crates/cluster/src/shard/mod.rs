@@ -315,8 +315,8 @@ impl Shard {
                 let decision = self.compare_logs(group, &initial_members, &others, salvage_end);
                 let _ = reply.send(decision);
             }
-            Input::Backfill { group, entries, reply } => {
-                let _ = reply.send(self.backfill(group, entries));
+            Input::Backfill { group, entries, committed, reply } => {
+                let _ = reply.send(self.backfill(group, entries, committed));
             }
             Input::Rescued { group, entries, reply } => {
                 drop(reply.send(self.add_rescued(group, &entries)))

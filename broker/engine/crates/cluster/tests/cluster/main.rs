@@ -12,4 +12,5 @@ mod repair;
 mod replication;
 mod shards;
 mod tls;
+mod two_voters;
 mod verify;

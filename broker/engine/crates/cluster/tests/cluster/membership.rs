@@ -16,7 +16,7 @@ use headrace_sim_runtime::scenario::{disk, network, simulate};
 
 use crate::harness::{batch, new_address, read_values, read_values_except, start, Cluster, WAIT};
 
-const ALL: AppendOptions = AppendOptions::new(Acks::All);
+pub const ALL: AppendOptions = AppendOptions::new(Acks::All);
 
 /// Returns the configuration of a non-seed node.
 fn non_seed_config(cluster: &Cluster, name: &str) -> NodeConfig {
@@ -659,7 +659,7 @@ fn the_only_voter_loses_its_journal_during_a_reassignment() {
 }
 
 /// Cuts the last batch of a stopped node's replica.
-fn truncate_segment(cluster: &Cluster, node: usize, group: u64) {
+pub fn truncate_segment(cluster: &Cluster, node: usize, group: u64) {
     let dir = cluster.data_dir(node).join(format!("shard-{}/groups/{group:016x}", group % 2));
     let is_segment = |path: &std::path::PathBuf| path.extension().is_some_and(|e| e == "log");
     let segment = disk().files(&dir).into_iter().filter(is_segment).max().expect("has a segment");
@@ -684,35 +684,6 @@ fn the_only_voter_loses_a_batch_during_a_reassignment() {
         for node in cluster.up() {
             assert_eq!(read_values_except(node, group, Some(1)), ["before", "after"]);
         }
-        cluster.stop_all().await;
-    });
-}
-
-#[test]
-fn one_of_two_voters_loses_an_uncommitted_batch_during_a_reassignment() {
-    simulate(async {
-        let mut cluster = Cluster::started(3).await;
-        let group = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
-        cluster.append(group, batch("before")).await;
-        let added = (0..3).find(|&n| cluster.node(n).partition(group).is_none()).expect("exists");
-        cluster.stop(added).await;
-        reassign(&cluster, (added + 1) % 3, "t", vec![0, 1, 2]).await;
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let leader = cluster.leader(group).await;
-        let follower = 3 - leader - added;
-        network().cut((leader as u8, follower as u8));
-        let partition = cluster.node(leader).partition(group).expect("is hosted");
-        let append = partition.append(batch("uncommitted"), ALL);
-        assert!(!matches!(tokio::time::timeout(Duration::from_secs(1), append).await, Ok(Ok(_))));
-        assert_eq!(partition.offsets().log_end, 2);
-        drop(partition);
-        cluster.stop_all().await;
-        truncate_segment(&cluster, leader, group);
-        network().heal();
-        [leader, follower, added].into_iter().for_each(|node| cluster.start(node));
-        cluster.append(group, batch("after")).await;
-        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
-        assert_eq!(cluster.read_all(group).await, ["before", "after"]);
         cluster.stop_all().await;
     });
 }

@@ -7,6 +7,7 @@
 
 mod cached;
 pub(crate) mod lost;
+mod membership;
 pub(crate) mod replicate;
 
 use std::cell::Cell;
@@ -171,6 +172,8 @@ pub struct RaftGroup {
     applied_to: u64,
     /// See [`RaftGroup::set_members_index`].
     members_index: u64,
+    /// See [`RaftGroup::restore_membership`].
+    is_membership_restored: bool,
     /// Set while recovering from a damaged log.
     pub(crate) lost: Option<LogRecovery>,
     pub(crate) cached: CachedIndexes,
@@ -238,6 +241,7 @@ impl RaftGroup {
             ready: None,
             applied_to: applied,
             members_index: 0,
+            is_membership_restored: false,
             lost,
             cached: CachedIndexes::default(),
             in_doubt,
@@ -266,19 +270,8 @@ impl RaftGroup {
             applied: self.applied_to,
             persisted: raft.raft_log.persisted,
             last_index: raft.raft_log.last_index(),
-            established: role == Role::Leader
-                && raft.commit_to_current_term()
-                && !self.may_inherit_second_voter(),
+            established: role == Role::Leader && raft.commit_to_current_term(),
         }
-    }
-
-    /// Whether an unapplied entry of an earlier term may promote a sole voter's learner. Records
-    /// must wait for it, because a restart undoes the early promotion in `propose_membership`.
-    fn may_inherit_second_voter(&self) -> bool {
-        let raft = &self.raw.raft;
-        !self.members().learners.is_empty()
-            && raft.prs().is_singleton()
-            && !raft.raft_log.match_term(self.applied_to, raft.term)
     }
 
     /// Returns each member's progress, which is meaningful only on the leader.
@@ -339,7 +332,9 @@ impl RaftGroup {
         self.lost.is_some()
     }
 
-    fn can_campaign(&self) -> bool {
+    /// Returns whether this peer may campaign.
+    fn prepare_campaign(&mut self) -> bool {
+        self.restore_membership();
         let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
         // raft-rs requires a new leader's log to be durable. Vote requests wait for the sync, but a
         // sole voter sends none and wins immediately.
@@ -349,7 +344,7 @@ impl RaftGroup {
         // raft-rs reads the unapplied entries, which a snapshot may just have replaced.
         let is_readable =
             !self.raw.store().unreadable.get() && log.applied + 1 >= log.first_index();
-        !self.lost_log() && is_readable && !awaits_sync
+        !self.lost_log() && self.is_membership_restored && is_readable && !awaits_sync
     }
 
     /// Whether a power loss may have discarded entries that this peer acknowledged.
@@ -366,7 +361,7 @@ impl RaftGroup {
         // Check here too, because an append with no new entries never reaches `persisted`.
         self.update_recovery();
         self.paused = false;
-        if !self.can_campaign() {
+        if !self.prepare_campaign() {
             // Do not campaign, but let the leader's lease expire so that this peer can vote.
             self.raw.raft.election_elapsed += 1;
             return;
@@ -436,7 +431,7 @@ impl RaftGroup {
 
     /// Starts an election immediately, if this peer is eligible.
     pub fn campaign(&mut self) {
-        if self.can_campaign() {
+        if self.prepare_campaign() {
             // Cannot fail: the only error is a local message arriving from the network.
             let _ = self.stepping(RawNode::campaign);
         }
@@ -467,7 +462,7 @@ impl RaftGroup {
                 return;
             }
         }
-        if matches!(message.body, Body::TimeoutNow) && !self.can_campaign() {
+        if matches!(message.body, Body::TimeoutNow) && !self.prepare_campaign() {
             return;
         }
         if self.raw.snap().is_some() && matches!(message.body, Body::Append { .. }) {
@@ -551,13 +546,7 @@ impl RaftGroup {
         let mut entry = Entry { data: data.into(), context, ..Entry::default() };
         entry.set_entry_type(EntryType::EntryConfChange);
         let index = self.propose_entries(vec![entry])?;
-        // A second voter counts at once, so that no later entry is committed without it. Its log
-        // then shows what is committed if this one is damaged.
-        if matches!(change, Membership::AddVoter(peer) if peer != self.config.peer)
-            && self.raw.raft.prs().is_singleton()
-        {
-            self.raw.apply_conf_change(&change.conf_change()).expect("a voter can be added");
-        }
+        self.promote_second_voter(change);
         Ok(index)
     }
 
