@@ -3,7 +3,6 @@
 //!
 //! Data is given up only if no other replica can have it, and only if it is known to be corrupt.
 
-use headrace_log::UNKNOWN_TERM;
 use headrace_raft::PeerId;
 use serde::{Deserialize, Serialize};
 
@@ -156,6 +155,10 @@ pub enum ForElection {
     },
 }
 
+/// How far a forced recovery advances the term. It exceeds any term that unreachable members could
+/// plausibly have reached, so that a returning replica with an old log loses every election.
+pub(crate) const TERMS_AHEAD: u64 = 1_000;
+
 /// Decides for an incomplete replica whose group has no leader, given all other replicas. With one
 /// or two voters, no election succeeds without it.
 ///
@@ -190,11 +193,16 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         voter == peer || others.iter().any(|o| o.peer == voter && o.health == LogHealth::Whole)
     };
     let needs_another = |voters: &Vec<PeerId>| *voters != [peer] && voters.iter().all(is_present);
-    // This replica cannot have committed more alone, unless a later term replaced the promotion of
-    // its second voter.
+    // The term of an election is known to another replica, and is far below that of a forced
+    // recovery, which the others may have missed.
+    let was_elected = |term: u64| {
+        term - best.0 < TERMS_AHEAD / 10 && others.iter().any(|other| other.term >= term)
+    };
+    // This replica cannot have committed more alone, unless a later term was forced, or replaced
+    // the promotion of its second voter.
     let bounds_commits = |other: &LogPosition| {
         let is_settled = other.adds_second_voter == Some(false);
-        let is_bounded = |term| term <= best.0 || (term != UNKNOWN_TERM && is_settled);
+        let is_bounded = |term| term <= best.0 || (is_settled && was_elected(term));
         own.reached_term.is_some_and(is_bounded)
             && others.iter().all(|o| o.in_doubt == Some(false) || o.health != LogHealth::Whole)
             && needs_another(&other.voters)
@@ -409,12 +417,16 @@ mod tests {
         ] {
             assert_eq!(decide(cut_in_term.clone(), other), decision);
         }
-        let cut_in_later_term = LogPosition { reached_term: Some(3), ..cut.clone() };
-        for (adds_second_voter, decision) in
-            [(Some(false), VoteFor((1, 7))), (Some(true), Wait), (None, Wait)]
-        {
-            let other = LogPosition { adds_second_voter, ..log(Whole, 7, both) };
-            assert_eq!(decide(cut_in_later_term.clone(), other), decision);
+        for (reached_term, term, adds_second_voter, decision) in [
+            (3, 3, Some(false), VoteFor((1, 7))),
+            (3, 3, Some(true), Wait),
+            (3, 3, None, Wait),
+            (3, 2, Some(false), Wait),
+            (TERMS_AHEAD, TERMS_AHEAD, Some(false), Wait),
+        ] {
+            let own = LogPosition { reached_term: Some(reached_term), ..cut.clone() };
+            let other = LogPosition { term, adds_second_voter, ..log(Whole, 7, both) };
+            assert_eq!(decide(own, other), decision);
         }
         let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };
         assert_eq!(decide(cut, current), VoteFor((1, 7)));

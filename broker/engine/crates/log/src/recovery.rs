@@ -495,6 +495,12 @@ impl Replay<'_> {
             }
             logs.insert(id, state.log);
         }
+        // The markers may be the only sign of a damaged journal, until every log has recorded it.
+        // They must be gone before the next baseline, whose round number could match theirs.
+        for id in ids.iter().filter(|_| self.report.journal.is_some()) {
+            let log = logs.get_mut(id).expect("inserted above");
+            log.dirty |= TruncationMarker::remove(self.disk, &log.dir)?;
+        }
         // Delete the directories of logs that were removed or never durably created. The replay
         // has created some of them again.
         for &id in log_dirs.iter().chain(self.plans.keys()).collect::<BTreeSet<_>>() {

@@ -90,7 +90,7 @@ impl Checks {
             let stored = if status.established { status.last_index } else { status.persisted };
             self.compare_commits(node, group, status.commit.min(stored), shard)?;
             self.check_ages(node, group, shard, now_ms)?;
-            if status.established {
+            if status.established || shard.shared(group).is_some_and(|s| s.offsets().is_leader) {
                 self.check_high_watermark(node, group, status.term, shard)?;
             }
         }

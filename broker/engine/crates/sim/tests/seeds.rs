@@ -315,6 +315,18 @@ fn a_second_voter_with_a_longer_log_does_not_block_the_election() {
     World::new(4973, cutting_logs(4973)).run();
 }
 
+/// A compacted replica loses the entry that added it, and must not take it for a missed removal.
+#[test]
+fn a_cut_log_is_not_discarded() {
+    World::new(11_493, Plan { nodes: 4, ..cutting_logs(11_493) }).run();
+}
+
+/// A repaired replica is elected while its quarantined files are still being removed.
+#[test]
+fn a_leader_serves_only_with_a_current_high_watermark() {
+    World::new(12_822, Plan { nodes: 4, ..cutting_logs(12_822) }).run();
+}
+
 #[test]
 fn reassignments_complete_although_logs_are_cut() {
     for seed in seeds(30) {

@@ -97,8 +97,7 @@ impl Shard {
         let transfer = |(&group, replica): (&ReplicaGroupId, &Replica)| {
             // The cheapest check comes first, because usually no group needs a transfer.
             let to = successor(replica, local_id, &self.draining, now_ms)?;
-            (replica.raft.status().established && !replica.raft.transferring())
-                .then_some((group, to))
+            (replica.status().established && !replica.raft.transferring()).then_some((group, to))
         };
         let transfers: Vec<_> = self.replicas.iter().filter_map(transfer).take(max).collect();
         for (group, to) in transfers {

@@ -68,7 +68,7 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
     if goal.version < logged_version || replica.has_target_members() {
         return None;
     }
-    if !replica.raft.status().established || replica.raft.transferring() {
+    if !replica.status().established || replica.raft.transferring() {
         return None;
     }
     if replica.has_members(&goal.nodes) {

@@ -601,7 +601,7 @@ impl Shard {
 
     /// Returns a replica's Raft status. For tests and tools.
     pub fn status(&self, group: ReplicaGroupId) -> Option<headrace_raft::Status> {
-        Some(self.replicas.get(&group)?.raft.status())
+        Some(self.replicas.get(&group)?.status())
     }
 
     /// Returns whether replicas may still lack acknowledged writes from a lost page cache.

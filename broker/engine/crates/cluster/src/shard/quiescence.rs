@@ -269,7 +269,7 @@ fn leader_can_quiesce(replica: &Replica, idle_ms: i64, lease_ms: i64, now_ms: i6
         && isr_published
         && now_ms - replica.active_ms >= idle_ms
         && learners.is_empty()
-        && replica.raft.status().established
+        && replica.status().established
         && replica.in_sync.as_ref().is_some_and(|s| s.all_responded(voters, lease_ms, now_ms))
         && replica.leader.as_ref().is_some_and(|l| l.is_idle())
         && replica.can_quiesce()

@@ -9,10 +9,7 @@ use super::{catching_panics, Shard};
 use crate::error::PartitionError;
 use crate::image::{ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::in_sync::peer_of;
-
-/// Exceeds any term that unreachable members could plausibly have reached, so that a returning
-/// replica with an old log loses every election.
-const TERMS_AHEAD: u64 = 1_000;
+use crate::policy::TERMS_AHEAD;
 
 impl Shard {
     /// Makes this replica the only member of its group and commits its whole log. Unreadable

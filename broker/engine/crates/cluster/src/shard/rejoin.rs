@@ -4,6 +4,7 @@
 //! The other replicas keep tombstones only for current members. A former member that continued its
 //! old log would keep the values whose tombstones they have dropped in the meantime.
 
+use headrace_log::UNKNOWN_TERM;
 use headrace_raft::{Body, Membership, Payload, RaftMessage};
 
 use super::{Shard, ShardEvent};
@@ -35,10 +36,13 @@ impl Shard {
             true => change == Membership::Remove(peer),
             false => change == Membership::AddLearner(peer),
         };
+        // A damaged replica has not missed the entries that it is fetching again.
+        let damage = self.store.borrow().damage(group).filter(|end| end.term != UNKNOWN_TERM);
         let has_evidence = (index + 1..).zip(entries).any(|(index, entry)| {
             matches!(entry.payload, Payload::Membership { change, .. } if is_evidence(change))
                 && index > replica.copied_after.max(log.first_index() - 1)
                 && log.term_at(index) != Some(entry.term)
+                && damage.is_none_or(|end| index > end.index || entry.term > end.term)
         });
         let has_missed_removal = has_evidence && message.term >= replica.raft.status().term;
         if has_missed_removal {

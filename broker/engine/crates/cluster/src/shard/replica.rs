@@ -211,8 +211,15 @@ pub(crate) struct Replica {
 }
 
 impl Replica {
-    pub fn leader_status(&self, now: Moment) -> LeaderStatus {
+    /// Returns Raft's status. A leader does not serve while it waits for a file task, because its
+    /// high watermark may still be that of a follower.
+    pub fn status(&self) -> Status {
         let status = self.raft.status();
+        Status { established: status.established && !self.waits_for_files, ..status }
+    }
+
+    pub fn leader_status(&self, now: Moment) -> LeaderStatus {
+        let status = self.status();
         let members = self.raft.members();
         let sole_member = members.voters.len() + members.learners.len() <= 1;
         LeaderStatus {
@@ -376,7 +383,7 @@ impl Replica {
     /// # Errors
     /// If the term does not fit in a leader epoch.
     pub fn sync_role(&mut self, local_id: PeerId, time: &Timing) -> Result<Status, String> {
-        let status = self.raft.status();
+        let status = self.status();
         let epoch = i32::try_from(status.term).map_err(|_| "term beyond 2^31")?;
         let is_leader = status.role == Role::Leader;
         if self.leader.as_ref().is_some_and(|l| !is_leader || l.epoch() != epoch) {

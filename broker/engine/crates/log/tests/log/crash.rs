@@ -578,6 +578,7 @@ impl Run {
             self.store().begin_discard(id).unwrap();
             self.current.insert(id, Model { start, entries: Vec::new(), hard });
             self.committed.insert(id, 0);
+            self.inherited_damage.retain(|&other| other != id);
         }
         self.truncated.clear();
         self.reset.clear();

@@ -17,7 +17,7 @@ const ENTRIES: u64 = 60;
 pub const TERM: u64 = 3;
 
 /// Builds an entry with two records whose value is `index`.
-fn entry(index: u64, offset: i64) -> LogEntry {
+pub fn entry(index: u64, offset: i64) -> LogEntry {
     let mut builder = BatchBuilder::new();
     let value = format!("{index:0100}");
     builder.push(1_000, None, Some(value.as_bytes()), &[]);
