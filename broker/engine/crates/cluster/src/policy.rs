@@ -166,7 +166,8 @@ pub(crate) const TERMS_AHEAD: u64 = 1_000;
 /// may both have lost an entry, so an operator decides then.
 pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElection {
     let peer = own.peer;
-    let Some(best) = others.iter().map(|other| other.end).max() else { return ForElection::Wait };
+    let relevant = others.iter().filter(|other| !has_uncommitted_lead(own, other, others));
+    let Some(best) = relevant.map(|other| other.end).max() else { return ForElection::Wait };
     if others.iter().any(|other| other.health == LogHealth::Damaged) {
         return ForElection::Wait;
     }
@@ -227,7 +228,9 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
     let is_source = |other: &&LogPosition| {
         let is_newest = own.reached_term.is_some_and(|term| term <= best.0);
         let is_longer = other.end == best && best > own.end && best.1 > own.end.1;
-        is_longer && (is_newest || (other.health == LogHealth::Whole && bounds_commits(other)))
+        is_longer
+            && !can_lead(other)
+            && (is_newest || (other.health == LogHealth::Whole && bounds_commits(other)))
     };
     let is_longest = own.health == LogHealth::Damaged && own.end >= best;
     match (candidates.any(is_complete), own.end > best) {
@@ -239,6 +242,19 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         (true, false) => ForElection::VoteFor(best),
         (true, true) => ForElection::Resume,
     }
+}
+
+/// Whether `learner` has only uncommitted entries beyond the log of the voter that promoted `own`
+/// before `own` had finished joining. Two voters commit nothing that one of them lacks.
+fn has_uncommitted_lead(own: &LogPosition, learner: &LogPosition, others: &[LogPosition]) -> bool {
+    let is_other_voter = |voter: &LogPosition| {
+        voter.health == LogHealth::Whole
+            && voter.is_voter
+            && voter.voters == [voter.peer.min(own.peer), voter.peer.max(own.peer)]
+            && voter.end.0 == learner.end.0
+            && (learner.committed..learner.end.1).contains(&voter.end.1)
+    };
+    own.health == LogHealth::Lost && !learner.is_voter && others.iter().any(is_other_voter)
 }
 
 /// A damaged replica without a leader copies the entries that it lacks from another one.
@@ -354,12 +370,15 @@ impl Decision for ForcedRecovery {
 
 #[cfg(test)]
 mod tests {
+    use super::ForElection::*;
+    use super::LogHealth::*;
     use super::*;
 
-    #[test]
-    fn an_incomplete_replica_ends_a_stalled_election_only_if_nothing_can_be_lost() {
-        use {ForElection::*, LogHealth::*};
-        let log = |health, index, voters: &[PeerId]| LogPosition {
+    const ALONE: &[PeerId] = &[1];
+    const BOTH: &[PeerId] = &[1, 2];
+
+    fn log(health: LogHealth, index: u64, voters: &[PeerId]) -> LogPosition {
+        LogPosition {
             peer: 2,
             end: (1, index),
             reached: index,
@@ -373,29 +392,39 @@ mod tests {
             adds_second_voter: None,
             assigned_version: 2,
             completed_version: 1,
-        };
-        let (alone, both) = (&[1][..], &[1, 2][..]);
-        let decide = |own, other| for_election(&LogPosition { peer: 1, ..own }, &[other]);
-        assert_eq!(decide(log(Damaged, 5, both), log(Whole, 7, both)), VoteFor((1, 7)));
-        assert_eq!(decide(log(Damaged, 9, both), log(Whole, 7, both)), Resume);
-        assert_eq!(decide(log(Damaged, 9, alone), log(Lost, 7, alone)), Salvage);
-        assert_eq!(decide(log(Damaged, 5, alone), log(Whole, 7, alone)), Rescue, "it has more");
-        assert_eq!(decide(log(Damaged, 9, alone), log(Whole, 7, both)), Resume);
-        let newer = LogPosition { end: (3, 5), ..log(Damaged, 5, both) };
+        }
+    }
+
+    fn decide(own: LogPosition, other: LogPosition) -> ForElection {
+        for_election(&LogPosition { peer: 1, ..own }, &[other])
+    }
+
+    #[test]
+    fn an_incomplete_replica_ends_a_stalled_election_only_if_nothing_can_be_lost() {
+        assert_eq!(decide(log(Damaged, 5, BOTH), log(Whole, 7, BOTH)), VoteFor((1, 7)));
+        assert_eq!(decide(log(Damaged, 9, BOTH), log(Whole, 7, BOTH)), Resume);
+        assert_eq!(decide(log(Damaged, 9, ALONE), log(Lost, 7, ALONE)), Salvage);
+        assert_eq!(decide(log(Damaged, 5, ALONE), log(Whole, 7, ALONE)), Rescue, "it has more");
+        assert_eq!(decide(log(Damaged, 9, ALONE), log(Whole, 7, BOTH)), Resume);
+        let newer = LogPosition { end: (3, 5), ..log(Damaged, 5, BOTH) };
         for (term, committed, decision) in [(3, 4, Resume), (1, 4, Wait), (3, 6, Wait)] {
-            let other = LogPosition { term, committed, ..log(Whole, 7, both) };
+            let other = LogPosition { term, committed, ..log(Whole, 7, BOTH) };
             assert_eq!(decide(newer.clone(), other), decision);
         }
         let stale = log(Whole, 7, &[1, 2, 3]);
-        assert_eq!(decide(log(Damaged, 9, alone), stale.clone()), Wait, "3 may have removed it");
-        assert_eq!(decide(log(Damaged, 5, both), log(Damaged, 7, both)), Wait);
-        assert_eq!(decide(log(Lost, 0, alone), log(Lost, 0, alone)), Wait);
-        let removed = [LogPosition { peer: 3, ..log(Whole, 8, alone) }, stale];
-        let last = LogPosition { peer: 1, ..log(Damaged, 9, alone) };
+        assert_eq!(decide(log(Damaged, 9, ALONE), stale.clone()), Wait, "3 may have removed it");
+        assert_eq!(decide(log(Damaged, 5, BOTH), log(Damaged, 7, BOTH)), Wait);
+        assert_eq!(decide(log(Lost, 0, ALONE), log(Lost, 0, ALONE)), Wait);
+        let removed = [LogPosition { peer: 3, ..log(Whole, 8, ALONE) }, stale];
+        let last = LogPosition { peer: 1, ..log(Damaged, 9, ALONE) };
         assert_eq!(for_election(&last, &removed), Salvage);
-        let witness = LogPosition { peer: 3, is_voter: false, ..log(Whole, 9, both) };
+    }
+
+    #[test]
+    fn the_longest_log_may_be_that_of_a_replica_that_cannot_lead() {
+        let witness = LogPosition { peer: 3, is_voter: false, ..log(Whole, 9, BOTH) };
         let others = [witness, log(Whole, 7, &[1, 2, 3])];
-        let own = |index| LogPosition { peer: 1, ..log(Damaged, index, both) };
+        let own = |index| LogPosition { peer: 1, ..log(Damaged, index, BOTH) };
         assert_eq!(for_election(&own(9), &others), Resume);
         assert_eq!(for_election(&own(8), &others), Wait, "it may have lost a committed entry");
         for (term, decision) in [(1, CopyFrom { peer: 3, end: (1, 9) }), (2, Wait)] {
@@ -406,14 +435,33 @@ mod tests {
             let own = LogPosition { reached: 12, reached_term: Some(term), ..own(9) };
             assert_eq!(for_election(&own, &others), decision);
         }
-        let cut = LogPosition { reached: 9, ..log(Damaged, 5, both) };
-        assert_eq!(decide(cut.clone(), log(Whole, 7, both)), Wait, "it may have continued alone");
+        for (index, end, committed, decision) in [
+            (5, (1, 9), 7, VoteFor((1, 7))),
+            (8, (1, 9), 7, Resume),
+            (5, (1, 9), 8, Wait),
+            (5, (2, 9), 7, Wait),
+        ] {
+            let joining = |index| LogPosition {
+                reached_term: None,
+                is_voter: false,
+                ..log(Lost, index, BOTH)
+            };
+            let others =
+                [LogPosition { peer: 3, end, committed, ..joining(9) }, log(Whole, 7, BOTH)];
+            assert_eq!(for_election(&LogPosition { peer: 1, ..joining(index) }, &others), decision);
+        }
+    }
+
+    #[test]
+    fn lost_entries_must_be_known_to_be_uncommitted() {
+        let cut = LogPosition { reached: 9, ..log(Damaged, 5, BOTH) };
+        assert_eq!(decide(cut.clone(), log(Whole, 7, BOTH)), Wait, "it may have continued alone");
         let cut_in_term = LogPosition { reached_term: Some(1), ..cut.clone() };
         for (other, decision) in [
-            (log(Whole, 7, both), VoteFor((1, 7))),
+            (log(Whole, 7, BOTH), VoteFor((1, 7))),
             (log(Whole, 7, &[1, 2, 3]), Wait),
-            (LogPosition { in_doubt: Some(true), ..log(Whole, 7, both) }, Wait),
-            (LogPosition { in_doubt: None, ..log(Whole, 7, both) }, Wait),
+            (LogPosition { in_doubt: Some(true), ..log(Whole, 7, BOTH) }, Wait),
+            (LogPosition { in_doubt: None, ..log(Whole, 7, BOTH) }, Wait),
         ] {
             assert_eq!(decide(cut_in_term.clone(), other), decision);
         }
@@ -425,10 +473,10 @@ mod tests {
             (TERMS_AHEAD, TERMS_AHEAD, Some(false), Wait),
         ] {
             let own = LogPosition { reached_term: Some(reached_term), ..cut.clone() };
-            let other = LogPosition { term, adds_second_voter, ..log(Whole, 7, both) };
+            let other = LogPosition { term, adds_second_voter, ..log(Whole, 7, BOTH) };
             assert_eq!(decide(own, other), decision);
         }
-        let current = LogPosition { completed_version: 2, ..log(Whole, 7, both) };
+        let current = LogPosition { completed_version: 2, ..log(Whole, 7, BOTH) };
         assert_eq!(decide(cut, current), VoteFor((1, 7)));
     }
 

@@ -194,15 +194,19 @@ fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
     };
     let log_dirs: Vec<LogId> = names.iter().filter_map(id_of).collect();
     let mut plans: HashMap<LogId, ReplayPlan> = HashMap::new();
-    let next_round = journal.scan(&mut plans)?;
+    let mut next_round = journal.scan(&mut plans)?;
     if !journal.has_baseline && !log_dirs.is_empty() {
         journal.damage.get_or_insert_with(|| "there are logs but no journal".to_string());
     }
     // A crash loses two rounds at most: the one in flight and the one being staged.
-    let mut marks =
-        log_dirs.iter().filter_map(|&id| TruncationMarker::read(disk, &log_dir(dir, id)));
-    if marks.any(|mark| mark.round > next_round + 1) {
+    let marks = log_dirs.iter().filter_map(|&id| TruncationMarker::read(disk, &log_dir(dir, id)));
+    let marked_round = marks.map(|mark| mark.round).max().unwrap_or(0);
+    if marked_round > next_round + 1 {
         journal.damage.get_or_insert_with(|| "the journal is older than the logs".to_string());
+    }
+    if journal.damage.is_some() {
+        // If startup is interrupted, no marker may pass for a lost round of the new journal.
+        next_round = next_round.max(marked_round);
     }
     let report = RecoveryReport { journal: journal.damage.clone(), ..RecoveryReport::default() };
     let (replayed, unknown) = (HashMap::new(), Vec::new());
@@ -494,12 +498,6 @@ impl Replay<'_> {
                 self.report.damaged.push(Damage { log_id: id, reason, end });
             }
             logs.insert(id, state.log);
-        }
-        // The markers may be the only sign of a damaged journal, until every log has recorded it.
-        // They must be gone before the next baseline, whose round number could match theirs.
-        for id in ids.iter().filter(|_| self.report.journal.is_some()) {
-            let log = logs.get_mut(id).expect("inserted above");
-            log.dirty |= TruncationMarker::remove(self.disk, &log.dir)?;
         }
         // Delete the directories of logs that were removed or never durably created. The replay
         // has created some of them again.

@@ -1,8 +1,9 @@
-//! A partition with two voters, one of which is damaged during a reassignment.
+//! A partition with two voters, one of which is incomplete during a reassignment.
 
+use std::path::Path;
 use std::time::Duration;
 
-use headrace_env::Disk;
+use headrace_env::{Disk, OpenMode};
 use headrace_sim_runtime::scenario::{disk, network, simulate};
 use tokio::time::{sleep, timeout};
 
@@ -10,8 +11,19 @@ use crate::damage::{find, flip};
 use crate::harness::{batch, Cluster};
 use crate::membership::{reassign, truncate_segment, wait_for_reassignment, ALL};
 
+fn read(path: &Path) -> Vec<u8> {
+    let file = disk().open(path, OpenMode::Read).unwrap();
+    file.read_vec_at(file.len().unwrap() as usize, 0).unwrap()
+}
+
+enum Fault {
+    CutSegment,
+    /// The leader had not synced the batch, and the other voter had not finished joining.
+    PowerLoss,
+}
+
 /// The leader loses a batch that the other voter never received.
-async fn loses_an_uncommitted_batch(reaches_learner: bool, expected: &[&str]) {
+async fn loses_an_uncommitted_batch(fault: Fault, reaches_learner: bool, expected: &[&str]) {
     let mut cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
     cluster.append(group, batch("before")).await;
@@ -26,13 +38,25 @@ async fn loses_an_uncommitted_batch(reaches_learner: bool, expected: &[&str]) {
         cluster.until("the learner", |c| c.node(added).partition(group)).await;
     }
     network().cut((leader as u8, follower as u8));
+    let shard_dir = |node| cluster.data_dir(node).join(format!("shard-{}", group % 2));
+    let (leader_dir, follower_dir) = (shard_dir(leader), shard_dir(follower));
+    let synced: Vec<_> = disk().files(&leader_dir).into_iter().map(|p| (read(&p), p)).collect();
     let partition = cluster.node(leader).partition(group).expect("is hosted");
     let append = partition.append(batch("uncommitted"), ALL);
     assert!(!matches!(timeout(Duration::from_secs(1), append).await, Ok(Ok(_))));
     assert_eq!((partition.offsets().log_end, partition.voters().len()), (2, 2));
     drop(partition);
     cluster.stop_all().await;
-    truncate_segment(&cluster, leader, group);
+    match fault {
+        Fault::CutSegment => truncate_segment(&cluster, leader, group),
+        Fault::PowerLoss => {
+            disk().files(&leader_dir).iter().for_each(|path| disk().remove_file(path).unwrap());
+            let marker = (Vec::new(), follower_dir.join(format!("lost-log-{group}")));
+            for (content, path) in synced.into_iter().chain([marker]) {
+                disk().open(&path, OpenMode::Create).unwrap().write_all_at(&content, 0).unwrap();
+            }
+        }
+    }
     network().heal();
     [leader, follower, added].into_iter().for_each(|node| cluster.start(node));
     cluster.append(group, batch("after")).await;
@@ -43,12 +67,21 @@ async fn loses_an_uncommitted_batch(reaches_learner: bool, expected: &[&str]) {
 
 #[test]
 fn the_other_voter_leads_if_no_replica_has_the_lost_batch() {
-    simulate(loses_an_uncommitted_batch(false, &["before", "after"]));
+    simulate(loses_an_uncommitted_batch(Fault::CutSegment, false, &["before", "after"]));
 }
 
 #[test]
 fn the_damaged_voter_copies_the_lost_batch_from_a_learner() {
-    simulate(loses_an_uncommitted_batch(true, &["before", "uncommitted", "after"]));
+    simulate(loses_an_uncommitted_batch(
+        Fault::CutSegment,
+        true,
+        &["before", "uncommitted", "after"],
+    ));
+}
+
+#[test]
+fn a_voter_that_is_still_joining_votes_although_a_learner_is_ahead() {
+    simulate(loses_an_uncommitted_batch(Fault::PowerLoss, true, &["before", "after"]));
 }
 
 /// The returning replica still considers itself a voter, but the other one has committed alone.

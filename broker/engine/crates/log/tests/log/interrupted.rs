@@ -86,12 +86,13 @@ fn journal_from_before_a_truncation() {
     assert_same_outcome(|| {
         let sim = populated_env();
         let (mut store, _) = open(&sim);
+        write(&mut store, 61..=62, 3);
         let mut old = Vec::new();
         for path in sim.disk.files(Path::new(JOURNAL)) {
             let file = sim.disk.open(&path, OpenMode::Read).unwrap();
             old.push((path, file.read_vec_at(file.len().unwrap() as usize, 0).unwrap()));
         }
-        write(&mut store, 61..=62, 3);
+        write(&mut store, 63..=64, 3);
         write(&mut store, 62..=80, 4);
         store.flush_and_close().unwrap();
         for (path, content) in old {
