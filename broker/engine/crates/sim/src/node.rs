@@ -80,8 +80,8 @@ pub(crate) struct SimNode {
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
     pub truncated: Option<ReplicaGroupId>,
-    /// The groups in which this node was the only voter when it stopped.
-    sole_voter_of: Vec<ReplicaGroupId>,
+    /// The groups in which this node stopped as the only voter, and its last index then.
+    sole_voter_of: BTreeMap<ReplicaGroupId, u64>,
     /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
     /// until the reset is durable; an earlier crash leaves them damaged.
     ends: BTreeMap<ReplicaGroupId, u64>,
@@ -164,7 +164,7 @@ impl SimNode {
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
-            sole_voter_of: Vec::new(),
+            sole_voter_of: BTreeMap::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             image: spec.image,
@@ -363,7 +363,7 @@ impl SimNode {
             return Ok(());
         }
         // After a canceled reassignment, the metadata does not show that this is the only copy.
-        if self.sole_voter_of.contains(&group) {
+        if self.sole_voter_of.contains_key(&group) {
             return Ok(());
         }
         let log_dir = self.dir().join(format!("groups/{group:016x}"));
@@ -503,8 +503,14 @@ impl SimNode {
             job.run();
         }
         if let Some(shard) = &self.shard {
-            let is_alone = |group| shard.members(group).is_some_and(|m| m.voters == [self.peer()]);
-            self.sole_voter_of = shard.groups().filter(|&group| is_alone(group)).collect();
+            let peer = self.peer();
+            // A restart commits a pending promotion, but only a later commit needs a second copy.
+            self.sole_voter_of
+                .retain(|&g, last| shard.status(g).is_some_and(|s| s.commit <= *last));
+            let alone = shard
+                .groups()
+                .filter(|&group| shard.members(group).is_some_and(|m| m.voters == [peer]));
+            self.sole_voter_of.extend(alone.filter_map(|g| Some((g, shard.status(g)?.last_index))));
         }
         self.changing.clear();
         (self.shard, self.reading) = (None, None);
