@@ -41,16 +41,21 @@ fn recorded(image: &Image, store: &Store, cluster: Uuid) -> Option<ObjectId> {
 }
 
 /// Returns a cluster's newest readable backup, and how many newer ones are corrupt or missing.
+/// Without `skips_corrupt`, a corrupt one is an error.
 pub(crate) async fn newest(
     image: &Image,
     store: &Store,
     cluster: Uuid,
+    skips_corrupt: bool,
 ) -> Result<Option<(Backup, usize)>, RemoteError> {
+    let may_skip = |error: &RemoteError| {
+        matches!(error, RemoteError::NotFound(_)) || (skips_corrupt && error.is_damage())
+    };
     let listed = store.list_ids(&keys::backups(cluster)).await?;
     let ids = BTreeSet::from_iter(listed.into_iter().chain(recorded(image, store, cluster)));
     for (skipped, &id) in ids.iter().rev().enumerate() {
         match read(store, cluster, id).await {
-            Err(error) if error.is_damage() && skipped + 1 < ids.len() => {
+            Err(error) if may_skip(&error) && skipped + 1 < ids.len() => {
                 tracing::warn!(%error, "using an older backup");
             }
             read => return Ok(Some((read?, skipped))),
@@ -106,11 +111,12 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     /// Continues from the newest backup, which knows the deleted topics and the last checkpoint.
-    /// With `may_start_over`, it does without if all are corrupt.
+    /// Only with `may_start_over` does it skip corrupt ones, because a download can be corrupt too,
+    /// and an older checkpoint would undo a completed flush.
     pub async fn open(service: &Service, epoch: i32, may_start_over: bool) -> Result<Catalog> {
         let image = &service.current_image().await?;
         let (store, cluster) = service.bucket(image)?;
-        let (saved, lost_at) = match newest(image, &store, cluster).await {
+        let (saved, lost_at) = match newest(image, &store, cluster, may_start_over).await {
             Err(error) if error.is_damage() && may_start_over => (None, Some(Instant::now())),
             newest => (newest?, None),
         };

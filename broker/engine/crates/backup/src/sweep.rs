@@ -128,7 +128,7 @@ async fn recent_backup(service: &Service, store: &Store, cluster: Uuid) -> Resul
     if let Some((_, backup)) = cached.as_ref().filter(|(read_at, _)| read_at.elapsed() < max_age) {
         return Ok(backup.clone());
     }
-    let backup = catalog::newest(&image, store, cluster).await?.map(|(backup, _)| backup);
+    let backup = catalog::newest(&image, store, cluster, false).await?.map(|(backup, _)| backup);
     Ok(cached.insert((Instant::now(), Arc::new(backup.unwrap_or_default()))).1.clone())
 }
 

@@ -78,6 +78,16 @@ fn linked_clusters_violate_no_guarantee() {
 }
 
 #[test]
+fn a_salvaged_tiered_partition_reports_the_epochs_that_consumers_read() {
+    simulate(&[], 4_199_772_366);
+}
+
+#[test]
+fn a_corrupt_download_does_not_undo_a_flush() {
+    simulate(&[], 4_199_772_458);
+}
+
+#[test]
 fn a_seed_replays_identically() {
     for (scenario, seed) in [(&[][..], 0), (&[], 1), (&["link"], 0)] {
         assert_eq!(simulate(scenario, seed), simulate(scenario, seed));

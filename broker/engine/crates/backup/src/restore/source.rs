@@ -65,7 +65,9 @@ impl Source {
         let mut found = Vec::new();
         for cluster in named {
             found.extend(
-                catalog::newest(image, &store, cluster).await?.map(|newest| (cluster, newest)),
+                catalog::newest(image, &store, cluster, true)
+                    .await?
+                    .map(|newest| (cluster, newest)),
             );
         }
         if request.topic.is_none() && found.len() > 1 {

@@ -42,7 +42,7 @@ impl Archive {
     }
 
     /// Returns up to `max_bytes` of the batches that end within `offsets`, and at least one. Reads
-    /// ahead up to `local_start`.
+    /// no further than `local_start`, and prefetches up to it.
     pub(crate) async fn read(
         &self,
         manifest: &Arc<Manifest>,
@@ -54,7 +54,9 @@ impl Archive {
         let (mut from, mut to, mut next_offset) = (0, 0, offsets.start);
         let offsets = offsets.start..offsets.end.min(located.span().end);
         while let Ok(header) = BatchHeader::parse(&block[to..]) {
-            let fits = from == to || to - from + header.size_bytes <= max_bytes;
+            // A salvage gives local batches a new leader epoch, which epoch lookups then report.
+            let is_evicted = header.base_offset < local_start;
+            let fits = from == to || (is_evicted && to - from + header.size_bytes <= max_bytes);
             if header.next_offset() > offsets.end || !fits {
                 break;
             }
