@@ -453,10 +453,7 @@ impl Replay<'_> {
                 }
             }
             // Skipped appends may have truncated the log, so the end can move back.
-            Change::Synced(Summary { end, .. }) => {
-                let start = state.log.start();
-                state.end = if end.index > start.index { end } else { end_of(&start) };
-            }
+            Change::Synced(Summary { end, .. }) => state.set_end(end),
             Change::Baseline(_) | Change::Create(_) | Change::Remove => {}
         }
         Ok(())
@@ -558,8 +555,7 @@ impl ReplayedLog {
     /// Applies an entry and returns whether it had to be written.
     fn append(&mut self, disk: &dyn Disk, entry: LogEntry) -> Result<bool, StoreError> {
         let index = entry.index;
-        let start = self.log.start();
-        self.end = if index > start.index { end_of_entry(&entry) } else { end_of(&start) };
+        self.set_end(end_of_entry(&entry));
         // An append truncates all later entries.
         self.forget_missing_from(index);
         if index <= self.log.start().index {
@@ -598,11 +594,16 @@ impl ReplayedLog {
     /// Applies a later baseline. It repeats what was replayed, unless an earlier recovery wrote it
     /// after completing a truncation whose round was lost.
     fn limit_end(&mut self, end: LogEnd) {
-        let start = self.log.start();
         if end.index < self.end.index {
-            self.end = if end.index > start.index { end } else { end_of(&start) };
+            self.set_end(end);
             self.forget_missing_from(end.index + 1);
         }
+    }
+
+    /// Sets the last durable entry, which never precedes the log start.
+    fn set_end(&mut self, end: LogEnd) {
+        let start = self.log.start();
+        self.end = if end.index > start.index { end } else { end_of(&start) };
     }
 
     fn forget_missing_from(&mut self, index: u64) {
