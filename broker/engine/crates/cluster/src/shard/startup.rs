@@ -131,7 +131,11 @@ impl Shard {
             self.salvage_as_single_member(group, &new.members, 0)?;
         }
         let offsets = self.store.borrow().missing(group);
-        tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
+        if offsets.is_empty() {
+            tracing::warn!(partition, "salvaged the only replica; no offsets are missing");
+        } else {
+            tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
+        }
         Ok(())
     }
 
