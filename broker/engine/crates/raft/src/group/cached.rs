@@ -14,6 +14,10 @@ use raft::StateRole;
 use crate::message::{Body, RaftMessage};
 use crate::{PeerId, RaftGroup};
 
+/// How many election timeouts a candidate in doubt leaves to peers that may have longer logs. A
+/// randomized timeout is below two, so each of them campaigns in that time.
+const DEFERRAL_TIMEOUTS: usize = 3;
+
 /// The last index that each peer has reported as cached in the current term.
 #[derive(Debug, Default)]
 pub(crate) struct CachedIndexes {
@@ -41,21 +45,30 @@ impl CachedIndexes {
 ///
 /// With `n` voters and a majority of `m`, each acknowledged entry was on `m` peers. More than `n -
 /// m` unflagged votes therefore include a peer that still has it. If a majority is in doubt, the
-/// write caching guarantee no longer applies and any majority suffices.
+/// write caching guarantee no longer applies and any majority suffices. A peer that has not voted
+/// may still have the entries, so a candidate in doubt first gives it time to win.
 #[derive(Debug, Default)]
 pub(crate) struct Ballots {
     /// The election's term, and whether it is a pre-vote.
     election: (u64, bool),
     held: BTreeMap<PeerId, RaftMessage>,
+    /// The ticks since a majority in doubt granted its votes.
+    deferred_ticks: Option<usize>,
 }
 
 pub(crate) struct Electorate {
     pub voters: Vec<PeerId>,
     /// The candidate itself, and whether it is in doubt.
     pub candidate: (PeerId, bool),
+    /// How long a majority in doubt waits for the other voters.
+    pub deferral_ticks: usize,
 }
 
 impl Ballots {
+    pub fn tick(&mut self) {
+        self.deferred_ticks = self.deferred_ticks.map(|ticks| ticks + 1);
+    }
+
     /// Records a vote. Returns all held votes once it is safe to count them.
     pub fn record(
         &mut self,
@@ -65,10 +78,10 @@ impl Ballots {
         electorate: &Electorate,
     ) -> Vec<(PeerId, RaftMessage)> {
         if self.election != election {
-            (self.election, self.held) = (election, BTreeMap::new());
+            *self = Self { election, ..Self::default() };
         }
         self.held.insert(from, vote);
-        let Electorate { voters, candidate } = electorate;
+        let Electorate { voters, candidate, deferral_ticks } = electorate;
         let in_doubt = |peer: &PeerId| match self.held.get(peer) {
             _ if *peer == candidate.0 => Some(candidate.1),
             Some(RaftMessage { body: Body::VoteResponse { doubtful, .. }, .. }) => Some(*doubtful),
@@ -76,7 +89,11 @@ impl Ballots {
         };
         let count = |doubtful| voters.iter().filter(|p| in_doubt(p) == Some(doubtful)).count();
         let majority = voters.len() / 2 + 1;
-        if count(false) > voters.len() - majority || count(true) >= majority {
+        let (unflagged, flagged) = (count(false), count(true));
+        if unflagged > voters.len() - majority
+            || unflagged + flagged == voters.len()
+            || (flagged >= majority && *self.deferred_ticks.get_or_insert(0) >= *deferral_ticks)
+        {
             return self.held.clone().into_iter().collect();
         }
         Vec::new()
@@ -177,7 +194,10 @@ impl RaftGroup {
         }
         let voters = raft.prs().conf().voters().ids().iter().collect();
         let candidate = (self.config.peer, self.in_doubt());
-        self.ballots.record((term, pre), from, vote, &Electorate { voters, candidate })
+        let timeouts = if pre && self.in_doubt() { DEFERRAL_TIMEOUTS } else { 0 };
+        let deferral_ticks = timeouts * self.config.election_ticks;
+        let electorate = Electorate { voters, candidate, deferral_ticks };
+        self.ballots.record((term, pre), from, vote, &electorate)
     }
 }
 
@@ -193,8 +213,8 @@ mod tests {
 
     /// Returns how many votes are released after each vote for peer 1 of `n`.
     fn counted(n: u64, candidate_doubtful: bool, votes: &[(PeerId, bool)]) -> Vec<usize> {
-        let electorate =
-            Electorate { voters: (1..=n).collect(), candidate: (1, candidate_doubtful) };
+        let (voters, candidate) = ((1..=n).collect(), (1, candidate_doubtful));
+        let electorate = Electorate { voters, candidate, deferral_ticks: 0 };
         let mut ballots = Ballots::default();
         let mut take =
             |&(from, doubtful)| ballots.record((2, false), from, vote(doubtful), &electorate).len();
@@ -226,7 +246,8 @@ mod tests {
 
     #[test]
     fn a_new_candidacy_starts_with_no_votes() {
-        let electorate = Electorate { voters: vec![1, 2, 3], candidate: (1, true) };
+        let electorate =
+            Electorate { voters: vec![1, 2, 3], candidate: (1, true), deferral_ticks: 0 };
         let mut ballots = Ballots::default();
         assert!(ballots.record((2, false), 2, vote(false), &electorate).is_empty());
         assert!(ballots.record((3, false), 3, vote(false), &electorate).is_empty());

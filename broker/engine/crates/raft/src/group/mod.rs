@@ -361,6 +361,7 @@ impl RaftGroup {
         // Check here too, because an append with no new entries never reaches `persisted`.
         self.update_recovery();
         self.paused = false;
+        self.ballots.tick();
         if !self.prepare_campaign() {
             // Do not campaign, but let the leader's lease expire so that this peer can vote.
             self.raw.raft.election_elapsed += 1;
