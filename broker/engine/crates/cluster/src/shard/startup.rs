@@ -132,7 +132,8 @@ impl Shard {
         }
         let offsets = self.store.borrow().missing(group);
         if offsets.is_empty() {
-            tracing::warn!(partition, "salvaged the only replica; no offsets are missing");
+            // Without the journal, nothing shows where the log had ended.
+            tracing::error!(partition, "salvaged the only replica; its newest records may be lost");
         } else {
             tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
         }
