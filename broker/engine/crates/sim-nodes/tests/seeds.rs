@@ -1,5 +1,6 @@
 //! Runs each seed in its own process, because the simulation replaces the process's clock.
 
+use std::io::Write;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Mutex;
@@ -16,16 +17,18 @@ fn variable(name: &str) -> Option<u64> {
 }
 
 /// Returns the run's summary, which includes a checksum of its history.
-fn simulate(scenario: &[&str], seed: u64) -> String {
+fn try_simulate(scenario: &[&str], seed: u64) -> Result<String, String> {
     let output = Command::new(PROGRAM).args(scenario).arg(seed.to_string()).output().unwrap();
     let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    assert!(
-        output.status.success(),
-        "{text}{}; replay it with: RUST_LOG=info {PROGRAM} {} {seed}",
-        output.status,
-        scenario.join(" ")
-    );
-    text
+    if output.status.success() {
+        return Ok(text);
+    }
+    let (status, scenario) = (output.status, scenario.join(" "));
+    Err(format!("{text}{status}; replay it with: RUST_LOG=info {PROGRAM} {scenario} {seed}"))
+}
+
+fn simulate(scenario: &[&str], seed: u64) -> String {
+    try_simulate(scenario, seed).unwrap_or_else(|failure| panic!("{failure}"))
 }
 
 /// Runs one in `divisor` of the requested number of seeds, and returns their summaries.
@@ -37,11 +40,18 @@ fn simulate_seeds(scenario: &[&str], divisor: u64) -> Vec<String> {
         for _ in 0..std::thread::available_parallelism().unwrap().get() {
             let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
             let seeds = seeds.take_while(move |seed| *seed < first + count);
-            let finished = seeds.map(|seed| simulate(scenario, seed));
+            let finished = seeds.map(|seed| {
+                // Unlike `eprintln!`, this is not held back until a run of an hour ends.
+                let report = |failure: &String| drop(writeln!(std::io::stderr(), "{failure}"));
+                try_simulate(scenario, seed).inspect_err(report).map_err(|_| seed)
+            });
             scope.spawn(|| finished.for_each(|summary| summaries.lock().unwrap().push(summary)));
         }
     });
-    summaries.into_inner().unwrap()
+    let summaries = summaries.into_inner().unwrap();
+    let failed: Vec<_> = summaries.iter().filter_map(|summary| summary.as_ref().err()).collect();
+    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
+    summaries.into_iter().flatten().collect()
 }
 
 /// Returns whether a summary has a number other than 0 before `unit`.
@@ -79,12 +89,14 @@ fn linked_clusters_violate_no_guarantee() {
 
 #[test]
 fn a_salvaged_tiered_partition_reports_the_epochs_that_consumers_read() {
-    simulate(&[], 4_199_772_366);
+    let summary = simulate(&[], 4_199_772_366);
+    assert!(summary.contains("salvage") && is_counted(&summary, " evicted records"), "{summary}");
 }
 
 #[test]
 fn a_corrupt_download_does_not_undo_a_flush() {
-    simulate(&[], 4_199_772_458);
+    let summary = simulate(&[], 4_199_772_458);
+    assert!(summary.contains("BadBucket") && summary.contains("after a disaster"), "{summary}");
 }
 
 #[test]
