@@ -105,6 +105,28 @@ def test_directory_that_is_mounted_late_is_not_taken_for_an_empty_one(cli, bucke
     assert len(cli.kafka.records("orders")) == 100
 
 
+def test_outage_does_not_use_up_the_retries_for_corrupt_objects(cli, bucket):
+    cli.kafka.create("orders")
+    write(cli, "orders")
+    cli.cluster.down()
+    intact = {path: path.read_bytes() for path in (*manifests(bucket), *bucket.glob("*/backups/*"))}
+    for path, data in intact.items():
+        path.write_bytes(data[:-1] + bytes([data[-1] ^ 1]))
+    mounted = bucket.rename(bucket.with_name("unmounted"))
+    bucket.mkdir()
+    cli.cluster.restart_stopped()
+    cli.kafka.send("orders", 1)
+    time.sleep(20)  # Longer than all retries together.
+    mounted.replace(bucket)
+    eventually(lambda: "/backups/" in cli("storage", "status"), "the backup is reported")
+    eventually(lambda: "/manifests/" in cli("storage", "status"), "the manifest is reported")
+    for path, data in intact.items():
+        path.write_bytes(data)
+    cli("storage", "flush")
+    cli("topic", "restore", "orders", "--as=copy")
+    assert len(cli.kafka.records("copy")) == 501
+
+
 def test_older_disk_keeps_its_remote_records_and_spares_the_later_ones(cli, bucket, tmp_path):
     """A forced recovery from a replica that was behind leaves the same state."""
     kafka, topics = cli.kafka, ("tiered", "plain")

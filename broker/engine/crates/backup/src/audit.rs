@@ -122,7 +122,7 @@ pub(crate) async fn evict(
     epoch: i32,
 ) -> Result<()> {
     let Some(end) = replica.eviction_due() else { return Ok(()) };
-    let manifest = history::load(replica, archive, false).await.inspect_err(|_| {
+    let manifest = history::load(replica, archive, || false).await.inspect_err(|_| {
         let mut all = lock(&service.tracked);
         all.entry(replica.handle.group()).and_modify(|tracked| tracked.needs_revision = true);
     })?;

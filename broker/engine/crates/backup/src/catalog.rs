@@ -22,6 +22,7 @@ const HANDOVER_MS: i64 = 10_000;
 const QUIET_INTERVALS: u64 = 12;
 /// How many backups stay known although a listing lacks them. They may appear in a later one.
 const UNLISTED_BACKUPS: usize = 4_096;
+const DAMAGED_READS_BEFORE_STARTING_OVER: u32 = 6;
 pub(crate) const VANISHED: &str = "the bucket has lost a backup; checking all partitions";
 
 async fn read(store: &Store, cluster: Uuid, id: ObjectId) -> Result<Backup, RemoteError> {
@@ -111,14 +112,15 @@ pub(crate) struct Catalog {
 
 impl Catalog {
     /// Continues from the newest backup, which knows the deleted topics and the last checkpoint.
-    /// Only with `may_start_over` does it skip corrupt ones, because a download can be corrupt too,
-    /// and an older checkpoint would undo a completed flush.
-    pub async fn open(service: &Service, epoch: i32, may_start_over: bool) -> Result<Catalog> {
+    /// It skips corrupt ones only after several `damaged_reads`, because a download can be corrupt
+    /// too, and an older checkpoint would undo a completed flush.
+    pub async fn open(service: &Service, epoch: i32, damaged_reads: &mut u32) -> Result<Catalog> {
         let image = &service.current_image().await?;
         let (store, cluster) = service.bucket(image)?;
+        let may_start_over = *damaged_reads >= DAMAGED_READS_BEFORE_STARTING_OVER;
         let (saved, lost_at) = match newest(image, &store, cluster, may_start_over).await {
             Err(error) if error.is_damage() && may_start_over => (None, Some(Instant::now())),
-            newest => (newest?, None),
+            newest => (newest.inspect_err(|e| *damaged_reads += u32::from(e.is_damage()))?, None),
         };
         let saved = saved.map(|(backup, _)| backup).unwrap_or_default();
         let vanished = recorded(image, &store, cluster).filter(|&id| id > saved.id);

@@ -29,7 +29,6 @@ use crate::tracking::is_uploaded;
 
 const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const FLUSH_WAIT: Duration = Duration::from_secs(3);
-const FAILURES_BEFORE_STARTING_OVER: u32 = 6;
 
 type Horizons = BTreeMap<ReplicaGroupId, CoordinatorHorizon>;
 type Ends = BTreeMap<ReplicaGroupId, i64>;
@@ -70,9 +69,9 @@ async fn lead(service: &Service, epoch: i32) {
     let report = |error: Option<BackupError>| {
         service.checkpoints.send_modify(|state| state.error = error.map(|e| e.to_string()));
     };
-    let mut failures = 0;
+    let (mut failures, mut damaged_reads) = (0, 0);
     let catalog = loop {
-        match Catalog::open(service, epoch, failures >= FAILURES_BEFORE_STARTING_OVER).await {
+        match Catalog::open(service, epoch, &mut damaged_reads).await {
             Ok(catalog) => break catalog,
             Err(error) => report(Some(error)),
         }

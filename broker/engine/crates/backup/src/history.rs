@@ -114,7 +114,7 @@ pub(crate) async fn adopt(
         }
     }
     if all.end < offsets.local_start {
-        return load(replica, archive, true).await;
+        return load(replica, archive, || true).await;
     }
     // Retention or DeleteRecords had removed these, and their objects may be gone.
     if all.start > offsets.log_start && offsets.log_start < offsets.local_start {
@@ -132,7 +132,7 @@ pub(crate) async fn adopt(
 pub(crate) async fn load(
     replica: &Replica,
     archive: &Archive,
-    may_replace: bool,
+    may_replace: impl Fn() -> bool,
 ) -> Result<Manifest> {
     let offsets = replica.handle.offsets();
     let Some(uploaded) = replica.uploaded().filter(|u| u.head.all.end >= offsets.local_start)
@@ -141,7 +141,7 @@ pub(crate) async fn load(
     };
     let Pointer { id, size, crc } = uploaded.manifest;
     let error = match archive.store.document(&archive.keys.manifest(id), (size, crc)).await {
-        Err(error) if error.is_damage() && may_replace => error,
+        Err(error) if error.is_damage() && may_replace() => error,
         read => return Ok(read?),
     };
     tracing::warn!(partition = %replica.handle.name(), %error, "replacing a lost manifest");

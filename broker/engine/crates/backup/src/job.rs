@@ -16,7 +16,7 @@ use crate::tracking::{is_uploaded, Replica, Tracked};
 use crate::{audit, history, upload};
 
 /// A manifest is replaced only once it has been missing or corrupt this many times.
-const FAILURES_BEFORE_REPLACING: u32 = 3;
+const DAMAGED_READS_BEFORE_REPLACING: u32 = 3;
 
 fn track<T>(
     service: &Service,
@@ -40,7 +40,7 @@ pub(crate) async fn run(service: Arc<Service>, group: ReplicaGroupId, epoch: i32
         let result = Box::pin(step(&service, &replica, epoch)).await;
         let continues = track(&service, group, |tracked| {
             let Err(error) = result else {
-                (tracked.failures, tracked.error) = (0, None);
+                (tracked.failures, tracked.damaged_reads, tracked.error) = (0, 0, None);
                 // Anything but waiting records can wait for the next tick.
                 return tracked.is_upload_due(&replica, service.now_ms());
             };
@@ -83,7 +83,7 @@ fn after(id: ObjectId, epoch: i32) -> (u32, u64) {
 async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: i32) -> Result<()> {
     let (group, started_ms, end) =
         (replica.handle.group(), service.now_ms(), replica.handle.applied_end());
-    let (failures, again_from) = track(service, group, |t| (t.failures, t.repair_due(replica)))?;
+    let again_from = track(service, group, |tracked| tracked.repair_due(replica))?;
     // Read before the manifest, so that this revision loses if another commits in between.
     let known = replica.handle.uploaded().map(|uploaded| uploaded.manifest.id).unwrap_or_default();
     // Another history without a readable manifest is outranked here, so that sweeps can resume.
@@ -92,8 +92,12 @@ async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: 
         true => started_ms,
         false => replica.uploaded().map_or(0, |uploaded| uploaded.head.forked_ms),
     };
-    let mut manifest =
-        history::load(replica, archive, failures >= FAILURES_BEFORE_REPLACING).await?;
+    let count_damage = |tracked: &mut Tracked| {
+        tracked.damaged_reads += 1;
+        tracked.damaged_reads > DAMAGED_READS_BEFORE_REPLACING
+    };
+    let may_replace = || track(service, group, count_damage) == Ok(true);
+    let mut manifest = history::load(replica, archive, may_replace).await?;
     if let Some(offset) = again_from {
         history::truncate(replica, archive, &mut manifest, offset).await?;
     }

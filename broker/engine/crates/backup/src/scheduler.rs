@@ -76,6 +76,7 @@ fn schedule_upload(
     }
     if !offsets.is_leader || !tracked.is_due(replica, offsets.epoch, time) {
         (tracked.failures, tracked.error, tracked.retry_at) = (0, None, None);
+        tracked.damaged_reads = 0;
     } else if tracked.retry_at.is_none_or(|at| at <= Instant::now()) {
         let job = tasks.spawn(job::run(service.clone(), group, offsets.epoch));
         tracked.job = Some((offsets.epoch, job));

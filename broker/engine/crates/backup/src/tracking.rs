@@ -42,6 +42,8 @@ pub(crate) struct Tracked {
     pub lost: Option<(i64, i64)>,
     pub revised_at: Option<Instant>,
     pub failures: u32,
+    /// How many of those failures found the manifest missing or corrupt.
+    pub damaged_reads: u32,
     pub retry_at: Option<Instant>,
     pub error: Option<String>,
     /// The revision that the next sweep starts from, and since when it is committed.
