@@ -23,8 +23,14 @@ impl Shard {
         self.events.extend(incomplete.map(|r| ShardEvent::LogIncomplete { group: r.group }));
     }
 
+    /// The replica that asks has no leader, and cannot wake the group by campaigning.
+    pub(super) fn report_position(&mut self, group: ReplicaGroupId) -> Option<LogPosition> {
+        self.wake_for_idle_period(group);
+        self.log_position(group)
+    }
+
     /// Returns `None` if the replica is closed, busy or unreadable.
-    pub(super) fn log_position(&self, group: ReplicaGroupId) -> Option<LogPosition> {
+    fn log_position(&self, group: ReplicaGroupId) -> Option<LogPosition> {
         let (replica, store) = (self.replicas.get(&group)?, self.store.borrow());
         let (end, members) = (replica.log.end(), replica.raft.members());
         if store.has_file_tasks(group) || replica.raft.status().last_index != end.index {

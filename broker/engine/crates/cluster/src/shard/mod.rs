@@ -310,7 +310,7 @@ impl Shard {
                 let _ = reply.send(self.acknowledge_losses(group));
             }
             Input::State { group, state } => self.receive_state(group, state),
-            Input::LogPosition { group, reply } => drop(reply.send(self.log_position(group))),
+            Input::LogPosition { group, reply } => drop(reply.send(self.report_position(group))),
             Input::CompareLogs { group, initial_members, others, salvage_end, reply } => {
                 let decision = self.compare_logs(group, &initial_members, &others, salvage_end);
                 let _ = reply.send(decision);
@@ -431,6 +431,10 @@ impl Shard {
             if !self.has_space_for(group, &message.body) || self.restarts_copy(group, &message) {
                 continue;
             }
+            if message == quiescence::WAKE_UP {
+                self.wake_for_idle_period(group);
+                continue;
+            }
             // The quiesce message and heartbeat responses must not wake the group.
             if !matches!(message.body, Body::Quiesce { .. } | Body::HeartbeatResponse { .. }) {
                 self.touch(group);
@@ -462,6 +466,7 @@ impl Shard {
     }
 
     fn unreachable(&mut self, node: NodeId) {
+        self.wake_groups_of(node);
         let groups: Vec<ReplicaGroupId> = self.replicas.keys().copied().collect();
         for group in groups {
             self.guarded(group, |replica, _| {
@@ -485,6 +490,7 @@ impl Shard {
 
     /// Stops scheduling a group and returns its replica, if it is open.
     fn take_replica(&mut self, group: ReplicaGroupId) -> Option<Replica> {
+        self.wake_peers(group);
         self.dirty.remove(&group);
         self.staged.remove(&group);
         self.quiescence.remove(group);

@@ -204,6 +204,7 @@ impl Shard {
             withheld: Vec::new(),
             active_ms: self.now.monotonic_ms,
             quiesce_offer: None,
+            has_quiesced: false,
             catch_up_commit: None,
             positions,
             eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
@@ -276,6 +277,7 @@ impl Shard {
         replica.positions = Positions::open(replica.log.start().index, &raft.status(), commit, 0);
         (replica.raft, replica.lost_log) = (raft, true);
         replica.withheld.clear();
+        self.wake_peers(group);
         self.touch(group);
         Ok(())
     }

@@ -7,6 +7,9 @@
 //! A group wakes on any activity, periodically, and when shard heartbeats stop: the leader's for a
 //! follower, or any member's for the leader. A waking follower advances its election timer by the
 //! time since the last heartbeat, so failover is no slower. Safety depends only on Raft.
+//!
+//! Shard heartbeats continue for other groups when one replica fails, and resume soon after a
+//! restart. So a closing replica and a lost connection also wake the group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +24,8 @@ use crate::partition::in_sync::{node_of, peer_of};
 const FOLLOWER_GRACE_DIVISOR: i64 = 5;
 /// Heartbeats that claim more shards are ignored.
 const MAX_SHARDS: u64 = 4096;
+/// Has no effect on Raft. Earlier releases also wake the group when they receive it.
+pub(super) const WAKE_UP: RaftMessage = RaftMessage { term: 0, body: Body::Cached { index: 0 } };
 
 #[derive(Debug)]
 struct QuiescentGroup {
@@ -113,6 +118,32 @@ impl Shard {
         self.wake(group);
     }
 
+    /// Wakes the groups that rely on the shard heartbeats of `node`, which may be restarting.
+    pub(super) fn wake_groups_of(&mut self, node: NodeId) {
+        for group in self.groups_relying_on(|peer, _, _| peer == node) {
+            // If only the connection failed, a leader has to resume its heartbeats.
+            self.outbox.send(group, vec![(peer_of(node), WAKE_UP)]);
+            self.wake_for_idle_period(group);
+        }
+    }
+
+    /// Keeps a group active long enough for its members to exchange heartbeats.
+    pub(super) fn wake_for_idle_period(&mut self, group: ReplicaGroupId) {
+        let Some(replica) = self.replicas.get_mut(&group) else { return };
+        (replica.active_ms, replica.quiesce_offer) = (self.now.monotonic_ms, None);
+        if self.is_quiescent(group) {
+            self.touch(group);
+        }
+    }
+
+    /// Wakes the other members before this replica closes or loses its role.
+    pub(super) fn wake_peers(&mut self, group: ReplicaGroupId) {
+        let Some(replica) = self.replicas.get(&group).filter(|r| r.has_quiesced) else { return };
+        let voters = replica.raft.members().voters.iter();
+        let peers = voters.filter(|&&peer| node_of(peer) != self.config.node);
+        self.outbox.send(group, peers.map(|&peer| (peer, WAKE_UP)).collect());
+    }
+
     fn wake(&mut self, group: ReplicaGroupId) {
         let Some(state) = self.quiescence.end(group) else { return };
         let Some(replica) = self.replicas.get_mut(&group) else { return };
@@ -161,28 +192,32 @@ impl Shard {
         if !self.quiescence.shared.keys().any(silent) {
             return;
         }
-        for group in self.timed_out_groups(now_ms, silence_ms) {
+        let has_timed_out = |node, group, state: &QuiescentGroup| {
+            now_ms - self.quiescence.last_heard_ms(node, group, state) > silence_ms
+        };
+        for group in self.groups_relying_on(has_timed_out) {
             self.touch(group);
         }
     }
 
-    /// Returns the quiescent groups whose leader or, on the leader, any follower has timed out.
-    fn timed_out_groups(&self, now_ms: i64, silence_ms: i64) -> Vec<ReplicaGroupId> {
+    /// Returns the quiescent groups whose leader or, on the leader, any follower `is_suspect`.
+    fn groups_relying_on(
+        &self,
+        is_suspect: impl Fn(NodeId, ReplicaGroupId, &QuiescentGroup) -> bool,
+    ) -> Vec<ReplicaGroupId> {
         let local_id = self.config.node;
-        let has_timed_out = |group: ReplicaGroupId, state: &QuiescentGroup| {
+        let is_affected = |group: ReplicaGroupId, state: &QuiescentGroup| {
             let leader = self.replicas.get(&group).and_then(|r| r.raft.status().leader);
             let leader = leader.map(node_of);
             state
                 .peers
                 .iter()
                 .filter(|&&node| leader == Some(local_id) || leader == Some(node))
-                .any(|&node| {
-                    now_ms - self.quiescence.last_heard_ms(node, group, state) > silence_ms
-                })
+                .any(|&node| is_suspect(node, group, state))
         };
         let quiescent = self.quiescence.quiescent.iter();
         quiescent
-            .filter(|(&group, state)| has_timed_out(group, state))
+            .filter(|(&group, state)| is_affected(group, state))
             .map(|(&group, _)| group)
             .collect()
     }
@@ -197,11 +232,7 @@ impl Shard {
             .map(|(&group, _)| group)
             .collect();
         for group in expired {
-            // Stay active for a full idle period, so that followers receive a heartbeat.
-            if let Some(replica) = self.replicas.get_mut(&group) {
-                replica.active_ms = now_ms;
-            }
-            self.touch(group);
+            self.wake_for_idle_period(group);
         }
         let (idle_ms, lease_ms) = (self.config.idle_ms, self.config.lease_ms());
         let local_id = peer_of(self.config.node);
@@ -241,10 +272,11 @@ impl Shard {
     }
 
     fn quiesce(&mut self, group: ReplicaGroupId, now_ms: i64, grace_ms: i64) {
-        let Some(replica) = self.replicas.get(&group) else { return };
+        let Some(replica) = self.replicas.get_mut(&group) else { return };
         if self.quiescence.is_quiescent(group) {
             return;
         }
+        replica.has_quiesced = true;
         let local_id = self.config.node;
         let voters = replica.raft.members().voters.clone();
         let peers = voters.into_iter().map(node_of).filter(|&node| node != local_id).collect();

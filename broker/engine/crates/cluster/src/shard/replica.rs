@@ -197,6 +197,8 @@ pub(crate) struct Replica {
     pub active_ms: i64,
     /// The term and commit index at which the leader quiesced.
     pub quiesce_offer: Option<(u64, u64)>,
+    /// Whether the replica has ever quiesced. Its peers may still be quiescent after it wakes.
+    pub has_quiesced: bool,
     /// The leader's commit index in its latest append, if that was catch-up traffic.
     pub catch_up_commit: Option<u64>,
     pub positions: Positions,

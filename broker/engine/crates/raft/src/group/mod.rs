@@ -312,8 +312,9 @@ impl RaftGroup {
         let raft = &self.raw.raft;
         let (log, last) = (&raft.raft_log, raft.raft_log.last_index());
         let fully_replicated = || {
+            // After a connection failure, a follower is probed until the next append.
             let caught_up =
-                |p: &raft::Progress| p.state == ProgressState::Replicate && p.matched == last;
+                |p: &raft::Progress| p.state != ProgressState::Snapshot && p.matched == last;
             let others = raft.prs().iter().filter(|(&peer, _)| peer != self.config.peer);
             raft.lead_transferee.is_none()
                 && !raft.has_pending_conf()
