@@ -24,8 +24,8 @@ impl TruncationMarker {
     pub(crate) fn read(disk: &dyn Disk, dir: &Path) -> Option<TruncationMarker> {
         let mut data = MetadataFile::read(disk, &dir.join(TRUNCATION_FILE)).ok()??;
         Some(TruncationMarker {
-            index: codec::u64(&mut data).ok()?,
-            round: codec::u64(&mut data).ok()?,
+            index: codec::counter(&mut data).ok()?,
+            round: codec::counter(&mut data).ok()?,
         })
     }
 
@@ -81,5 +81,22 @@ impl MetadataFile {
             disk.rename(&temporary, &path)
         };
         write().map_err(StoreError::io("write", &path))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use headrace_env::sim::SimEnv;
+
+    use super::*;
+
+    #[test]
+    fn a_marker_that_could_overflow_is_ignored() {
+        let (disk, dir) = (SimEnv::new(1).env.disk, Path::new("/log"));
+        disk.create_dir_all(dir).unwrap();
+        for (index, round, is_valid) in [(1, 1, true), (1, u64::MAX, false), (u64::MAX, 1, false)] {
+            TruncationMarker { index, round }.write(&*disk, dir).unwrap();
+            assert_eq!(TruncationMarker::read(&*disk, dir).is_some(), is_valid);
+        }
     }
 }
