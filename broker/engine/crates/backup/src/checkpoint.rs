@@ -29,6 +29,7 @@ use crate::tracking::is_uploaded;
 
 const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const FLUSH_WAIT: Duration = Duration::from_secs(3);
+const COORDINATOR_CHANGED: &str = "a transaction coordinator has changed";
 
 type Horizons = BTreeMap<ReplicaGroupId, CoordinatorHorizon>;
 type Ends = BTreeMap<ReplicaGroupId, i64>;
@@ -135,7 +136,7 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     while before.values().any(|horizon| Some(horizon.unsettled_ms.0) <= decided_ms) {
         wait_for(service, "committed transactions are still writing their markers".to_owned());
         sleep(Duration::from_millis(2 << polls.min(8))).await;
-        (before, polls) = (horizons(service).await?, polls + 1);
+        (before, polls) = (later_horizons(service, &before).await?, polls + 1);
     }
     let image = service.current_image().await?;
     // Offsets are read first. A group then never skips input whose output the checkpoint lacks.
@@ -143,11 +144,9 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     let (mut ends, epochs) = high_watermarks(service, &image).await?;
     let offsets = image.topic(CONSUMER_OFFSETS).into_iter().flat_map(|topic| &topic.partitions);
     ends.extend(offsets.filter_map(|p| Some((p.group, *first.get(&p.group)?))));
-    let after = horizons(service).await?;
-    let run = |h: &CoordinatorHorizon| (h.group, h.epoch, h.loaded_ms);
-    let is_deposed = |h: &CoordinatorHorizon| epochs.get(&h.group) != Some(&h.epoch);
-    if !before.values().map(run).eq(after.values().map(run)) || before.values().any(is_deposed) {
-        return Err(unavailable("a transaction coordinator has changed"));
+    let after = later_horizons(service, &before).await?;
+    if before.values().any(|horizon| epochs.get(&horizon.group) != Some(&horizon.epoch)) {
+        return Err(unavailable(COORDINATOR_CHANGED));
     }
     let from_ms = before.values().map(|horizon| horizon.unsettled_ms.0).min();
     let to_ms = before.values().chain(after.values()).map(|horizon| horizon.unsettled_ms.1).max();
@@ -190,6 +189,16 @@ async fn horizons(service: &Service) -> Result<Horizons> {
             Err(unavailable(format!("{} has no coordinator", name(&image, partition.group))))
         }
         None => Ok(horizons),
+    }
+}
+
+/// Fails if a coordinator has reloaded since `earlier`, because its clock may have moved back.
+async fn later_horizons(service: &Service, earlier: &Horizons) -> Result<Horizons> {
+    let later = horizons(service).await?;
+    let run = |h: &CoordinatorHorizon| (h.group, h.epoch, h.loaded_ms);
+    match earlier.values().map(run).eq(later.values().map(run)) {
+        true => Ok(later),
+        false => Err(unavailable(COORDINATOR_CHANGED)),
     }
 }
 

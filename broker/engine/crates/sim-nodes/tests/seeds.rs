@@ -100,6 +100,12 @@ fn a_corrupt_download_does_not_undo_a_flush() {
 }
 
 #[test]
+fn a_flush_finishes_after_a_coordinators_clock_moves_back() {
+    let summary = simulate(&[], 4_199_773_217);
+    assert!(summary.contains("ClockJump") && summary.contains("after a disaster"), "{summary}");
+}
+
+#[test]
 fn a_seed_replays_identically() {
     for (scenario, seed) in [(&[][..], 0), (&[], 1), (&["link"], 0)] {
         assert_eq!(simulate(scenario, seed), simulate(scenario, seed));
