@@ -21,6 +21,7 @@ impl Shard {
         self.next_incomplete_report_ms = now_ms + REPORT_INTERVAL_MS;
         let incomplete = self.replicas.values().filter(|replica| replica.lost_log);
         self.events.extend(incomplete.map(|r| ShardEvent::LogIncomplete { group: r.group }));
+        self.wake_absent_leaders();
     }
 
     /// The replica that asks has no leader, and cannot wake the group by campaigning.

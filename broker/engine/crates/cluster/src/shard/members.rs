@@ -27,6 +27,8 @@ enum Step {
     Finalize,
     /// This replica must transfer leadership before it can be removed.
     TransferLeadership(NodeId),
+    /// This replica is about to be the only one, and a damaged journal would take its snapshot.
+    SaveState,
 }
 
 /// Returns the next step. New replicas are learners until they catch up. Voters are removed only
@@ -80,7 +82,13 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
         let (last_contact_ms, caught_up_ms) = in_sync.times_ms(peer);
         is_recent(last_contact_ms) && is_recent(caught_up_ms)
     };
-    match next_step(replica.raft.members(), &goal.nodes, local_id, in_sync.nodes(), is_caught_up)? {
+    let members = replica.raft.members();
+    let is_state_at_risk = replica.machine.is_none() && !replica.positions.is_start_saved();
+    let is_only_other_voter = |peer| members.voters.len() == 2 && members.voters.contains(&peer);
+    match next_step(members, &goal.nodes, local_id, in_sync.nodes(), is_caught_up)? {
+        Step::Change(Membership::Remove(peer)) if is_state_at_risk && is_only_other_voter(peer) => {
+            Some(Step::SaveState)
+        }
         Step::TransferLeadership(first) if !in_sync.may_take_over(first, now_ms) => {
             let other = goal.nodes.iter().find(|&&node| in_sync.may_take_over(node, now_ms));
             other.map(|&node| Step::TransferLeadership(node))
@@ -110,6 +118,7 @@ impl Shard {
                     self.propose_membership(group, Membership::AddVoter(peer_of(local_id)), goal)
                 }
                 Step::TransferLeadership(to) => self.begin_transfer(group, to, "reassignment"),
+                Step::SaveState => self.next_states_ms = now_ms,
             }
         }
     }

@@ -17,7 +17,7 @@ use super::housekeeping::AgeChecks;
 use super::input::{NewReplica, OpenResult, ReplicaSettings};
 use super::machine::StateMachine;
 use super::positions::Positions;
-use super::quiescence::Quiescence;
+use super::quiescence::{wake_ups, Quiescence};
 use super::replica::{AppState, Replica};
 use super::source::LogSource;
 use super::startup::StoredState;
@@ -126,10 +126,12 @@ impl Shard {
             return Err(PartitionError::Storage(reason.clone()));
         }
         let (partition, provisional) = (new.name.clone(), new.provisional);
+        let settings = new.settings.clone();
         let replica = catching_panics(|| self.build_replica(new)).map_err(|reason| {
             // A provisional attempt is repeated once the node has registered.
             if !provisional {
                 tracing::error!(%partition, why = reason, "cannot open a replica");
+                self.outbox.send(group, wake_ups(&settings, self.config.node));
             }
             PartitionError::Fenced(reason)
         })?;

@@ -89,6 +89,12 @@ impl Positions {
         (self.saved_in_both, self.saved_state) = (self.saved_state.min(index), index);
     }
 
+    /// Returns whether a states file covers the entries before the log start. A recent snapshot is
+    /// otherwise only in the journal.
+    pub fn is_start_saved(&self) -> bool {
+        self.saved_state >= self.start
+    }
+
     /// Returns the last index that may be removed or compacted, because no restart replays it.
     pub fn removable(&self) -> u64 {
         self.saved_in_both.min(self.committed)

@@ -9,12 +9,14 @@
 //! time since the last heartbeat, so failover is no slower. Safety depends only on Raft.
 //!
 //! Shard heartbeats continue for other groups when one replica fails, and resume soon after a
-//! restart. So a closing replica and a lost connection also wake the group.
+//! restart. So a closing replica, a lost connection and a replica without a leader also wake the
+//! group.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use headrace_raft::{Body, ConfState, RaftMessage, Role};
+use headrace_raft::{Body, ConfState, PeerId, RaftMessage, Role};
 
+use super::input::ReplicaSettings;
 use super::replica::Replica;
 use super::Shard;
 use crate::image::{NodeId, ReplicaGroupId};
@@ -142,6 +144,18 @@ impl Shard {
         let voters = replica.raft.members().voters.iter();
         let peers = voters.filter(|&&peer| node_of(peer) != self.config.node);
         self.outbox.send(group, peers.map(|&peer| (peer, WAKE_UP)).collect());
+    }
+
+    /// Wakes the groups of replicas that have no leader and cannot campaign. A leader may have
+    /// quiesced on a response that this node sent before it restarted.
+    pub(super) fn wake_absent_leaders(&mut self) {
+        let local_id = peer_of(self.config.node);
+        for replica in self.replicas.values().filter(|replica| replica.machine.is_none()) {
+            let is_voter = replica.raft.members().voters.contains(&local_id);
+            if (replica.lost_log || !is_voter) && replica.raft.status().leader.is_none() {
+                self.outbox.send(replica.group, wake_ups(&replica.settings, self.config.node));
+            }
+        }
     }
 
     fn wake(&mut self, group: ReplicaGroupId) {
@@ -290,6 +304,12 @@ impl Shard {
     pub fn is_quiescent(&self, group: ReplicaGroupId) -> bool {
         self.quiescence.is_quiescent(group)
     }
+}
+
+/// Addresses the assigned nodes, because the members in a log may be outdated or unreadable.
+pub(super) fn wake_ups(settings: &ReplicaSettings, local_id: NodeId) -> Vec<(PeerId, RaftMessage)> {
+    let nodes = settings.goal.iter().flat_map(|goal| &goal.nodes);
+    nodes.filter(|&&node| node != local_id).map(|&node| (peer_of(node), WAKE_UP)).collect()
 }
 
 fn leader_can_quiesce(replica: &Replica, idle_ms: i64, lease_ms: i64, now_ms: i64) -> bool {

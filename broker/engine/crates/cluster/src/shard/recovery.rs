@@ -43,6 +43,8 @@ impl Shard {
             self.store.borrow_mut().unmark_lost(group).map_err(|e| e.to_string())
         });
         forced.map_err(PartitionError::Storage)?;
+        // A recent snapshot is only in the journal.
+        self.next_states_ms = self.now.monotonic_ms;
         tracing::warn!(partition = name, "forced the replica to become the only member");
         Ok(())
     }

@@ -313,7 +313,9 @@ impl Shard {
         let is_new = store.log(group).is_none_or(|log| log.last_index() == 0)
             && store.hard_state(group) == HardState::default()
             && !self.replicas.contains_key(&group);
-        if new.joining && is_new && !store.has_file_tasks(group) && !store.is_marked_lost(group) {
+        // Damage can empty the log of a replica that has joined, and may be the only one by now.
+        let is_marked = || store.is_marked_lost(group) || store.is_marked_damaged(group);
+        if new.joining && is_new && !store.has_file_tasks(group) && !is_marked() {
             store.begin_mark_lost(group);
         }
     }

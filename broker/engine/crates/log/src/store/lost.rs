@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use headrace_env::{Disk, OpenMode};
 
 use super::Task;
+use crate::log::damage::DAMAGE_FILE;
 use crate::log::{log_dir, remove_log_files};
 use crate::{HardState, LogId, LogStart, Store, StoreError};
 
@@ -68,6 +69,11 @@ impl Store {
     /// Whether a log is marked as lost. The result is durable unless the log has file tasks.
     pub fn is_marked_lost(&self, id: LogId) -> bool {
         self.disk.exists(&self.lost_marker(id))
+    }
+
+    /// Whether a log is marked as damaged, even if too little of it remains to be opened.
+    pub fn is_marked_damaged(&self, id: LogId) -> bool {
+        self.disk.exists(&log_dir(&self.dir, id).join(DAMAGE_FILE))
     }
 
     /// Queues a task that marks a log as lost. The log need not exist yet.

@@ -1,5 +1,6 @@
 //! Shards on simulated disks, stepped by hand so that a test decides when messages arrive.
 
+mod lost_journal;
 mod quiescence;
 
 use std::path::{Path, PathBuf};

@@ -2,7 +2,7 @@
 
 use super::*;
 
-fn quiesce(shards: &mut Shards) {
+pub(super) fn quiesce(shards: &mut Shards) {
     for _ in 0..2 {
         shards.tick(&[0, 1, 2], 20);
         for (sim, shard) in &mut shards.nodes {
