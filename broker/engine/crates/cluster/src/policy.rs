@@ -205,7 +205,7 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         let is_settled = other.adds_second_voter == Some(false);
         let is_bounded = |term| term <= best.0 || (is_settled && was_elected(term));
         own.reached_term.is_some_and(is_bounded)
-            && others.iter().all(|o| o.in_doubt == Some(false) || o.health != LogHealth::Whole)
+            && keeps_caching_guarantee(own, others)
             && needs_another(&other.voters)
     };
     // Later entries are uncommitted only if they cannot have removed the candidate. A membership
@@ -242,6 +242,13 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         (true, false) => ForElection::VoteFor(best),
         (true, true) => ForElection::Resume,
     }
+}
+
+/// Whether `own` may drop entries that no other log has, although they may have been acknowledged
+/// from the page cache. If `own` has lost power too, then so has the majority that cached them.
+fn keeps_caching_guarantee(own: &LogPosition, others: &[LogPosition]) -> bool {
+    own.in_doubt == Some(true)
+        || others.iter().all(|o| o.in_doubt == Some(false) || o.health != LogHealth::Whole)
 }
 
 /// Whether `learner` has only uncommitted entries beyond the log of the voter that promoted `own`
@@ -465,6 +472,9 @@ mod tests {
         ] {
             assert_eq!(decide(cut_in_term.clone(), other), decision);
         }
+        let lost_power = |log| LogPosition { in_doubt: Some(true), ..log };
+        let decision = decide(lost_power(cut_in_term.clone()), lost_power(log(Whole, 7, BOTH)));
+        assert_eq!(decision, VoteFor((1, 7)));
         for (reached_term, term, adds_second_voter, decision) in [
             (3, 3, Some(false), VoteFor((1, 7))),
             (3, 3, Some(true), Wait),

@@ -120,7 +120,8 @@ fn throttled_replicas_lose_nothing_and_catch_up() {
 /// With write caching, acknowledged records survive process crashes on any number of nodes.
 #[test]
 fn cached_writes_survive_process_crashes() {
-    for seed in seeds(20) {
+    // Two of three voters lose power during a reassignment, and one of them is damaged too.
+    for seed in seeds(20).chain([4_199_773_239]) {
         let base = Plan::from_seed(seed);
         let crash_interval_ms = base.crash_interval_ms.max(400);
         let plan = Plan { write_caching: true, kill_percent: 100, crash_interval_ms, ..base };

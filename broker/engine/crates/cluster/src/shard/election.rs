@@ -62,7 +62,8 @@ impl Shard {
             committed: replica.positions.committed,
             term: replica.raft.hard_state().term,
             health,
-            in_doubt: Some(replica.raft.in_doubt()),
+            // Raft also doubts a log that is only damaged.
+            in_doubt: Some(replica.raft.in_doubt() && (self.boot.cache_lost || !replica.lost_log)),
             is_voter: members.voters.contains(&peer_of(self.config.node)),
             voters,
             adds_second_voter: Some(adds_second_voter),
