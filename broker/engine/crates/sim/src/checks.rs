@@ -46,6 +46,11 @@ impl Checks {
         *end = (*end).max(last_offset + 1);
     }
 
+    /// The offset after the last acknowledged record of a group.
+    pub fn acknowledged_end(&self, group: ReplicaGroupId) -> i64 {
+        self.acknowledged.get(&group).copied().unwrap_or(0)
+    }
+
     /// Records a successful deletion up to `offset`.
     pub fn deleted(&mut self, group: ReplicaGroupId, offset: i64) {
         let start = self.deleted.entry(group).or_insert(0);
@@ -179,7 +184,7 @@ impl Checks {
             ));
         }
         let newest = !self.leaders.keys().any(|&(g, t)| g == group && t > term);
-        let acknowledged = self.acknowledged.get(&group).copied().unwrap_or(0);
+        let acknowledged = self.acknowledged_end(group);
         if first_check && newest && high_watermark < acknowledged {
             return Err(format!(
                 "group {group}, term {term}: node {node} serves up to {high_watermark}, but \

@@ -93,6 +93,10 @@ pub(crate) struct SimNode {
     lost_power: bool,
     /// The voters of each group that has unsynced entries on this node, with write caching.
     pub unsynced_voters: Vec<Vec<PeerId>>,
+    /// The last observed end offset of each log, with write caching, and whether it was synced.
+    end_offsets: BTreeMap<ReplicaGroupId, (i64, bool)>,
+    /// The end offsets that were not synced when the node lost power, until it has caught up.
+    pub dropped_ends: BTreeMap<ReplicaGroupId, i64>,
     pub throttle: Arc<Throttle>,
 }
 
@@ -171,6 +175,8 @@ impl SimNode {
             write_caching: spec.write_caching,
             lost_power: false,
             unsynced_voters: Vec::new(),
+            end_offsets: BTreeMap::new(),
+            dropped_ends: BTreeMap::new(),
             throttle,
         }
     }
@@ -352,10 +358,14 @@ impl SimNode {
         }
     }
 
-    /// Truncates a random group's newest segment by half while the node is down.
-    pub fn damage(&mut self, random: &SimRandom) -> Result<(), String> {
+    /// Truncates a random group's newest segment by half while the node is down, unless the
+    /// group is in `spared`.
+    pub fn damage(&mut self, random: &SimRandom, spared: &[ReplicaGroupId]) -> Result<(), String> {
         let disk = &self.env.env.disk;
         let group = self.groups[random.below(self.groups.len() as u64) as usize];
+        if spared.contains(&group) {
+            return Ok(());
+        }
         // A smaller group needs the node to compare logs, which `sim-nodes` covers.
         let is_small =
             |p: &Partition| p.replicas.len() - p.adding.len() < 3 || p.target().len() < 3;
@@ -440,6 +450,20 @@ impl SimNode {
             Some(shard.members(group)?.voters)
         };
         self.unsynced_voters = shard.groups().filter_map(voters).collect();
+        let end_offset = |group| {
+            let synced = shard.status(group).is_some_and(|s| s.persisted >= s.last_index);
+            shard.with_log(group, |log| (group, (log.end_offset(), synced)))
+        };
+        self.end_offsets = shard.groups().filter_map(end_offset).collect();
+        if !shard.in_doubt() {
+            self.dropped_ends.clear();
+        }
+    }
+
+    /// With write caching, a log's end offset. It is unknown until the restart if a power loss may
+    /// have shortened the log.
+    pub fn end_offset(&self, group: ReplicaGroupId) -> Option<i64> {
+        self.end_offsets.get(&group).map(|&(end, _)| end)
     }
 
     /// Picks a random free-space level.
@@ -470,6 +494,12 @@ impl SimNode {
         self.stop_midway(random);
         self.env.disk.crash(random);
         self.lost_power = true;
+        let unsynced = self.end_offsets.iter().filter(|(_, (_, synced))| !synced);
+        for (&group, &(end, _)) in unsynced {
+            let dropped = self.dropped_ends.entry(group).or_default();
+            *dropped = end.max(*dropped);
+        }
+        self.end_offsets.retain(|_, (_, synced)| *synced);
     }
 
     /// Simulates a process crash, which keeps unsynced writes.

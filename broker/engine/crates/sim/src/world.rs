@@ -76,6 +76,8 @@ pub struct Plan {
     pub write_caching: bool,
     /// With write caching, the percentage of crashes that kill only the process.
     pub kill_percent: u64,
+    /// With write caching, damage spares the last copy of a record that a power loss has dropped.
+    pub spare_last_copy: bool,
     /// Whether all nodes lose power after the fault phase, after which new producers start.
     pub blackout: bool,
     /// Per-node replication throttle in bytes per second, in each direction.
@@ -110,6 +112,7 @@ impl Plan {
             compact: random.below(3) == 0,
             write_caching: false,
             kill_percent: 0,
+            spare_last_copy: false,
             blackout: false,
             throttle_rate: None,
         }
@@ -447,6 +450,15 @@ impl World {
             && !self.nodes[victim as usize].unsynced_voters.iter().any(is_majority)
     }
 
+    /// Whether only `victim` may still have an acknowledged record, because another node lost power
+    /// before syncing it.
+    fn has_last_copy(&self, victim: NodeId, group: ReplicaGroupId) -> bool {
+        let others = || self.nodes.iter().filter(|node| node.id != victim);
+        let kept = others().filter_map(|node| node.end_offset(group)).max().unwrap_or(0);
+        kept < self.checks.acknowledged_end(group)
+            && others().any(|node| node.dropped_ends.get(&group).is_some_and(|&end| end > kept))
+    }
+
     /// A stopped node loses half of a segment.
     fn damage(&mut self) -> Result<(), String> {
         self.nodes.iter_mut().for_each(SimNode::check_repaired);
@@ -457,6 +469,8 @@ impl World {
         if self.plan.write_caching && !self.can_lose_entries(victim) {
             return Ok(());
         }
+        let is_spared = |&group: &_| self.plan.spare_last_copy && self.has_last_copy(victim, group);
+        let spared: Vec<_> = (1..self.plan.groups).filter(is_spared).collect();
         let Some(node) = self.nodes.get_mut(victim as usize) else { return Ok(()) };
         // Cut the power too: the journal cannot reveal the loss of entries that were only cached.
         if node.shard.is_some() || self.plan.write_caching {
@@ -465,7 +479,7 @@ impl World {
             node.restart_ms = self.now_ms + 50;
         }
         self.checks.restarted(node.id);
-        node.damage(&self.random)
+        node.damage(&self.random, &spared)
     }
 
     fn restart_due_nodes(&mut self, all: bool) -> Result<(), String> {

@@ -78,6 +78,7 @@ fn fault_free() -> Plan {
         compact: false,
         write_caching: false,
         kill_percent: 0,
+        spare_last_copy: false,
         blackout: false,
         throttle_rate: None,
     }
@@ -335,6 +336,16 @@ fn reassignments_complete_although_logs_are_cut() {
         // Write caching survives only a minority's power loss. Two of five nodes can be a majority
         // of a partition's voters, whereas only one of four may lack entries at a time.
         World::new(seed, Plan { nodes: if plan.write_caching { 4 } else { 5 }, ..plan }).run();
+    }
+}
+
+/// Two of five nodes may lack entries at a time, which can be a majority of a partition's voters.
+/// The two fixed seeds would destroy every copy of a record without `spare_last_copy`.
+#[test]
+fn the_last_copy_of_a_cached_record_survives_a_reassignment() {
+    for seed in seeds(10).chain([4_199_772_285, 4_199_773_779]) {
+        let plan = Plan { write_caching: true, spare_last_copy: true, ..cutting_logs(seed) };
+        World::new(seed, plan).run();
     }
 }
 
