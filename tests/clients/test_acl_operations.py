@@ -20,11 +20,14 @@ import script_admin  # noqa: E402
 from clusters import ClusterSpec, running  # noqa: E402
 from conversation import Conversation, api_step, codes  # noqa: E402
 from kafkamessages import CLIENTS_JAR, Messages  # noqa: E402
+from metadatabarrier import wait_until_applied  # noqa: E402
 from wholescript import script  # noqa: E402
 
 from peer import assemble, cache_dir  # noqa: E402
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from conversation import Body, Step
 
 OPERATOR, CLIENT = "127.0.0.1", "127.0.0.2"
@@ -126,20 +129,27 @@ def replay(target: str, messages: Messages, directory: Path) -> dict[str, Body |
     with running(target, SPECS[target], directory) as cluster:
         operator = Conversation(messages, cluster.addresses[0], OPERATOR)
         client = Conversation(messages, cluster.addresses[0], CLIENT)
+
+        def run(send: Callable[[Step], Body | str], step: Step) -> Body | str:
+            response = send(step)
+            if target == "kafka":
+                wait_until_applied(operator, step, response)
+            return response
+
         # Create the resources and state that the steps refer to.
         grant_operator = grant(OPERATOR, ALL)
         prepare = [grant_operator, *script(), *script_admin.create_test_topics(), grant_operator]
         if target == "headrace":
             prepare.append(enforce_acls())
         for step in prepare:
-            operator.send(step)
+            run(operator.send, step)
         client.state = operator.state
         for name, operation in OPERATIONS.items():
-            operator.send(revoke_all(CLIENT))
+            run(operator.send, revoke_all(CLIENT))
             if operation is not None:
-                operator.send(grant(CLIENT, operation))
+                run(operator.send, grant(CLIENT, operation))
             for step in probe_steps():
-                responses[f"{name}: {step.name}"] = client.send_once(step)
+                responses[f"{name}: {step.name}"] = run(client.send_once, step)
         operator.close()
         client.close()
     return responses

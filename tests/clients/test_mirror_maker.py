@@ -171,6 +171,9 @@ def test_all_configs_and_records_are_mirrored(clusters, request):
     new = [NewTopic(name, 1, 1, config=config) for name, config in topics.items()]
     for future in source.create_topics(new, operation_timeout=SECONDS).values():
         future.result(SECONDS)
+    eventually(
+        lambda: topics.keys() <= source.list_topics(timeout=SECONDS).topics.keys(), "the topics"
+    )
     defaults = topic_configs(source, "copied-plain")
     assert defaults.keys() - values.keys() <= {
         "max.decompressed.message.bytes",

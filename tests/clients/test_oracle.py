@@ -17,6 +17,7 @@ from clusters import ClusterSpec, running  # noqa: E402
 from comparison import Difference, differences, read_documented, unexplained  # noqa: E402
 from conversation import Conversation  # noqa: E402
 from kafkamessages import CLIENTS_JAR, Messages  # noqa: E402
+from metadatabarrier import wait_until_applied  # noqa: E402
 from wholescript import script  # noqa: E402
 
 from peer import assemble, cache_dir  # noqa: E402
@@ -42,12 +43,17 @@ SPECS = {"headrace": ClusterSpec(1), "kafka": ClusterSpec(1, properties=AUTHORIZ
 
 def replay(target: str, messages: Messages, directory: Path) -> dict[str, Body | str]:
     """Run the whole script against one broker."""
+    responses: dict[str, Body | str] = {}
     with running(target, SPECS[target], directory) as cluster:
         conversation = Conversation(messages, cluster.addresses[0])
         try:
-            return {step.name: conversation.send(step) for step in script()}
+            for step in script():
+                responses[step.name] = conversation.send(step)
+                if target == "kafka":
+                    wait_until_applied(conversation, step, responses[step.name])
         finally:
             conversation.close()
+    return responses
 
 
 def test_no_two_requests_share_a_name() -> None:

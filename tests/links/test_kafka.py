@@ -162,6 +162,8 @@ def test_migration_and_way_back(release, request, connect):
     link.source.commit(link.name, topic, 2)
     acl = admin.AclBinding("TOPIC", topic, "LITERAL", "User:ann", "*", "READ", "ALLOW")
     wait(link.source.admin.create_acls([acl]))
+    created = admin.AclBindingFilter("TOPIC", topic, "LITERAL", None, None, "ANY", "ANY")
+    eventually(lambda: link.source.admin.describe_acls(created).result(WAIT_SECONDS), "the ACL")
 
     plan = link.plan()
     assert (plan["result"], plan["acls"]) == ("ready", 1)

@@ -20,7 +20,7 @@ from rawkafka import RawConnection, batch
 from readback import read_back
 from records import eventually, produce
 from seed import SEED
-from steadyload import make_topic
+from steadyload import elected_leaders, make_topic
 
 from headrace.cli.app import run
 
@@ -76,6 +76,7 @@ class Drill:
         """Create the topics, and commit offset 0 for every group."""
         for topic in TOPICS:
             make_topic(self.kafka.bootstrap, topic, PARTITIONS)
+            elected_leaders(self.kafka.bootstrap, topic)
         wait_until_in_sync(self.kafka.bootstrap)
 
         def committed(group: str) -> bool:
@@ -215,6 +216,7 @@ def test_truncation_at_the_source_stops_the_link_and_keeps_the_mirror(tmp_path, 
         cluster = start_cluster(1)
         for name in names:
             make_topic(kafka.bootstrap, name, 1, replicas=1)
+            elected_leaders(kafka.bootstrap, name)
             originals = (b"original %d" % n for n in range(count))
             produce(kafka.bootstrap, name, originals, batch_num_messages=1)
         link(cluster, "create", "old", "--from", kafka.bootstrap)
@@ -249,6 +251,7 @@ def test_retries_are_recognized_after_the_source_has_forgotten_them(tmp_path, st
     with running_kafka(tmp_path / "kafka", 1) as kafka:
         cluster = start_cluster(1)
         make_topic(kafka.bootstrap, "old", 1, replicas=1)
+        elected_leaders(kafka.bootstrap, "old")
         link(cluster, "create", "old", "--from", kafka.bootstrap)
         produce(cluster.bootstrap, "old", [b"first"])
         with RawConnection(cluster.bootstrap, timeout=60) as raw:
@@ -278,6 +281,7 @@ def test_offsets_beyond_32_bits_are_kept(tmp_path, start_cluster):
     start, count = 5 * 2**32 + 7, 10
     with running_kafka(tmp_path / "kafka", 1) as kafka:
         make_topic(kafka.bootstrap, "old", 1, replicas=1)
+        elected_leaders(kafka.bootstrap, "old")
         produce(kafka.bootstrap, "old", [b"discarded"])
         kafka.kill(0)
         # A segment's name is its base offset.

@@ -72,7 +72,7 @@ class Conversation:
             self.connection.socket.close()
             self.connection = None
 
-    def send(self, step: Step) -> Body | str:
+    def send(self, step: Step, pause_seconds: float = PAUSE_SECONDS) -> Body | str:
         """Send a step, retrying on retriable errors and until its condition holds."""
         deadline = time.monotonic() + WAIT_SECONDS
         while True:
@@ -84,7 +84,7 @@ class Conversation:
                 step.keep(self.state, response)
             if settled or time.monotonic() > deadline:
                 return response
-            time.sleep(PAUSE_SECONDS)
+            time.sleep(pause_seconds)
 
     def send_once(self, step: Step) -> Body | str:
         """Send a step once; return the response body or a description of the failure."""
