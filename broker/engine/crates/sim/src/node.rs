@@ -93,8 +93,8 @@ pub(crate) struct SimNode {
     lost_power: bool,
     /// The voters of each group that has unsynced entries on this node, with write caching.
     pub unsynced_voters: Vec<Vec<PeerId>>,
-    /// The last observed end offset of each log, with write caching, and whether it was synced.
-    end_offsets: BTreeMap<ReplicaGroupId, (i64, bool)>,
+    /// The last observed end offset of each log, with write caching, and the last one seen synced.
+    end_offsets: BTreeMap<ReplicaGroupId, (i64, i64)>,
     /// The end offsets that were not synced when the node lost power, until it has caught up.
     pub dropped_ends: BTreeMap<ReplicaGroupId, i64>,
     pub throttle: Arc<Throttle>,
@@ -445,14 +445,14 @@ impl SimNode {
 
     fn track_unsynced(&mut self) {
         let Some(shard) = self.shard.as_ref().filter(|_| self.write_caching) else { return };
-        let voters = |group| {
-            shard.status(group).filter(|status| status.persisted < status.last_index)?;
-            Some(shard.members(group)?.voters)
-        };
-        self.unsynced_voters = shard.groups().filter_map(voters).collect();
+        let is_synced = |group| shard.status(group).map(|s| s.persisted >= s.last_index);
+        let unsynced = shard.groups().filter(|&group| is_synced(group) == Some(false));
+        self.unsynced_voters = unsynced.filter_map(|g| Some(shard.members(g)?.voters)).collect();
         let end_offset = |group| {
-            let synced = shard.status(group).is_some_and(|s| s.persisted >= s.last_index);
-            shard.with_log(group, |log| (group, (log.end_offset(), synced)))
+            let end = shard.with_log(group, |log| log.end_offset())?;
+            let earlier = self.end_offsets.get(&group).map_or(0, |&(_, synced)| synced);
+            let synced = if is_synced(group) == Some(true) { end } else { earlier.min(end) };
+            Some((group, (end, synced)))
         };
         self.end_offsets = shard.groups().filter_map(end_offset).collect();
         if !shard.in_doubt() {
@@ -460,8 +460,8 @@ impl SimNode {
         }
     }
 
-    /// With write caching, a log's end offset. It is unknown until the restart if a power loss may
-    /// have shortened the log.
+    /// With write caching, a log's end offset. Between a power loss and the restart, this is a
+    /// lower bound.
     pub fn end_offset(&self, group: ReplicaGroupId) -> Option<i64> {
         self.end_offsets.get(&group).map(|&(end, _)| end)
     }
@@ -494,12 +494,13 @@ impl SimNode {
         self.stop_midway(random);
         self.env.disk.crash(random);
         self.lost_power = true;
-        let unsynced = self.end_offsets.iter().filter(|(_, (_, synced))| !synced);
-        for (&group, &(end, _)) in unsynced {
-            let dropped = self.dropped_ends.entry(group).or_default();
-            *dropped = end.max(*dropped);
+        for (&group, (end, synced)) in &mut self.end_offsets {
+            if synced < end {
+                let dropped = self.dropped_ends.entry(group).or_default();
+                *dropped = (*end).max(*dropped);
+                *end = *synced;
+            }
         }
-        self.end_offsets.retain(|_, (_, synced)| *synced);
     }
 
     /// Simulates a process crash, which keeps unsynced writes.

@@ -455,8 +455,12 @@ impl World {
     fn has_last_copy(&self, victim: NodeId, group: ReplicaGroupId) -> bool {
         let others = || self.nodes.iter().filter(|node| node.id != victim);
         let kept = others().filter_map(|node| node.end_offset(group)).max().unwrap_or(0);
+        let dropped_more = |node: &SimNode| node.dropped_ends.get(&group) > Some(&kept);
+        let may_have_more =
+            |node: &SimNode| node.end_offset(group) > Some(kept) || dropped_more(node);
         kept < self.checks.acknowledged_end(group)
-            && others().any(|node| node.dropped_ends.get(&group).is_some_and(|&end| end > kept))
+            && self.nodes.get(victim as usize).is_some_and(may_have_more)
+            && others().any(dropped_more)
     }
 
     /// A stopped node loses half of a segment.
