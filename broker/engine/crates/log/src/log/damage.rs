@@ -352,6 +352,13 @@ impl<'a> Quarantine<'a> {
     fn take(&self, path: &Path) -> Result<(), StoreError> {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         let index_path = Segment::index_path(path);
+        if self.disk.exists(path) {
+            // No checkpoint syncs it later, and the journal may have lost its entries. A file that
+            // cannot be synced must still make way, so that the other replicas can repair the log.
+            if let Err(error) = self.disk.open(path, OpenMode::Read).and_then(|f| f.sync_data()) {
+                tracing::error!(path = %path.display(), %error, "cannot sync a quarantined segment");
+            }
+        }
         for (from, kind) in [(path, QUARANTINE_SUFFIX), (&index_path, QUARANTINE_INDEX_SUFFIX)] {
             if self.disk.exists(from) {
                 let renamed = self.disk.rename(from, &self.path(stem, kind));

@@ -115,3 +115,27 @@ fn corrupt_or_missing_segment() {
         });
     }
 }
+
+/// After a process crash and a lost journal, the page cache has the only copy of the entries.
+#[test]
+fn entries_that_outlive_their_journal_survive_a_later_power_loss() {
+    for seed in 0..30 {
+        let sim = SimEnv::new(seed);
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), config()).unwrap();
+        write(&mut store, 1..=60, 1);
+        drop(store);
+        sim.disk.kill();
+        sim.disk.remove_dir_all(Path::new(JOURNAL)).unwrap();
+        // The last segment stays in the log, or is quarantined behind a gap.
+        if let Some(gap) = [None, Some(0), Some(1)][seed as usize % 3] {
+            sim.disk.remove_file(&segments(&sim)[gap]).unwrap();
+        }
+        let preview = || open(&sim).0.inspect(LOG).unwrap().run().unwrap();
+        let before = preview();
+        assert_eq!(before.end_index, 60);
+        sim.disk.crash(&*sim.random);
+        let after = preview();
+        assert_eq!((after.end_index, after.missing), (60, before.missing), "seed {seed}");
+    }
+}
