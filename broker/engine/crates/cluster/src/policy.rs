@@ -3,6 +3,7 @@
 //!
 //! Data is given up only if no other replica can have it, and only if it is known to be corrupt.
 
+use headrace_log::UNKNOWN_TERM;
 use headrace_raft::PeerId;
 use serde::{Deserialize, Serialize};
 
@@ -242,6 +243,14 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         (true, false) => ForElection::VoteFor(best),
         (true, true) => ForElection::Resume,
     }
+}
+
+/// Returns the index that a log must have reached, if that is later than it knows. A lost journal
+/// hides the log end, but another log whose only voter is this replica has received it from here.
+pub(crate) fn proven_end(own: &LogPosition, others: &[LogPosition]) -> Option<u64> {
+    let best = others.iter().max_by_key(|other| other.end)?;
+    let is_hidden = own.reached_term == Some(UNKNOWN_TERM) && best.end.1 > own.reached;
+    (is_hidden && best.voters == [own.peer]).then_some(best.end.1)
 }
 
 /// Whether `own` may drop entries that no other log has, although they may have been acknowledged

@@ -95,6 +95,12 @@ impl Shard {
             (decision, _) => decision,
         });
         tracing::debug!(group, ?decision, ?own, ?others, "compared the logs");
+        let is_rescue_short = decision == ForElection::Rescue && salvage_end.is_some();
+        if let Some(index) = policy::proven_end(&own, others).filter(|_| is_rescue_short) {
+            // A rescue requests only the entries that the log is known to have lost.
+            let marked = self.store.borrow_mut().mark_incomplete(group, index, 0);
+            marked.unwrap_or_else(|error| self.poison(error.to_string()));
+        }
         let lost_log = match decision {
             ForElection::Wait | ForElection::Rescue | ForElection::CopyFrom { .. } => {
                 return decision

@@ -19,9 +19,9 @@ use crate::membership::{reassign, wait_for_reassignment};
 use crate::repair::{compact_away, put, remaining_offsets, EAGER_COMPACTION};
 use crate::replication::SkewedClock;
 
-const SMALL_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "2048")];
+pub const SMALL_SEGMENTS: [(&str, &str); 1] = [("internal.segment.bytes", "2048")];
 /// Long enough for both states files to be written, and for repairs to be retried.
-const SETTLE: Duration = Duration::from_secs(25);
+pub const SETTLE: Duration = Duration::from_secs(25);
 
 fn shard_dir(cluster: &Cluster, node: usize, group: u64) -> PathBuf {
     cluster.data_dir(node).join(format!("shard-{}", group % 2))
@@ -51,7 +51,7 @@ async fn replica(cluster: &Cluster, node: usize, group: u64) -> PartitionHandle 
     cluster.until("the replica", |c| c.node(node).partition(group)).await
 }
 
-async fn write_values(cluster: &Cluster, group: u64, count: usize) {
+pub async fn write_values(cluster: &Cluster, group: u64, count: usize) {
     for n in 0..count {
         cluster.append(group, batch(&format!("value-{n:03}-{}", "x".repeat(100)))).await;
     }

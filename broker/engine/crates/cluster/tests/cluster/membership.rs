@@ -449,7 +449,7 @@ async fn grow(cluster: &mut Cluster, count: usize) {
 }
 
 /// Removes the journals and saved states of a stopped node.
-fn lose_journals(cluster: &Cluster, index: usize) {
+pub fn lose_journals(cluster: &Cluster, index: usize) {
     for shard in ["shard-0", "shard-1"].map(|shard| cluster.data_dir(index).join(shard)) {
         disk().remove_dir_all(&shard.join("journal")).expect("exists");
         for states in ["states", "states.before"] {

@@ -7,9 +7,9 @@ use headrace_env::{Disk, OpenMode};
 use headrace_sim_runtime::scenario::{disk, network, simulate};
 use tokio::time::{sleep, timeout};
 
-use crate::damage::{find, flip};
+use crate::damage::{find, flip, write_values, SETTLE, SMALL_SEGMENTS};
 use crate::harness::{batch, Cluster};
-use crate::membership::{reassign, truncate_segment, wait_for_reassignment, ALL};
+use crate::membership::{lose_journals, reassign, truncate_segment, wait_for_reassignment, ALL};
 
 fn read(path: &Path) -> Vec<u8> {
     let file = disk().open(path, OpenMode::Read).unwrap();
@@ -29,10 +29,12 @@ async fn loses_an_uncommitted_batch(fault: Fault, reaches_learner: bool, expecte
     cluster.append(group, batch("before")).await;
     let added = (0..3).find(|&n| cluster.node(n).partition(group).is_none()).expect("exists");
     cluster.stop(added).await;
-    reassign(&cluster, (added + 1) % 3, "t", vec![0, 1, 2]).await;
-    sleep(Duration::from_secs(3)).await;
     let leader = cluster.leader(group).await;
     let follower = 3 - leader - added;
+    // The leader stays the preferred one, so that leadership does not move before the fault.
+    let target = [leader, follower, added].map(|node| node as i32);
+    reassign(&cluster, leader, "t", target.to_vec()).await;
+    sleep(Duration::from_secs(3)).await;
     if reaches_learner {
         cluster.start(added);
         cluster.until("the learner", |c| c.node(added).partition(group)).await;
@@ -60,7 +62,7 @@ async fn loses_an_uncommitted_batch(fault: Fault, reaches_learner: bool, expecte
     network().heal();
     [leader, follower, added].into_iter().for_each(|node| cluster.start(node));
     cluster.append(group, batch("after")).await;
-    wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+    wait_for_reassignment(&cluster, "t", group, &target).await;
     assert_eq!(cluster.read_all(group).await, expected);
     cluster.stop_all().await;
 }
@@ -125,4 +127,41 @@ fn a_voter_that_missed_a_forced_recovery_is_not_elected() {
 #[test]
 fn a_voter_that_missed_a_forced_recovery_does_not_confirm_a_cut_log() {
     simulate(missed_a_forced_recovery("value-1"));
+}
+
+/// The removed voter's log starts too late for a backfill.
+#[test]
+fn the_last_voter_rescues_entries_beyond_its_known_log_end() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 2, &SMALL_SEGMENTS).await[0];
+        write_values(&cluster, group, 60).await;
+        cluster.append(group, batch("newest")).await;
+        let voter = cluster.leader(group).await;
+        let partition = cluster.node(voter).partition(group).expect("is hosted");
+        partition.delete_records(50).await.expect("is deleted");
+        sleep(2 * SETTLE).await;
+        let interrupt = async {
+            while partition.voters().len() > 1 {
+                sleep(Duration::from_millis(1)).await;
+            }
+            [(0, 1), (1, 2), (2, 0)].into_iter().for_each(|(a, b)| {
+                network().cut((a, b));
+                network().cut((b, a));
+            });
+        };
+        tokio::join!(reassign(&cluster, voter, "t", vec![voter as i32]), interrupt);
+        drop(partition);
+        cluster.stop_all().await;
+        lose_journals(&cluster, voter);
+        let log = format!("shard-{}/groups/{group:016x}", group % 2);
+        for path in disk().files(&cluster.data_dir(voter).join(log)) {
+            disk().remove_file(&path).expect("exists");
+        }
+        network().heal();
+        cluster.start_all();
+        assert_eq!(cluster.append(group, batch("after")).await.base_offset, 61);
+        find(&cluster, voter, group, b"newest");
+        cluster.stop_all().await;
+    });
 }
