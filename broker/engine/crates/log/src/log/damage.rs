@@ -356,7 +356,7 @@ impl<'a> Quarantine<'a> {
             // No checkpoint syncs it later, and the journal may have lost its entries. A file that
             // cannot be synced must still make way, so that the other replicas can repair the log.
             if let Err(error) = self.disk.open(path, OpenMode::Read).and_then(|f| f.sync_data()) {
-                tracing::error!(path = %path.display(), %error, "cannot sync a quarantined segment");
+                tracing::error!(path = %path.display(), %error, "cannot sync a quarantined file");
             }
         }
         for (from, kind) in [(path, QUARANTINE_SUFFIX), (&index_path, QUARANTINE_INDEX_SUFFIX)] {
