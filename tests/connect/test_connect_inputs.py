@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 from forkedcli import run_cli
@@ -131,3 +132,10 @@ def test_two_connectors_cannot_share_a_replication_slot(tmp_path):
 def test_an_invalid_url_is_not_repeated(url):
     expected = "error: expected URLs such as https://HOST:8083, without credentials\n"
     assert run_cli("connect", "list", "--url", url).stderr == expected
+
+
+def test_a_missing_connection_file_is_not_blamed_on_permissions(tmp_path):
+    environment = {**os.environ, "HEADRACE_CONFIG": str(tmp_path / "headrace.yaml")}
+    result = run_cli("connect", "list", env=environment)
+    assert result.returncode == 2
+    assert result.stderr.endswith(f"({tmp_path / 'connect.yaml'} does not exist)\n")

@@ -44,6 +44,16 @@ UrlOption = Annotated[
 ]
 
 
+def _why_unreadable(file: Path) -> str:
+    try:
+        file.stat()
+    except (FileNotFoundError, NotADirectoryError):
+        return f"{file} does not exist"
+    except OSError:
+        pass
+    return f"cannot read {file}; on a node, try sudo"
+
+
 def _endpoint(url: str | None) -> "Endpoint":
     """Send the local file's login only to its own workers, unless the user has named the file."""
     from headrace.connect import endpoint
@@ -56,7 +66,7 @@ def _endpoint(url: str | None) -> "Endpoint":
         if is_named or set(urls) <= set(stored.urls):
             return replace(stored, urls=urls or stored.urls)
     if not urls:
-        advice = f"pass --url or set {endpoint.VARIABLE} (cannot read {file}; on a node, try sudo)"
+        advice = f"pass --url or set {endpoint.VARIABLE} ({_why_unreadable(file)})"
         raise CliError(f"no Connect cluster specified: {advice}", USAGE)
     return endpoint.Endpoint(urls)
 
