@@ -457,9 +457,11 @@ impl Store {
     }
 
     /// Whether a log's staged entries would survive a process restart with the page cache intact.
-    /// This holds unless they depend on a creation, reset or truncation that is not yet durable.
+    /// This holds unless they depend on a creation, reset or truncation that is not yet durable, or
+    /// on a truncation whose file job has not finished.
     pub fn survives_restart(&self, id: LogId) -> bool {
-        self.logs.get(&id).is_some_and(|log| log.barrier_round <= self.done_round)
+        let log = self.logs.get(&id);
+        log.is_some_and(|log| log.barrier_round <= self.done_round && log.truncating_to.is_none())
     }
 
     /// Bytes staged or in flight, which a power loss could discard.

@@ -693,6 +693,38 @@ fn recovery_after_failed_sync_survives_power_loss() {
     }
 }
 
+/// Until the file job has run, only the journal has the replacement, and a checkpoint can free it.
+#[test]
+fn a_truncation_can_outlast_its_journal_file() {
+    for seed in seeds(24) {
+        let mut run = Run::new(seed);
+        assert!(run.append(1, false) && run.append(1, false) && run.round());
+        let old = run.current[&1].entries.clone();
+        let (index, term) = (2, run.max_term + 1);
+        let batch = batch(&run.sim.random, run.current[&1].end_offset(1), term);
+        let replaced = vec![old[0].clone(), (term, batch.clone())];
+        run.store().begin_truncation(1, LogEntry { index, term, batch }).unwrap();
+        for _ in 0..100 {
+            assert!(run.append(2, false) && run.round() && run.checkpoint());
+        }
+        // Take, run and complete the job, or stop before one of these steps.
+        let steps = seed % 4;
+        assert!((0..steps).all(|_| run.files()));
+        let survives = run.store().survives_restart(1);
+        (run.store, run.job, run.files) = (None, None, None);
+        run.sim.disk.kill();
+        assert!(run.open().is_empty());
+        let found = &run.read_all(&[])[&1].entries;
+        assert_eq!(survives, *found == replaced);
+        let expected = match steps {
+            0 | 1 => &old[..],
+            2 => &old[..1],
+            _ => &replaced[..],
+        };
+        assert_eq!(found, expected);
+    }
+}
+
 #[test]
 fn a_clean_close_loses_nothing_and_replays_nothing() {
     for seed in seeds(40) {
