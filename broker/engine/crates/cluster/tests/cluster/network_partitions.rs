@@ -171,14 +171,16 @@ fn a_node_that_cannot_register_leads_nothing() {
         network().cut((0, controller));
         network().cut((controller, 0));
         // Node 0 can take its partition back only from a leader that it reaches.
-        let is_reachable = |&group: &_| {
-            let (image, leader) = (cluster.node(1).image(), cluster.node(1).leader(group));
+        let (image, reachable) = (cluster.node(1).image(), 3 - i32::from(controller));
+        let prefers_node_0 = |&group: &_| {
             image.group(group).is_some_and(|(.., partition)| partition.replicas[0] == 0)
-                && leader.is_some_and(|info| info.leader == 3 - i32::from(controller))
         };
-        cluster
-            .until("a reachable leader", |_| groups.iter().any(is_reachable).then_some(()))
-            .await;
+        let group = groups.iter().copied().find(prefers_node_0).expect("a partition");
+        while cluster.leader(group).await == usize::from(controller) {
+            // A transfer is refused until the new leader has heard from the target.
+            let _ = cluster.node(1).transfer_leadership(group, Some(reachable)).await;
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
         cluster.start(0);
         tokio::time::sleep(Duration::from_secs(15)).await;
         wait_for_failover(&cluster, &groups).await;
