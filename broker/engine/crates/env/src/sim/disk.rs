@@ -59,6 +59,7 @@ struct State {
     boots: u64,
     capacity_bytes: Option<u64>,
     fail_sync_in: Option<u64>,
+    fail_one_sync_in: Option<u64>,
     fail_write_in: Option<u64>,
     failing_dirs: BTreeMap<PathBuf, io::ErrorKind>,
     unreadable: Option<PathBuf>,
@@ -148,6 +149,11 @@ impl SimDisk {
         self.state().fail_sync_in = Some(nth);
     }
 
+    /// Fails only the sync after the next `nth`. Linux reports a writeback error once.
+    pub fn fail_one_sync_after(&self, nth: u64) {
+        self.state().fail_one_sync_in = Some(nth);
+    }
+
     /// Fails every sync of the directory `dir` with `kind`.
     pub fn fail_dir_sync(&self, dir: &Path, kind: io::ErrorKind) {
         self.state().failing_dirs.insert(dir.to_path_buf(), kind);
@@ -219,6 +225,12 @@ impl SimDisk {
 }
 
 impl State {
+    fn fails_sync(&mut self) -> bool {
+        let fails_once = self.fail_one_sync_in == Some(0);
+        self.fail_one_sync_in = self.fail_one_sync_in.and_then(|nth| nth.checked_sub(1));
+        due(&mut self.fail_sync_in) || fails_once
+    }
+
     fn end_process(&mut self) {
         self.generation += 1;
         self.locked.clear();
@@ -228,6 +240,7 @@ impl State {
 
     fn heal(&mut self) {
         self.fail_sync_in = None;
+        self.fail_one_sync_in = None;
         self.fail_write_in = None;
         self.failing_dirs.clear();
     }
@@ -452,7 +465,7 @@ impl Disk for SimDisk {
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
         let mut state = self.state();
         state.check_power()?;
-        if due(&mut state.fail_sync_in) {
+        if state.fails_sync() {
             return Err(io::Error::other("simulated sync failure"));
         }
         if let Some(&kind) = state.failing_dirs.get(dir) {
@@ -568,7 +581,7 @@ impl DiskFile for SimFile {
     fn sync_data(&self) -> io::Result<()> {
         self.with(|state, id| {
             state.check_power()?;
-            if due(&mut state.fail_sync_in) {
+            if state.fails_sync() {
                 state.failure_seed += 1;
                 let random = super::SimRandom::new(state.failure_seed);
                 state.files.get_mut(&id).ok_or_else(file_missing)?.fail_sync(&random);

@@ -353,10 +353,13 @@ impl<'a> Quarantine<'a> {
         let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
         let index_path = Segment::index_path(path);
         if self.disk.exists(path) {
-            // No checkpoint syncs it later, and the journal may have lost its entries. A file that
-            // cannot be synced must still make way, so that the other replicas can repair the log.
-            if let Err(error) = self.disk.open(path, OpenMode::Read).and_then(|f| f.sync_data()) {
-                tracing::error!(path = %path.display(), %error, "cannot sync a quarantined file");
+            // No checkpoint syncs it later, although one frees the journal's copy of its entries.
+            match self.disk.open(path, OpenMode::Read) {
+                Ok(file) => file.sync_data().map_err(StoreError::io("sync", path))?,
+                // It must still make way, so that the other replicas can repair the log.
+                Err(error) => {
+                    tracing::error!(path = %path.display(), %error, "cannot open a damaged file");
+                }
             }
         }
         for (from, kind) in [(path, QUARANTINE_SUFFIX), (&index_path, QUARANTINE_INDEX_SUFFIX)] {

@@ -8,7 +8,7 @@
 //! 3. [`Store::files_done`] drops the old entries from memory and appends the replacement.
 //!
 //! A checkpoint can free the replacement's journal file before step 3. A crash then loses that
-//! entry and may keep the old ones, which is safe because the replica has not acknowledged it.
+//! entry and may keep some old ones, which is safe because the replica has not acknowledged it.
 //!
 //! A reset takes the opposite order, because recovery would mistake old segments for the new log's.
 //! The job removes the files, and only then does [`Store::files_done`] stage the reset.

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
-use headrace_env::sim::{SimEnv, SimRandom};
+use headrace_env::sim::{SimDisk, SimEnv, SimRandom};
 use headrace_env::Random;
 use headrace_log::{
     CheckpointJob, CleanJob, Cleanable, Compaction, FileJob, HardState, LogConfig, LogEntry,
@@ -527,7 +527,7 @@ impl Run {
         if below(&self.sim.random.clone(), 2) == 0 {
             let _never_written = self.store().take_round();
         }
-        self.restart(headrace_env::sim::SimDisk::kill);
+        self.restart(SimDisk::kill);
         for id in intact {
             let (recovered, staged) = (&self.current[&id], &staged[&id]);
             let first = recovered.start.index.max(staged.start.index) + 1;
@@ -538,7 +538,7 @@ impl Run {
         }
     }
 
-    fn restart(&mut self, end: impl FnOnce(&headrace_env::sim::SimDisk)) {
+    fn restart(&mut self, end: impl FnOnce(&SimDisk)) {
         let in_flight = self.current.clone();
         self.store = None;
         self.job = None;
@@ -674,6 +674,16 @@ fn staged_writes_survive_process_crashes() {
 /// must not assume that it is durable.
 #[test]
 fn recovery_after_failed_sync_survives_power_loss() {
+    fail_syncs_and_lose_power(SimDisk::fail_sync_after);
+}
+
+/// No later failure poisons the store, so an ignored error loses data.
+#[test]
+fn a_single_failed_sync_loses_nothing() {
+    fail_syncs_and_lose_power(SimDisk::fail_one_sync_after);
+}
+
+fn fail_syncs_and_lose_power(fail_after: fn(&SimDisk, u64)) {
     for seed in seeds(150) {
         let mut run = Run::new(seed);
         for _ in 0..4 {
@@ -681,7 +691,7 @@ fn recovery_after_failed_sync_survives_power_loss() {
             for _ in 0..below(&random, 200) {
                 assert!(run.step(), "unexpected disk fault");
             }
-            run.sim.disk.fail_sync_after(below(&random, 12));
+            fail_after(&run.sim.disk, below(&random, 12));
             let mut steps = 0;
             while steps < 300 && run.step() {
                 steps += 1;

@@ -37,8 +37,13 @@ fn assert_same_outcome(damaged_env: impl Fn() -> SimEnv) {
     let expected = outcome(&damaged_env());
     assert!(expected.0.is_some(), "the log is not damaged");
     let fill = |disk: &SimDisk, step| disk.set_capacity_bytes(Some(disk.used_bytes() + 500 * step));
-    let faults: [fn(&SimDisk, u64); 4] =
-        [SimDisk::cut_power_after, SimDisk::fail_write_after, SimDisk::fail_sync_after, fill];
+    let faults: [fn(&SimDisk, u64); 5] = [
+        SimDisk::cut_power_after,
+        SimDisk::fail_write_after,
+        SimDisk::fail_sync_after,
+        SimDisk::fail_one_sync_after,
+        fill,
+    ];
     for (number, fault) in faults.iter().enumerate() {
         for loses_power in [false, true] {
             for step in 0.. {
@@ -137,5 +142,26 @@ fn entries_that_outlive_their_journal_survive_a_later_power_loss() {
         sim.disk.crash(&*sim.random);
         let after = preview();
         assert_eq!((after.end_index, after.missing), (60, before.missing), "seed {seed}");
+    }
+}
+
+/// If a failed sync went unnoticed, a checkpoint would free the journal's copy of the entries.
+#[test]
+fn a_failed_sync_during_a_quarantine_loses_nothing() {
+    for (index, nth) in [1, 30, 60].into_iter().flat_map(|i| (0..20).map(move |nth| (i, nth))) {
+        let sim = SimEnv::new(nth);
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), config()).unwrap();
+        write(&mut store, 1..=60, 1);
+        sim.disk.fail_one_sync_after(nth);
+        let is_done = store.quarantine_from(LOG, index).is_ok();
+        assert!(is_done || nth < 19, "later syncs are not tested");
+        sim.disk.heal();
+        assert_eq!(store.flush_and_close().is_ok(), is_done);
+        sim.disk.kill();
+        open(&sim).0.flush_and_close().unwrap();
+        sim.disk.crash(&*sim.random);
+        let (_, count, missing) = outcome(&sim);
+        assert_eq!((count, missing), (120, Vec::new()), "from {index}, sync {nth}");
     }
 }
