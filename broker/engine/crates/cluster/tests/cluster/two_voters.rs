@@ -129,39 +129,63 @@ fn a_voter_that_missed_a_forced_recovery_does_not_confirm_a_cut_log() {
     simulate(missed_a_forced_recovery("value-1"));
 }
 
+/// Writes 61 records and removes one of two voters, which does not learn of the commit. The other
+/// then loses its journal and segments. Returns the group and that last voter.
+async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 2, &SMALL_SEGMENTS).await[0];
+    write_values(&cluster, group, 60).await;
+    cluster.append(group, batch("newest")).await;
+    let voter = cluster.leader(group).await;
+    let partition = cluster.node(voter).partition(group).expect("is hosted");
+    partition.delete_records(deleted_before).await.expect("is deleted");
+    sleep(2 * SETTLE).await;
+    let interrupt = async {
+        while partition.voters().len() > 1 {
+            sleep(Duration::from_millis(1)).await;
+        }
+        [(0, 1), (1, 2), (2, 0)].into_iter().for_each(|(a, b)| {
+            network().cut((a, b));
+            network().cut((b, a));
+        });
+    };
+    tokio::join!(reassign(&cluster, voter, "t", vec![voter as i32]), interrupt);
+    drop(partition);
+    cluster.stop_all().await;
+    lose_journals(&cluster, voter);
+    let log = format!("shard-{}/groups/{group:016x}", group % 2);
+    for path in disk().files(&cluster.data_dir(voter).join(log)) {
+        disk().remove_file(&path).expect("exists");
+    }
+    network().heal();
+    cluster.start_all();
+    (cluster, group, voter)
+}
+
 /// The removed voter's log starts too late for a backfill.
 #[test]
 fn the_last_voter_rescues_entries_beyond_its_known_log_end() {
     simulate(async {
-        let mut cluster = Cluster::started(3).await;
-        let group = cluster.create_topic(0, "t", 1, 2, &SMALL_SEGMENTS).await[0];
-        write_values(&cluster, group, 60).await;
-        cluster.append(group, batch("newest")).await;
-        let voter = cluster.leader(group).await;
-        let partition = cluster.node(voter).partition(group).expect("is hosted");
-        partition.delete_records(50).await.expect("is deleted");
-        sleep(2 * SETTLE).await;
-        let interrupt = async {
-            while partition.voters().len() > 1 {
-                sleep(Duration::from_millis(1)).await;
-            }
-            [(0, 1), (1, 2), (2, 0)].into_iter().for_each(|(a, b)| {
-                network().cut((a, b));
-                network().cut((b, a));
-            });
-        };
-        tokio::join!(reassign(&cluster, voter, "t", vec![voter as i32]), interrupt);
-        drop(partition);
-        cluster.stop_all().await;
-        lose_journals(&cluster, voter);
-        let log = format!("shard-{}/groups/{group:016x}", group % 2);
-        for path in disk().files(&cluster.data_dir(voter).join(log)) {
-            disk().remove_file(&path).expect("exists");
-        }
-        network().heal();
-        cluster.start_all();
+        let (mut cluster, group, voter) = last_voter_loses_its_log(50).await;
         assert_eq!(cluster.append(group, batch("after")).await.base_offset, 61);
         find(&cluster, voter, group, b"newest");
+        cluster.stop_all().await;
+    });
+}
+
+/// No committed entry is left to prove that the removed voter's last entry belongs to the lost log.
+#[test]
+fn an_emptied_partition_keeps_its_offsets_when_recovered_from_the_removed_voter() {
+    simulate(async {
+        let (mut cluster, group, voter) = last_voter_loses_its_log(61).await;
+        sleep(4 * SETTLE).await;
+        let is_removed = |&node: &_| node != voter && cluster.node(node).partition(group).is_some();
+        let removed = (0..3).find(is_removed).expect("keeps its replica") as i32;
+        let log = async |node| cluster.node(0).inspect_log(group, node).await.unwrap().unwrap();
+        assert!(log(removed).await.rank() > log(voter as i32).await.rank());
+        reassign(&cluster, 0, "t", vec![removed]).await;
+        cluster.node(0).force_single_member(group, removed, 0).await.expect("is recovered");
+        assert_eq!(cluster.append(group, batch("after")).await.base_offset, 61);
         cluster.stop_all().await;
     });
 }
