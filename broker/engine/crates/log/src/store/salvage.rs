@@ -20,6 +20,15 @@ const CHUNK_BYTES: usize = 1 << 20;
 /// No checksum covers a batch's leader epoch, so a corrupt one must not use up all terms.
 const MAX_CREDIBLE_TERM: u64 = 1 << 30;
 
+/// Returns an entry's term, unless that of the `previous` entry shows it to be corrupt: a leader
+/// begins its term with an entry that has no records.
+fn credible_term(header: &BatchHeader, previous: u64) -> u64 {
+    match header.is_raft_only() {
+        true => term_of(header),
+        false => term_of(header).min(previous),
+    }
+}
+
 /// Appends recovered entries and fills the gaps between them with empty batches.
 struct Salvager<'a> {
     /// A new term for all salvaged entries, so that they never match another replica's entries.
@@ -31,8 +40,11 @@ struct Salvager<'a> {
     end: LogEnd,
     missing: Vec<(i64, i64)>,
     newest_ms: i64,
-    /// The original term of the last recovered entry.
+    /// The highest original term of a recovered entry.
     last_term: u64,
+    /// The stored term of the last recovered entry, and its [`credible_term`].
+    stored_term: u64,
+    credible_term: Option<u64>,
     lost: Vec<LostEntries>,
     /// Entries of earlier terms are superseded. An only replica has none of those.
     min_term: Option<u64>,
@@ -57,6 +69,8 @@ impl<'a> Salvager<'a> {
             missing,
             newest_ms,
             last_term,
+            stored_term: from.term,
+            credible_term: None,
             min_term: None,
             lost: Vec::new(),
         }
@@ -94,6 +108,9 @@ impl<'a> Salvager<'a> {
 
     fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
         let term = term_of(header);
+        let previous = std::mem::replace(&mut self.stored_term, term);
+        let follows_gap = index > self.end.index + 1;
+        self.credible_term = Some(if follows_gap { term } else { credible_term(header, previous) });
         self.note_lost(index, term);
         self.fill(index, header.base_offset)?;
         self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);
@@ -161,7 +178,7 @@ impl InspectJob {
             end_offset: end.offset,
             end_index: end.index,
             term: self.term,
-            missing: self.missing,
+            missing: self.missing.clone(),
             newest_ms: newest.map_or(-1, |newest| newest.timestamp_ms),
             last_term: end.term,
             is_damaged: self.damage.is_some(),
@@ -176,11 +193,19 @@ impl InspectJob {
             remaining.end_offset = salvager.end.offset;
             remaining.end_index = salvager.end.index;
             remaining.newest_ms = remaining.newest_ms.max(salvager.newest_ms);
-            remaining.last_term = salvager.last_term.min(damage.term).max(end.term);
+            let salvaged_term = salvager.credible_term.unwrap_or(0).min(damage.term);
+            remaining.last_term = salvaged_term.max(self.prefix_term(end).unwrap_or(end.term));
             remaining.missing.append(&mut salvager.missing);
             remaining.lost = salvager.lost;
         }
         Ok(remaining)
+    }
+
+    /// Returns the credible term of the valid prefix, if its last entry is readable.
+    fn prefix_term(&self, end: LogEnd) -> Option<u64> {
+        let last = self.log.entries(end.index, end.index + 1, 1).ok()?.pop()?;
+        let header = BatchHeader::parse(&last.batch).ok()?;
+        Some(credible_term(&header, self.log.term_at(end.index - 1)?))
     }
 }
 

@@ -236,6 +236,24 @@ fn corrupt_epoch_of_the_last_readable_entry_is_detected() {
     }
 }
 
+/// The last term ranks replicas for a forced recovery, so a higher one would select a stale log.
+#[test]
+fn a_corrupt_epoch_does_not_raise_the_last_term_of_a_log_without_a_journal() {
+    for (index, has_gap) in (1..=ENTRIES).flat_map(|index| [(index, false), (index, true)]) {
+        let sim = populated_env();
+        let all = segments(&sim);
+        let path = all.iter().rfind(|path| first_index(path) <= index).unwrap();
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        flip(&sim, path, epoch_at(&sim, path, (index - first_index(path)) as usize) + 2);
+        if has_gap {
+            sim.disk.remove_file(&all[1]).unwrap();
+        }
+        sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+        let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
+        assert_eq!(preview.readable_end(), (TERM, ENTRIES), "entry {index}, gap: {has_gap}");
+    }
+}
+
 #[test]
 fn adjacent_corrupt_batches_affect_no_other_batch() {
     let sim = populated_env();
