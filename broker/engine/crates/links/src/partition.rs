@@ -346,8 +346,7 @@ impl LinkedPartition {
         let (source, remote) = (&self.client.source, &self.remote);
         let attempt = || async {
             let leader = source.leader(remote).await?;
-            let end = source.offset(remote, leader, Bound::LogEnd).await;
-            end.inspect_err(|_| source.forget_leader(remote))
+            source.offset(remote, leader, Bound::LogEnd).await
         };
         retry(attempt).await
     }

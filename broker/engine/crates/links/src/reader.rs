@@ -35,8 +35,14 @@ pub(crate) struct Reader<'a> {
 impl<'a> Reader<'a> {
     pub async fn open(log: Log<'a>, mut next: i64, isolation: Isolation) -> Result<Reader<'a>> {
         if let Log::Other(source, remote) = log {
-            let leader = source.leader(remote).await?;
-            next = next.max(source.offset(remote, leader, Bound::LogStart).await?);
+            let log_start = || async {
+                source.offset(remote, source.leader(remote).await?, Bound::LogStart).await
+            };
+            // Nothing else refreshes the cached leader of a diverged partition.
+            next = next.max(match log_start().await {
+                Ok(offset) => offset,
+                Err(_) => log_start().await?,
+            });
         }
         let mut reader =
             Reader { log, isolation, records: VecDeque::new(), next, end: 0, log_start: 0 };

@@ -331,12 +331,14 @@ impl Source {
         Ok(())
     }
 
+    /// After a failure, the next lookup of the leader refreshes the metadata.
     pub async fn offset(&self, remote: &Remote, leader: Leader, bound: Bound) -> Result<i64> {
+        let forget = |_: &LinkError| self.forget_leader(remote);
         if matches!(bound, Bound::LogEnd) {
             // Any replica reports its log end, so first check that this one is the leader.
-            self.list_offset(remote, leader, Bound::HighWatermark).await?;
+            self.list_offset(remote, leader, Bound::HighWatermark).await.inspect_err(forget)?;
         }
-        self.list_offset(remote, leader, bound).await
+        self.list_offset(remote, leader, bound).await.inspect_err(forget)
     }
 
     async fn list_offset(&self, remote: &Remote, leader: Leader, bound: Bound) -> Result<i64> {
