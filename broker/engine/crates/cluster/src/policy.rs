@@ -98,11 +98,14 @@ pub(crate) enum ForPrefix {
 
 /// Decides about unreadable entries that the other replicas no longer have. A filler would hide
 /// their membership changes and transaction markers from whoever replays them.
-pub(crate) fn for_prefix(is_applied: bool, is_deleted: bool) -> ForPrefix {
-    match (is_applied, is_deleted) {
-        (false, _) => ForPrefix::Refetch,
-        (true, true) => ForPrefix::Trim,
-        (true, false) => ForPrefix::Wait,
+///
+/// A replica `is_stalled` if it cannot read the next entry to apply, and so cannot reach the
+/// deletion. An applied entry can cause that, because a read starts at the previous index entry.
+pub(crate) fn for_prefix(is_applied: bool, is_deleted: bool, is_stalled: bool) -> ForPrefix {
+    match (is_applied, is_deleted, is_stalled) {
+        (false, ..) | (true, false, true) => ForPrefix::Refetch,
+        (true, true, _) => ForPrefix::Trim,
+        (true, false, false) => ForPrefix::Wait,
     }
 }
 

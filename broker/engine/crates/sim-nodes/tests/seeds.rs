@@ -106,6 +106,20 @@ fn a_flush_finishes_after_a_coordinators_clock_moves_back() {
 }
 
 #[test]
+fn a_follower_that_cannot_read_past_a_deleted_entry_catches_up() {
+    let summary = simulate(&[], 4_078_724_858);
+    assert!(summary.contains("LoseRack") && summary.contains("fetch_snapshot"), "{summary}");
+}
+
+#[test]
+fn a_failback_follows_a_leader_change_in_the_promoted_cluster() {
+    for seed in [4_078_724_463, 4_078_724_597] {
+        let summary = simulate(&["link"], seed);
+        assert!(summary.contains("and failback"), "{summary}");
+    }
+}
+
+#[test]
 fn a_seed_replays_identically() {
     for (scenario, seed) in [(&[][..], 0), (&[], 1), (&["link"], 0)] {
         assert_eq!(simulate(scenario, seed), simulate(scenario, seed));

@@ -83,7 +83,7 @@ impl Shard {
         let since_ms = self.now.monotonic_ms;
         // Entries that nothing needs any more are not worth fetching.
         for Gap { indexes, offsets } in gaps.iter().rev() {
-            if self.decide_prefix(group, indexes.end, offsets.end) == ForPrefix::Trim {
+            if self.decide_prefix(group, indexes.end, offsets.end, false) == ForPrefix::Trim {
                 self.count(ForPrefix::Trim);
                 self.trim_log(group, indexes.end - 1, offsets.end)?;
                 break;
@@ -129,12 +129,26 @@ impl Shard {
     }
 
     /// Decides about the entries before `index`, whose records end at `offset`.
-    fn decide_prefix(&self, group: ReplicaGroupId, index: u64, offset: i64) -> ForPrefix {
+    fn decide_prefix(
+        &self,
+        group: ReplicaGroupId,
+        index: u64,
+        offset: i64,
+        is_stalled: bool,
+    ) -> ForPrefix {
         let Some(replica) = self.replicas.get(&group) else { return ForPrefix::Wait };
         // A state machine's snapshot replaces all of its applied entries.
         let is_deleted =
             replica.machine.is_some() || offset <= replica.app.borrow().unneeded_before();
-        policy::for_prefix(index <= replica.positions.applied + 1, is_deleted)
+        policy::for_prefix(index <= replica.positions.applied + 1, is_deleted, is_stalled)
+    }
+
+    /// Whether the next entry to apply is unreadable. This may read from the disk.
+    fn is_stalled(&self, group: ReplicaGroupId) -> bool {
+        self.replicas.get(&group).is_some_and(|replica| {
+            let next = replica.positions.applied + 1;
+            replica.log.entries(next, next + 1, 1).is_err()
+        })
     }
 
     /// Steps down if uncommitted entries are unreadable. They may exist nowhere else, and a leader
@@ -167,7 +181,8 @@ impl Shard {
             None => last,
         };
         if let Some((index, offset)) = supplied_from.filter(|(index, _)| *index > gaps[0].start) {
-            let outcome = match self.count(self.decide_prefix(group, index, offset)) {
+            let decision = self.decide_prefix(group, index, offset, self.is_stalled(group));
+            let outcome = match self.count(decision) {
                 ForPrefix::Trim => self.trim_log(group, index - 1, offset),
                 ForPrefix::Refetch => {
                     let refetching = catching_panics(|| self.refetch_unapplied(group));
