@@ -143,11 +143,11 @@ impl Shard {
         policy::for_prefix(index <= replica.positions.applied + 1, is_deleted, is_stalled)
     }
 
-    /// Whether the next entry to apply is unreadable. This may read from the disk.
+    /// Whether the next committed entry to apply is unreadable. This may read from the disk.
     fn is_stalled(&self, group: ReplicaGroupId) -> bool {
         self.replicas.get(&group).is_some_and(|replica| {
             let next = replica.positions.applied + 1;
-            replica.log.entries(next, next + 1, 1).is_err()
+            next <= replica.raft.status().commit && replica.log.entries(next, next + 1, 1).is_err()
         })
     }
 
@@ -199,9 +199,8 @@ impl Shard {
         self.repair = Some(*pending.job);
     }
 
-    /// Cuts the log before an unreadable entry that the other replicas have deleted, so that the
-    /// leader sends a snapshot. Does nothing while the replica is busy, because the repair is
-    /// retried.
+    /// Cuts the log before an entry that cannot be read and applied, so that the leader sends it or
+    /// a snapshot. Does nothing while the replica is busy, because the repair is retried.
     fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), String> {
         if self.idle_follower(group).is_none_or(|replica| replica.raft.members().voters.len() < 2) {
             return Ok(());
