@@ -7,6 +7,7 @@ mod checkpoint;
 mod clean;
 mod damage;
 mod files;
+mod last_term;
 mod lost;
 mod maintain;
 mod repair;

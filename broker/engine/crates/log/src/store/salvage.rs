@@ -7,6 +7,7 @@ use std::sync::Arc;
 use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
+use super::last_term::{LastEntries, WINDOW};
 use crate::filler::{self, Markers};
 use crate::frame::Change;
 use crate::log::damage;
@@ -19,15 +20,6 @@ use crate::{LogId, LogReader, Store, StoreError};
 const CHUNK_BYTES: usize = 1 << 20;
 /// No checksum covers a batch's leader epoch, so a corrupt one must not use up all terms.
 const MAX_CREDIBLE_TERM: u64 = 1 << 30;
-
-/// Returns an entry's term, unless that of the `previous` entry shows it to be corrupt: a leader
-/// begins its term with an entry that has no records.
-fn credible_term(header: &BatchHeader, previous: u64) -> u64 {
-    match header.is_raft_only() {
-        true => term_of(header),
-        false => term_of(header).min(previous),
-    }
-}
 
 /// Appends recovered entries and fills the gaps between them with empty batches.
 struct Salvager<'a> {
@@ -42,9 +34,7 @@ struct Salvager<'a> {
     newest_ms: i64,
     /// The highest original term of a recovered entry.
     last_term: u64,
-    /// The stored term of the last recovered entry, and its [`credible_term`].
-    stored_term: u64,
-    credible_term: Option<u64>,
+    last_entries: LastEntries,
     lost: Vec<LostEntries>,
     /// Entries of earlier terms are superseded. An only replica has none of those.
     min_term: Option<u64>,
@@ -69,8 +59,7 @@ impl<'a> Salvager<'a> {
             missing,
             newest_ms,
             last_term,
-            stored_term: from.term,
-            credible_term: None,
+            last_entries: LastEntries::default(),
             min_term: None,
             lost: Vec::new(),
         }
@@ -108,9 +97,7 @@ impl<'a> Salvager<'a> {
 
     fn put(&mut self, index: u64, header: &BatchHeader, bytes: &[u8]) -> Result<(), StoreError> {
         let term = term_of(header);
-        let previous = std::mem::replace(&mut self.stored_term, term);
-        let follows_gap = index > self.end.index + 1;
-        self.credible_term = Some(if follows_gap { term } else { credible_term(header, previous) });
+        self.last_entries.push(index, header);
         self.note_lost(index, term);
         self.fill(index, header.base_offset)?;
         self.newest_ms = self.newest_ms.max(header.max_timestamp_ms);
@@ -155,6 +142,7 @@ pub struct InspectJob {
     pub(super) damage: Option<LogEnd>,
     term: u64,
     pub(super) confirmed_term: u64,
+    was_salvaged: bool,
     missing: Vec<(i64, i64)>,
 }
 
@@ -189,23 +177,36 @@ impl InspectJob {
             let markers = Markers::new();
             let mut salvager = Salvager::new(end, end.term, &markers, &mut discard);
             salvager.min_term = Some(self.confirmed_term);
+            salvager.last_entries = self.last_entries(end.index)?;
+            // A salvage begins its term with records.
+            let is_expected = |term| self.was_salvaged || term == damage.term;
+            let prefix_term = salvager.last_entries.term(is_expected).unwrap_or(end.term);
             salvager.build(&*self.disk, &self.dir, damage)?;
             remaining.end_offset = salvager.end.offset;
             remaining.end_index = salvager.end.index;
             remaining.newest_ms = remaining.newest_ms.max(salvager.newest_ms);
-            let salvaged_term = salvager.credible_term.unwrap_or(0).min(damage.term);
-            remaining.last_term = salvaged_term.max(self.prefix_term(end).unwrap_or(end.term));
+            let last_term = salvager.last_entries.term(is_expected).unwrap_or(0);
+            remaining.last_term = last_term.min(damage.term).max(prefix_term);
             remaining.missing.append(&mut salvager.missing);
             remaining.lost = salvager.lost;
         }
         Ok(remaining)
     }
 
-    /// Returns the credible term of the valid prefix, if its last entry is readable.
-    fn prefix_term(&self, end: LogEnd) -> Option<u64> {
-        let last = self.log.entries(end.index, end.index + 1, 1).ok()?.pop()?;
-        let header = BatchHeader::parse(&last.batch).ok()?;
-        Some(credible_term(&header, self.log.term_at(end.index - 1)?))
+    /// Returns the entries up to `last`, or none if one of them is corrupt.
+    fn last_entries(&self, last: u64) -> Result<LastEntries, StoreError> {
+        let mut entries = LastEntries::default();
+        for index in (last + 1).saturating_sub(WINDOW as u64).max(self.log.first_index())..=last {
+            let read = match self.log.entries(index, index + 1, 1) {
+                Err(error @ StoreError::Io { .. }) => return Err(error),
+                read => read.unwrap_or_default(),
+            };
+            match read.first().map(|entry| BatchHeader::parse(&entry.batch)) {
+                Some(Ok(header)) => entries.push(index, &header),
+                _ => return Ok(LastEntries::default()),
+            }
+        }
+        Ok(entries)
     }
 }
 
@@ -221,6 +222,7 @@ impl Store {
             commit: log.hard.commit,
             term: log.hard.term,
             damage: log.damage,
+            was_salvaged: self.was_salvaged(id),
             missing: self.missing(id),
         })
     }

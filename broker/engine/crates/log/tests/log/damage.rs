@@ -13,7 +13,7 @@ use headrace_wire::batch::{stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, RecordIter};
 
 pub const LOG: u64 = 9;
-const ENTRIES: u64 = 60;
+pub const ENTRIES: u64 = 60;
 pub const TERM: u64 = 3;
 
 /// Builds an entry with two records whose value is `index`.
@@ -70,7 +70,7 @@ pub fn segments(sim: &SimEnv) -> Vec<PathBuf> {
     names.iter().filter(|name| name.ends_with(".log")).map(|name| log_dir().join(name)).collect()
 }
 
-fn cut(sim: &SimEnv, path: &Path, bytes: u64) {
+pub fn cut(sim: &SimEnv, path: &Path, bytes: u64) {
     let file = sim.disk.open(path, OpenMode::ReadWrite).unwrap();
     let len = file.len().unwrap();
     file.set_len(len - bytes).and_then(|()| file.sync_data()).unwrap();
@@ -190,7 +190,7 @@ pub fn first_index(path: &Path) -> u64 {
 }
 
 /// Returns the file position of a batch's leader epoch, which the CRC does not cover.
-fn epoch_at(sim: &SimEnv, path: &Path, batch: usize) -> u64 {
+pub fn epoch_at(sim: &SimEnv, path: &Path, batch: usize) -> u64 {
     let file = sim.disk.open(path, OpenMode::Read).unwrap();
     let next = |position: u64| {
         let mut length = [0; 4];
@@ -198,60 +198,6 @@ fn epoch_at(sim: &SimEnv, path: &Path, batch: usize) -> u64 {
         position + 12 + u64::from(u32::from_be_bytes(length))
     };
     (0..batch).fold(64, |position, _| next(position)) + 12
-}
-
-/// Raft compares terms, so a corrupt epoch must never be accepted as an entry's term.
-#[test]
-fn corrupt_epoch_is_detected_without_index_file() {
-    for (segment, batch) in [(2, 0), (2, 3), (0, 1), (usize::MAX, 1)] {
-        let sim = populated_env();
-        let all = segments(&sim);
-        let path = all.get(segment).unwrap_or(&all[all.len() - 1]);
-        let corrupt_index = first_index(path) + batch as u64;
-        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
-        flip(&sim, path, epoch_at(&sim, path, batch) + 3);
-        let (mut store, report) = open(&sim);
-        assert_eq!((report.damaged.len(), store.damage(LOG)), (1, Some(END)), "{corrupt_index}");
-        let kept = store.log(LOG).unwrap().last_index();
-        assert!(kept < corrupt_index, "{kept} entries are kept, and {corrupt_index} is wrong");
-        // The records themselves are intact.
-        store.salvage(LOG, &Markers::new(), 0).unwrap();
-        assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
-    }
-}
-
-#[test]
-fn corrupt_epoch_of_the_last_readable_entry_is_detected() {
-    for lost in [0, 1] {
-        let sim = populated_env();
-        let (path, corrupt_index) = (segments(&sim).pop().unwrap(), ENTRIES - lost);
-        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
-        flip(&sim, &path, epoch_at(&sim, &path, (corrupt_index - first_index(&path)) as usize) + 3);
-        cut(&sim, &path, 100 * lost);
-        let (mut store, _) = open(&sim);
-        assert_eq!((store.damage(LOG), store.hard_state(LOG).term), (Some(END), TERM));
-        assert_eq!(store.log(LOG).unwrap().last_index(), corrupt_index - 1);
-        store.salvage(LOG, &Markers::new(), 0).unwrap();
-        assert_eq!(records(&store), all_but(|index| index > corrupt_index));
-    }
-}
-
-/// The last term ranks replicas for a forced recovery, so a higher one would select a stale log.
-#[test]
-fn a_corrupt_epoch_does_not_raise_the_last_term_of_a_log_without_a_journal() {
-    for (index, has_gap) in (1..=ENTRIES).flat_map(|index| [(index, false), (index, true)]) {
-        let sim = populated_env();
-        let all = segments(&sim);
-        let path = all.iter().rfind(|path| first_index(path) <= index).unwrap();
-        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
-        flip(&sim, path, epoch_at(&sim, path, (index - first_index(path)) as usize) + 2);
-        if has_gap {
-            sim.disk.remove_file(&all[1]).unwrap();
-        }
-        sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
-        let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
-        assert_eq!(preview.readable_end(), (TERM, ENTRIES), "entry {index}, gap: {has_gap}");
-    }
 }
 
 #[test]

@@ -3,6 +3,7 @@
 mod clean;
 mod crash;
 mod damage;
+mod epochs;
 mod interrupted;
 mod reads;
 #[path = "../../../sim/tests/common/seeds.rs"]

@@ -1,0 +1,77 @@
+//! Corrupt leader epochs, which no checksum covers.
+
+use std::path::Path;
+
+use headrace_env::Disk;
+use headrace_log::Markers;
+
+use crate::damage::{
+    all_but, cut, epoch_at, first_index, flip, open, populated_env, records, segments, END,
+    ENTRIES, LOG, TERM,
+};
+
+/// Raft compares terms, so a corrupt epoch must never be accepted as an entry's term.
+#[test]
+fn corrupt_epoch_is_detected_without_index_file() {
+    for (segment, batch) in [(2, 0), (2, 3), (0, 1), (usize::MAX, 1)] {
+        let sim = populated_env();
+        let all = segments(&sim);
+        let path = all.get(segment).unwrap_or(&all[all.len() - 1]);
+        let corrupt_index = first_index(path) + batch as u64;
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        flip(&sim, path, epoch_at(&sim, path, batch) + 3);
+        let (mut store, report) = open(&sim);
+        assert_eq!((report.damaged.len(), store.damage(LOG)), (1, Some(END)), "{corrupt_index}");
+        let kept = store.log(LOG).unwrap().last_index();
+        assert!(kept < corrupt_index, "{kept} entries are kept, and {corrupt_index} is wrong");
+        // The records themselves are intact.
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
+        assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
+    }
+}
+
+#[test]
+fn corrupt_epoch_of_the_last_readable_entry_is_detected() {
+    for lost in [0, 1] {
+        let sim = populated_env();
+        let (path, corrupt_index) = (segments(&sim).pop().unwrap(), ENTRIES - lost);
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        flip(&sim, &path, epoch_at(&sim, &path, (corrupt_index - first_index(&path)) as usize) + 3);
+        cut(&sim, &path, 100 * lost);
+        let (mut store, _) = open(&sim);
+        assert_eq!((store.damage(LOG), store.hard_state(LOG).term), (Some(END), TERM));
+        assert_eq!(store.log(LOG).unwrap().last_index(), corrupt_index - 1);
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
+        assert_eq!(records(&store), all_but(|index| index > corrupt_index));
+    }
+}
+
+/// The last term ranks replicas for a forced recovery, so a higher one would select a stale log.
+#[test]
+fn a_corrupt_epoch_does_not_raise_the_last_term_of_a_log_without_a_journal() {
+    for (index, has_gap) in (1..=ENTRIES).flat_map(|index| [(index, false), (index, true)]) {
+        let sim = populated_env();
+        let all = segments(&sim);
+        let path = all.iter().rfind(|path| first_index(path) <= index).unwrap();
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        flip(&sim, path, epoch_at(&sim, path, (index - first_index(path)) as usize) + 2);
+        if has_gap {
+            sim.disk.remove_file(&all[1]).unwrap();
+        }
+        sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+        let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
+        assert_eq!(preview.readable_end(), (TERM, ENTRIES), "entry {index}, gap: {has_gap}");
+    }
+}
+
+#[test]
+fn a_term_that_a_salvage_began_is_not_taken_for_a_corrupt_epoch() {
+    let sim = populated_env();
+    cut(&sim, &segments(&sim).pop().unwrap(), 100);
+    let (mut store, _) = open(&sim);
+    store.salvage(LOG, &Markers::new(), 0).unwrap();
+    store.flush_and_close().unwrap();
+    sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+    let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
+    assert_eq!(preview.readable_end(), (TERM + 1, ENTRIES));
+}
