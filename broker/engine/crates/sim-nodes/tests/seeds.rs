@@ -112,6 +112,12 @@ fn a_follower_that_cannot_read_past_a_deleted_entry_catches_up() {
 }
 
 #[test]
+fn a_leader_repairs_a_partly_deleted_gap_while_a_follower_waits_for_it() {
+    let summary = simulate(&[], 4_078_726_333);
+    assert!(summary.contains("DamageEverywhere") && summary.contains("trim_prefix"), "{summary}");
+}
+
+#[test]
 fn a_failback_follows_a_leader_change_in_the_promoted_cluster() {
     for seed in [4_078_724_463, 4_078_724_597] {
         let summary = simulate(&["link"], seed);

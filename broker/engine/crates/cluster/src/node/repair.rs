@@ -23,20 +23,20 @@ pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Ra
     let (partition, peers) = (inner.name_of(group), peers(&inner, group));
     let committed =
         fetch_from_any(&peers, &gaps, |node, range| request(&inner, node, group, range));
-    let fetched = match committed.await {
-        Ok(entries) => Ok(entries),
-        Err(why) => rescue::for_repair(&inner, group, &peers, &gaps).await.ok_or(why),
-    };
-    match fetched {
-        Ok(entries) => {
-            tracing::info!(%partition, count = entries.len(), "fetched entries for log repair");
-            // If the queue is full, the shard requests the entries again later.
-            let _ = inner.shards.send(group, Input::Entries { group, gaps, entries });
-        }
-        Err(why) => {
-            tracing::warn!(%partition, ?gaps, why, "cannot repair log: no replica has the entries")
+    let (mut entries, mut failure) = committed.await;
+    if failure.is_some() {
+        if let Some(rescued) = rescue::for_repair(&inner, group, &peers, &gaps).await {
+            (entries, failure) = (rescued, None);
         }
     }
+    let (count, is_partial) = (entries.len(), failure.is_some());
+    if let Some(why) = failure.filter(|_| count == 0) {
+        tracing::warn!(%partition, ?gaps, why, "cannot repair log: no replica has the entries");
+        return;
+    }
+    tracing::info!(%partition, count, is_partial, "fetched entries for log repair");
+    // If the queue is full, the shard requests the entries again later.
+    let _ = inner.shards.send(group, Input::Entries { group, gaps, entries, is_partial });
 }
 
 /// Offers the other replicas' states to the shard, which requests them again if none is usable.
@@ -157,26 +157,27 @@ async fn request(inner: &Inner, node: NodeId, group: ReplicaGroupId, range: Rang
     entries::request(inner, node, &request, TIMEOUT).await
 }
 
-/// Returns the entries in `gaps`. The oldest are left out only if every peer has deleted them.
+/// Returns the entries in `gaps`. If the oldest are left out although a peer may still have them,
+/// also returns why that peer has failed.
 async fn fetch_from_any<F: Future<Output = Fetched>>(
     peers: &[NodeId],
     gaps: &[Range<u64>],
     request: impl Fn(NodeId, Range<u64>) -> F,
-) -> Fetched {
+) -> (Vec<LogEntry>, Option<String>) {
     // Stale metadata may name no peer, which must not pass for a deletion.
     let mut failure = peers.is_empty().then(|| "no other replica is known".to_owned());
     let mut longest = Vec::new();
     for &node in peers {
         match fetch_from(gaps, |range| request(node, range)).await {
             Ok(entries) if entries.first().map(|e| e.index) == gaps.first().map(|g| g.start) => {
-                return Ok(entries);
+                return (entries, None);
             }
             Ok(entries) if entries.len() > longest.len() => longest = entries,
             Ok(_) => {}
             Err(reason) => failure = Some(format!("node {node}: {reason}")),
         }
     }
-    failure.map_or(Ok(longest), Err)
+    (longest, failure)
 }
 
 /// Returns the entries in `gaps` from the start of one peer's log onward.
@@ -227,8 +228,8 @@ mod tests {
             Ok((first..range.end.max(first + 1)).take(2).map(entry).collect())
         };
         let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
-        let entries = runtime.block_on(fetch_from_any(&[0, 1], gaps, respond)).ok()?;
-        Some(entries.iter().map(|entry| entry.index).collect())
+        let (entries, failure) = runtime.block_on(fetch_from_any(&[0, 1], gaps, respond));
+        failure.is_none().then(|| entries.iter().map(|entry| entry.index).collect())
     }
 
     #[test]

@@ -205,8 +205,10 @@ pub enum Input {
         group: ReplicaGroupId,
         /// The indexes that were requested.
         gaps: Vec<Range<u64>>,
-        /// In index order, without the oldest ones if all other replicas have deleted those.
+        /// In index order, without the oldest ones if their source has deleted those.
         entries: Vec<LogEntry>,
+        /// Whether another replica may still have those oldest entries.
+        is_partial: bool,
     },
     /// Returns a partition's members and producers, encoded for [`Input::State`].
     ReadState { group: ReplicaGroupId, reply: oneshot::Sender<Option<Bytes>> },

@@ -304,7 +304,9 @@ impl Shard {
             Input::CatchUpDone(job) => self.catch_up_done(job),
             Input::CleanDone(job) => self.clean_done(*job),
             Input::RepairDone(job) => self.repair_done(job),
-            Input::Entries { group, gaps, entries } => self.receive_entries(group, &gaps, entries),
+            Input::Entries { group, gaps, entries, is_partial } => {
+                self.receive_entries(group, &gaps, entries, is_partial);
+            }
             Input::ReadState { group, reply } => drop(reply.send(self.encoded_state(group))),
             Input::AcknowledgeLosses { group, reply } => {
                 let _ = reply.send(self.acknowledge_losses(group));
@@ -312,8 +314,7 @@ impl Shard {
             Input::State { group, state } => self.receive_state(group, state),
             Input::LogPosition { group, reply } => drop(reply.send(self.report_position(group))),
             Input::CompareLogs { group, initial_members, others, salvage_end, reply } => {
-                let decision = self.compare_logs(group, &initial_members, &others, salvage_end);
-                let _ = reply.send(decision);
+                reply.send(self.compare_logs(group, &initial_members, &others, salvage_end)).ok();
             }
             Input::Backfill { group, entries, committed, reply } => {
                 let _ = reply.send(self.backfill(group, entries, committed));

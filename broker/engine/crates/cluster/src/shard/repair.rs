@@ -168,12 +168,13 @@ impl Shard {
         group: ReplicaGroupId,
         gaps: &[Range<u64>],
         entries: Vec<LogEntry>,
+        is_partial: bool,
     ) {
         // A late response for other gaps would pass for a deletion of these.
         let matches = |p: &mut PendingRepair| p.job.log_id() == group && indexes(&p.gaps) == gaps;
         let Some(mut pending) = self.pending_repair.take_if(matches) else { return };
         let last = pending.gaps.last().map(|gap| (gap.indexes.end, gap.offsets.end));
-        // The other replicas have deleted everything before this index and offset.
+        // The source has deleted everything before this index and offset.
         let supplied_from = match entries.first() {
             Some(entry) => {
                 BatchHeader::parse(&entry.batch).ok().map(|h| (entry.index, h.base_offset))
@@ -182,6 +183,11 @@ impl Shard {
         };
         if let Some((index, offset)) = supplied_from.filter(|(index, _)| *index > gaps[0].start) {
             let decision = self.decide_prefix(group, index, offset, self.is_stalled(group));
+            // A replica that has not answered matters only if the omitted entries are needed.
+            if is_partial && decision != ForPrefix::Trim {
+                self.pending_repair = Some(pending);
+                return;
+            }
             let outcome = match self.count(decision) {
                 ForPrefix::Trim => self.trim_log(group, index - 1, offset),
                 ForPrefix::Refetch => {

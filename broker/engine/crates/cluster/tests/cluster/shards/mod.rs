@@ -657,7 +657,8 @@ fn unreadable_unapplied_entry_is_replaced_by_the_leaders_snapshot() {
         // The other replicas no longer have the entry.
         let (sim, shard) = &mut shards.nodes[2];
         let gaps = std::iter::once(2..3).collect();
-        let response = Input::Entries { group: GROUP, gaps, entries: Vec::new() };
+        let response =
+            Input::Entries { group: GROUP, gaps, entries: Vec::new(), is_partial: false };
         shard.handle(response, sim.env.clock.moment());
     }
     shards.tick(&[0, 1, 2], 10);
