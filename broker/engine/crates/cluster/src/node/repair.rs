@@ -30,11 +30,11 @@ pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Ra
         }
     }
     let (count, is_partial) = (entries.len(), failure.is_some());
-    if let Some(why) = failure.filter(|_| count == 0) {
+    if let Some(why) = failure.as_deref().filter(|_| count == 0) {
         tracing::warn!(%partition, ?gaps, why, "cannot repair log: no replica has the entries");
         return;
     }
-    tracing::info!(%partition, count, is_partial, "fetched entries for log repair");
+    tracing::info!(%partition, count, failure, "fetched entries for log repair");
     // If the queue is full, the shard requests the entries again later.
     let _ = inner.shards.send(group, Input::Entries { group, gaps, entries, is_partial });
 }
