@@ -1,6 +1,7 @@
 //! Shards on simulated disks, stepped by hand so that a test decides when messages arrive.
 
 mod lost_journal;
+mod partial_repair;
 mod quiescence;
 
 use std::path::{Path, PathBuf};
