@@ -23,7 +23,7 @@ use crate::StoreError;
 const UNKNOWN_END: LogEnd = LogEnd { index: 0, term: UNKNOWN_TERM, offset: 0 };
 /// Records where the log ended before it was damaged.
 pub(crate) const DAMAGE_FILE: &str = "damage";
-/// Records the offset ranges that are permanently lost.
+/// Records the offset ranges that are permanently lost, then the term of the last salvage, if any.
 const MISSING_FILE: &str = "missing";
 /// Records the log's last term before a forced salvage, which restamps the entries that it appends.
 const MIN_TERM_FILE: &str = "min-term.aside";
@@ -74,11 +74,12 @@ impl Log {
             self.damage = Some(end.unwrap_or(UNKNOWN_END));
         }
         if disk.exists(&self.dir.join(MISSING_FILE)) {
-            let ranges = self.read_file(disk, MISSING_FILE)?.map(decode_ranges);
-            self.missing = Some(ranges.and_then(Result::ok).unwrap_or_else(|| {
+            let decoded = self.read_file(disk, MISSING_FILE)?.map(decode_missing);
+            let (ranges, salvage_term) = decoded.and_then(Result::ok).unwrap_or_else(|| {
                 tracing::error!(dir = %self.dir.display(), "the list of lost offsets is corrupt");
-                Vec::new()
-            }));
+                (Vec::new(), None)
+            });
+            (self.missing, self.salvage_term) = (Some(ranges), salvage_term);
         }
         Ok(())
     }
@@ -93,7 +94,7 @@ impl Log {
         missing.extend(ranges);
         missing.sort_unstable();
         missing.dedup();
-        let content = encode_ranges(missing);
+        let content = encode_missing(missing, self.salvage_term);
         self.metadata_file(MISSING_FILE, content).write(disk)
     }
 
@@ -277,17 +278,23 @@ impl LogEnd {
     }
 }
 
-fn decode_ranges(mut from: Bytes) -> Decoded<Vec<(i64, i64)>> {
+type OffsetRanges = Vec<(i64, i64)>;
+
+fn decode_missing(mut from: Bytes) -> Decoded<(OffsetRanges, Option<u64>)> {
     let count = codec::u32(&mut from)?;
-    (0..count).map(|_| Ok((codec::i64(&mut from)?, codec::i64(&mut from)?))).collect()
+    let ranges = (0..count).map(|_| Ok((codec::i64(&mut from)?, codec::i64(&mut from)?)));
+    Ok((ranges.collect::<Decoded<_>>()?, codec::u64(&mut from).ok()))
 }
 
-fn encode_ranges(parts: &[(i64, i64)]) -> Bytes {
+fn encode_missing(parts: &[(i64, i64)], salvage_term: Option<u64>) -> Bytes {
     let mut out = BytesMut::new();
     out.put_u32(u32::try_from(parts.len()).expect("the range count fits in u32"));
     for &(from, upto) in parts {
         out.put_i64(from);
         out.put_i64(upto);
+    }
+    if let Some(term) = salvage_term {
+        out.put_u64(term);
     }
     codec::with_checksum(out)
 }

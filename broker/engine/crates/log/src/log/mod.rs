@@ -56,6 +56,8 @@ pub struct Log {
     pub(crate) damage: Option<LogEnd>,
     /// Offset ranges that are permanently lost. `None` if the log was never salvaged or filled.
     pub(crate) missing: Option<Vec<(i64, i64)>>,
+    /// The term that the last salvage began. Releases before 0.4.0 did not record it.
+    pub(crate) salvage_term: Option<u64>,
 }
 
 impl std::fmt::Debug for Log {
@@ -127,6 +129,7 @@ impl Log {
             durably_named: Weak::new(),
             damage: None,
             missing: None,
+            salvage_term: None,
         };
         log.read_damage(disk)?;
         Ok(log)

@@ -142,7 +142,7 @@ pub struct InspectJob {
     pub(super) damage: Option<LogEnd>,
     term: u64,
     pub(super) confirmed_term: u64,
-    was_salvaged: bool,
+    salvage_term: Option<u64>,
     missing: Vec<(i64, i64)>,
 }
 
@@ -179,7 +179,7 @@ impl InspectJob {
             salvager.min_term = Some(self.confirmed_term);
             salvager.last_entries = self.last_entries(end.index)?;
             // A salvage begins its term with records.
-            let is_expected = |term| self.was_salvaged || term == damage.term;
+            let is_expected = |term| Some(term) == self.salvage_term || term == damage.term;
             let prefix_term = salvager.last_entries.term(is_expected).unwrap_or(end.term);
             salvager.build(&*self.disk, &self.dir, damage)?;
             remaining.end_offset = salvager.end.offset;
@@ -222,7 +222,7 @@ impl Store {
             commit: log.hard.commit,
             term: log.hard.term,
             damage: log.damage,
-            was_salvaged: self.was_salvaged(id),
+            salvage_term: log.salvage_term,
             missing: self.missing(id),
         })
     }
@@ -265,6 +265,7 @@ impl Store {
         let missing: Vec<_> =
             missing.map(|(from, upto)| (from.max(deleted_before), upto)).collect();
         let _reservation = self.space.reserve(&*disk, &log.dir, bytes)?;
+        log.salvage_term = Some(term);
         // The losses are recorded first, because a second attempt would not find the filled gaps.
         let salvaged = (log.record_missing(&*disk, missing))
             .and_then(|()| disk.sync_dir(&log.dir).map_err(StoreError::io("sync", &log.dir)))

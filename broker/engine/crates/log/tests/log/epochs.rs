@@ -71,7 +71,28 @@ fn a_term_that_a_salvage_began_is_not_taken_for_a_corrupt_epoch() {
     let (mut store, _) = open(&sim);
     store.salvage(LOG, &Markers::new(), 0).unwrap();
     store.flush_and_close().unwrap();
+    // This rewrites the file that records the term.
+    let (mut store, _) = open(&sim);
+    store.acknowledge_losses(LOG).unwrap();
+    store.flush_and_close().unwrap();
     sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
     let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
     assert_eq!(preview.readable_end(), (TERM + 1, ENTRIES));
+}
+
+#[test]
+fn an_earlier_salvage_does_not_explain_a_corrupt_epoch() {
+    for index in [ENTRIES - 1, ENTRIES] {
+        let sim = populated_env();
+        let (mut store, _) = open(&sim);
+        store.quarantine_from(LOG, 3).unwrap();
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
+        store.flush_and_close().unwrap();
+        let path = segments(&sim).into_iter().rfind(|path| first_index(path) <= index).unwrap();
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        flip(&sim, &path, epoch_at(&sim, &path, (index - first_index(&path)) as usize) + 2);
+        sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+        let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
+        assert_eq!(preview.readable_end(), (TERM + 1, ENTRIES), "entry {index}");
+    }
 }
