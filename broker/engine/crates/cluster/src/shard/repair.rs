@@ -185,6 +185,7 @@ impl Shard {
             let decision = self.decide_prefix(group, index, offset, self.is_stalled(group));
             // A replica that has not answered matters only if the omitted entries are needed.
             if is_partial && decision != ForPrefix::Trim {
+                tracing::warn!(group, ?gaps, "cannot repair log until all other replicas respond");
                 self.pending_repair = Some(pending);
                 return;
             }
