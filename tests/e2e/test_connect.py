@@ -23,7 +23,8 @@ from headrace_infra.local import podman
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(3000)]
 STACK = "connect"
 INVENTORY = ROOT / "inventories" / STACK
-BROKER, DATABASE, WORKERS = "connect-a1", "connect-db", ("connect-w1", "connect-w2")
+BROKERS = ("connect-a1", "connect-b1", "connect-c1")
+BROKER, DATABASE, WORKERS = BROKERS[0], "connect-db", ("connect-w1", "connect-w2")
 # site.yml leaves a monitor host bare.
 NODES = {
     "w1": {"zone": "a", "host_number": 21, "role": "connect"},
@@ -57,8 +58,12 @@ def pids() -> list[str]:
     return [run(host, "systemctl show -P MainPID headrace-connect") for host in WORKERS]
 
 
-def wait_until_copied() -> None:
-    eventually(lambda: connectguide.is_copied(sql), "the checksums match", WAIT_SECONDS)
+def wait_until_copied(worker: str = WORKERS[0]) -> None:
+    try:
+        eventually(lambda: connectguide.is_copied(sql), "the checksums match", WAIT_SECONDS)
+    except AssertionError as error:
+        error.add_note(run(worker, "journalctl --unit headrace-connect --lines 200"))
+        raise
 
 
 def assert_no_secret(text: str) -> None:
@@ -170,14 +175,20 @@ def test_changes_that_would_break_workers_are_refused():
 def test_each_update_arrives_once_although_a_broker_and_a_worker_are_killed():
     status = json.loads(run(BROKER, "headrace connect status shop --format json"))
     worker = WORKERS[not status["tasks"][0]["worker"].startswith(address("w1"))]
+    (survivor,) = set(WORKERS) - {worker}
+    # The survivor must read this topic to take over a source, and still knows its old leader.
+    topic = run(BROKER, "headrace topic describe headrace-connect-configs --format json")
+    broker = BROKERS[json.loads(topic)["partitions"][0]["leader"]]
     before = len(records("shop.public.orders"))
     for step in range(60):
         sql("shop", "UPDATE orders SET revision = revision + 1 WHERE id % 10 = 0")
-        if victim := {20: BROKER, 40: worker}.get(step):
+        if victim := {20: broker, 40: worker}.get(step):
             podman.run("kill", victim)
     sql("shop", "DELETE FROM orders WHERE id <= 50")
-    wait_until_copied()
-    podman.run("start", BROKER, worker)
+    try:
+        wait_until_copied(survivor)
+    finally:
+        podman.run("start", broker, worker)
     # A deletion is an event and a tombstone.
     assert len(records("shop.public.orders")) - before == 60 * 100 + 2 * 50
     check = "headrace connect workers >/dev/null && echo healthy || true"

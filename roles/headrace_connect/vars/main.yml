@@ -83,6 +83,9 @@ __headrace_connect_common:
   consumer.metadata.max.age.ms: 30000
   offset.flush.interval.ms: 10000
   scheduled.rebalance.max.delay.ms: 30000
+  # A starting source fails permanently if reading the config topic takes longer (default: 3 s).
+  # The first attempt can wait 60 s for an unresponsive broker that used to lead that topic.
+  worker.sync.timeout.ms: 180000
   plugin.path: "{{ __headrace_connect_directories[1:] }}"
   config.providers: secrets
   config.providers.secrets.class: org.apache.kafka.common.config.provider.DirectoryConfigProvider
