@@ -14,9 +14,9 @@ use raft::StateRole;
 use crate::message::{Body, RaftMessage};
 use crate::{PeerId, RaftGroup};
 
-/// How many election timeouts a candidate in doubt leaves to peers that may have longer logs. A
-/// randomized timeout is below two, so each of them campaigns in that time.
-const DEFERRAL_TIMEOUTS: usize = 3;
+/// How many election timeouts a candidate in doubt leaves to peers that may have longer logs: three
+/// to return, two until their randomized timeout has expired, and one for their election.
+const DEFERRAL_TIMEOUTS: usize = 6;
 
 /// The last index that each peer has reported as cached in the current term.
 #[derive(Debug, Default)]
