@@ -151,12 +151,31 @@ pub enum ForElection {
     Salvage,
     /// No other replica can lead, but one has entries beyond the valid prefix. Rescue them, and
     /// decide again by where a salvage would end.
-    Rescue,
+    Rescue {
+        /// A peer whose log continues this one, and its end. Backfill from it first: a salvage
+        /// gives records a new leader epoch, which their consumers take for a truncation.
+        source: Option<(PeerId, (u64, u64))>,
+    },
     /// The longest log is that of `peer`, which cannot lead. Backfill all of it, and decide again.
     CopyFrom {
         peer: PeerId,
         end: (u64, u64),
     },
+}
+
+impl ForElection {
+    /// The peer whose whole log is to be backfilled, and where that log ends.
+    pub fn source(self) -> Option<(PeerId, (u64, u64))> {
+        match self {
+            ForElection::CopyFrom { peer, end } => Some((peer, end)),
+            ForElection::Rescue { source } => source,
+            _ => None,
+        }
+    }
+
+    pub fn is_rescue(self) -> bool {
+        matches!(self, ForElection::Rescue { .. })
+    }
 }
 
 /// How far a forced recovery advances the term. It exceeds any term that unreachable members could
@@ -190,7 +209,9 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
     if candidates.peek().is_none() || (was_alone && own.voters == [peer]) {
         return match (own.health, own.end >= best) {
             (LogHealth::Damaged, true) => ForElection::Salvage,
-            (LogHealth::Damaged, false) => ForElection::Rescue,
+            (LogHealth::Damaged, false) => {
+                ForElection::Rescue { source: same_history(own, others) }
+            }
             _ => ForElection::Wait,
         };
     }
@@ -246,6 +267,13 @@ pub(crate) fn for_election(own: &LogPosition, others: &[LogPosition]) -> ForElec
         (true, false) => ForElection::VoteFor(best),
         (true, true) => ForElection::Resume,
     }
+}
+
+/// Returns the peer with the longest log and its end, if `own` had ended in the same term. Both are
+/// then prefixes of one leader's log.
+fn same_history(own: &LogPosition, others: &[LogPosition]) -> Option<(PeerId, (u64, u64))> {
+    let best = others.iter().max_by_key(|other| other.end)?;
+    (own.reached_term == Some(best.end.0)).then_some((best.peer, best.end))
 }
 
 /// Returns the index that a log must have reached, if that is later than it knows. A lost journal
@@ -358,7 +386,7 @@ impl Decision for ForPrefix {
 impl Decision for ForElection {
     fn action(self) -> Option<&'static str> {
         match self {
-            ForElection::Wait | ForElection::Rescue | ForElection::CopyFrom { .. } => None,
+            ForElection::Wait | ForElection::Rescue { .. } | ForElection::CopyFrom { .. } => None,
             ForElection::VoteFor(_) => Some("vote_for_complete_log"),
             ForElection::Resume => Some("resume_longest_log"),
             ForElection::Salvage => Some("continue_alone"),
@@ -423,7 +451,10 @@ mod tests {
         assert_eq!(decide(log(Damaged, 5, BOTH), log(Whole, 7, BOTH)), VoteFor((1, 7)));
         assert_eq!(decide(log(Damaged, 9, BOTH), log(Whole, 7, BOTH)), Resume);
         assert_eq!(decide(log(Damaged, 9, ALONE), log(Lost, 7, ALONE)), Salvage);
-        assert_eq!(decide(log(Damaged, 5, ALONE), log(Whole, 7, ALONE)), Rescue, "it has more");
+        for (term, source) in [(1, Some((2, (1, 7)))), (2, None), (UNKNOWN_TERM, None)] {
+            let own = LogPosition { reached_term: Some(term), ..log(Damaged, 5, ALONE) };
+            assert_eq!(decide(own, log(Whole, 7, ALONE)), Rescue { source });
+        }
         assert_eq!(decide(log(Damaged, 9, ALONE), log(Whole, 7, BOTH)), Resume);
         let newer = LogPosition { end: (3, 5), ..log(Damaged, 5, BOTH) };
         for (term, committed, decision) in [(3, 4, Resume), (1, 4, Wait), (3, 6, Wait)] {

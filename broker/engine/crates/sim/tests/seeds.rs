@@ -95,24 +95,26 @@ fn full_disks_lose_nothing() {
     }
 }
 
+fn throttled_plan(seed: u64, rate: u64) -> Plan {
+    let plan = Plan { crash_interval_ms: 400, ..Plan::from_seed(seed) };
+    let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
+    let plan = if seed % 4 == 3 { reassigning } else { plan };
+    // Allow time to copy entire logs at the throttled rate.
+    let plan = Plan { converge_timeout_ms: 100_000, ..plan };
+    Plan { throttle_rate: Some(rate), retention_bytes: -1, delete_interval_ms: 0, ..plan }
+}
+
 /// Lagging replicas catch up under a throttle, but not at a rate of zero.
 #[test]
 fn throttled_replicas_lose_nothing_and_catch_up() {
-    let plan = |seed, rate| {
-        let plan = Plan { crash_interval_ms: 400, ..Plan::from_seed(seed) };
-        let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
-        let plan = if seed % 4 == 3 { reassigning } else { plan };
-        // Allow time to copy entire logs at the throttled rate.
-        let plan = Plan { converge_timeout_ms: 100_000, ..plan };
-        Plan { throttle_rate: Some(rate), retention_bytes: -1, delete_interval_ms: 0, ..plan }
-    };
     let mut throttled = 0;
     for seed in seeds(20) {
-        throttled += World::new(seed, plan(seed, 50_000)).run().throttled;
+        throttled += World::new(seed, throttled_plan(seed, 50_000)).run().throttled;
     }
     assert!(throttled > 0, "no replica was throttled");
     // Probes are not throttled, so an election can let a follower catch up even at a rate of 0.
-    let fails = |seed| std::panic::catch_unwind(|| World::new(seed, plan(seed, 0)).run()).err();
+    let fails =
+        |seed| std::panic::catch_unwind(|| World::new(seed, throttled_plan(seed, 0)).run()).err();
     let stuck = (1..=32).find_map(fails).expect("a rate of 0 never stopped a follower");
     let message = stuck.downcast_ref::<String>().unwrap();
     assert!(message.contains("not converged"), "{message}");
@@ -315,6 +317,21 @@ fn a_cut_log_needs_no_operator() {
 #[test]
 fn a_second_voter_with_a_longer_log_does_not_block_the_election() {
     World::new(4973, cutting_logs(4973)).run();
+}
+
+/// A leader's log is cut after it has proposed the removal of the other voter, which has the lost
+/// entries but does not know that they are committed.
+#[test]
+fn records_that_another_replica_has_keep_their_leader_epoch() {
+    let seed = 4_078_724_835;
+    World::new(seed, throttled_plan(seed, 50_000)).run();
+}
+
+/// Two of three voters lose power, and the third returns just before their wait for it ends.
+#[test]
+fn a_replica_that_returns_in_time_keeps_its_cached_records() {
+    let seed = 4_078_725_870;
+    World::new(seed, Plan { write_caching: true, ..cutting_logs(seed) }).run();
 }
 
 /// A compacted replica loses the entry that added it, and must not take it for a missed removal.

@@ -62,10 +62,13 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     for node in peers(&inner, group) {
         while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
     }
-    if let Some(ForElection::CopyFrom { peer, end }) = decision {
-        while copy_uncommitted(&inner, group, node_of(peer), end).await == Some(true) {}
+    let mut needs_rescue = decision.is_some_and(ForElection::is_rescue);
+    if let Some((peer, end)) = decision.and_then(ForElection::source) {
+        while copy_uncommitted(&inner, group, node_of(peer), end).await == Some(true) {
+            // The next comparison continues the copy, or finds it complete.
+            needs_rescue = false;
+        }
     }
-    let needs_rescue = decision == Some(ForElection::Rescue);
     if needs_rescue && recovery::rescue_lost_entries(&inner, group, false).await.is_ok() {
         let preview = rescue::inspect(&inner, group, InspectJob::run).await.ok().flatten();
         compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;

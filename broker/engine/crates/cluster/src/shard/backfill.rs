@@ -3,7 +3,7 @@
 //! The log's quarantined suffix may hold the only copy of the newest records. A forced recovery
 //! then has to use this replica, and must not lose the older records that another one has.
 //!
-//! Uncommitted entries are copied only for `ForElection::CopyFrom`. The log remains a prefix of one
+//! Uncommitted entries are copied only from `ForElection::source`. The log remains a prefix of one
 //! leader's log, and no leader counts the copy, so Raft's election rule still holds.
 
 use headrace_log::LogEntry;

@@ -89,20 +89,20 @@ impl Shard {
         let Some(own) = self.idle_position(group) else { return ForElection::Wait };
         let term = others.iter().map(|other| other.term).fold(own.term, u64::max);
         let decision = self.count(match (policy::for_election(&own, others), salvage_end) {
-            (ForElection::Rescue, Some(end)) => {
+            (ForElection::Rescue { .. }, Some(end)) => {
                 policy::for_election(&LogPosition { end, ..own.clone() }, others)
             }
             (decision, _) => decision,
         });
         tracing::debug!(group, ?decision, ?own, ?others, "compared the logs");
-        let is_rescue_short = decision == ForElection::Rescue && salvage_end.is_some();
+        let is_rescue_short = decision.is_rescue() && salvage_end.is_some();
         if let Some(index) = policy::proven_end(&own, others).filter(|_| is_rescue_short) {
             // A rescue requests only the entries that the log is known to have lost.
             let marked = self.store.borrow_mut().mark_incomplete(group, index, 0);
             marked.unwrap_or_else(|error| self.poison(error.to_string()));
         }
         let lost_log = match decision {
-            ForElection::Wait | ForElection::Rescue | ForElection::CopyFrom { .. } => {
+            ForElection::Wait | ForElection::Rescue { .. } | ForElection::CopyFrom { .. } => {
                 return decision
             }
             ForElection::VoteFor(end) => Some(LostLog { end: Some(end) }),

@@ -23,17 +23,15 @@ impl World {
             let others: Vec<_> = holders.iter().copied().filter(|&other| other != node).collect();
             let decision = self.compare_logs(group, node, &others, None);
             if self.nodes[node].truncated == Some(group) {
-                others.iter().for_each(|&other| self.backfill(group, other, node, false));
+                for &other in &others {
+                    self.backfill(group, other, node, false);
+                }
             }
-            match decision {
-                Some(ForElection::CopyFrom { peer, .. }) => {
-                    self.backfill(group, peer as usize - 1, node, true)
-                }
-                Some(ForElection::Rescue) => {
-                    let salvage_end = self.rescue(group, node, &others);
-                    self.compare_logs(group, node, &others, salvage_end);
-                }
-                _ => {}
+            let source = decision.and_then(ForElection::source).map(|(peer, _)| peer as usize - 1);
+            let has_grown = source.is_some_and(|source| self.backfill(group, source, node, true));
+            if decision.is_some_and(ForElection::is_rescue) && !has_grown {
+                let salvage_end = self.rescue(group, node, &others);
+                self.compare_logs(group, node, &others, salvage_end);
             }
         }
     }
@@ -81,9 +79,17 @@ impl World {
         response.try_recv().ok()?
     }
 
-    fn backfill(&mut self, group: ReplicaGroupId, from: usize, to: usize, copies_all: bool) {
+    /// Returns whether the log of `to` has grown.
+    fn backfill(
+        &mut self,
+        group: ReplicaGroupId,
+        from: usize,
+        to: usize,
+        copies_all: bool,
+    ) -> bool {
+        let (reply, mut response) = oneshot::channel();
         let input = self.nodes[from].shard.as_ref().and_then(|shard| {
-            let (committed, reply) = (shard.status(group)?.commit, oneshot::channel().0);
+            let committed = shard.status(group)?.commit;
             let entries = shard.with_log(group, |log| {
                 let last = if copies_all { log.last_index() } else { committed };
                 log.entries(log.first_index(), last + 1, u64::MAX)
@@ -93,5 +99,6 @@ impl World {
         if let Some(input) = input {
             self.nodes[to].handle(input);
         }
+        response.try_recv() == Ok(true)
     }
 }
