@@ -152,7 +152,7 @@ pub enum ForElection {
     /// No other replica can lead, but one has entries beyond the valid prefix. Rescue them, and
     /// decide again by where a salvage would end.
     Rescue {
-        /// A peer whose log continues this one, and its end. Backfill from it first: a salvage
+        /// A peer whose log continues this one, and its end. Backfill from it too: a salvage
         /// gives records a new leader epoch, which their consumers take for a truncation.
         source: Option<(PeerId, (u64, u64))>,
     },

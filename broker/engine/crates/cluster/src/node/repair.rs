@@ -62,18 +62,30 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     for node in peers(&inner, group) {
         while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
     }
-    let mut needs_rescue = decision.is_some_and(ForElection::is_rescue);
-    if let Some((peer, end)) = decision.and_then(ForElection::source) {
-        while copy_uncommitted(&inner, group, node_of(peer), end).await == Some(true) {
-            // The next comparison continues the copy, or finds it complete.
-            needs_rescue = false;
-        }
-    }
-    if needs_rescue && recovery::rescue_lost_entries(&inner, group, false).await.is_ok() {
-        let preview = rescue::inspect(&inner, group, InspectJob::run).await.ok().flatten();
-        compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
+    if let Some(decision) = decision {
+        collect_entries(&inner, group, decision).await;
     }
     backfills().remove(&group);
+}
+
+/// Rescues and copies what `decision` asks for. The next comparison retries whatever fails.
+async fn collect_entries(inner: &Arc<Inner>, group: ReplicaGroupId, decision: ForElection) {
+    // The rescue also repairs older entries. It comes first, because a complete copy lets the next
+    // comparison remove the other replicas.
+    if decision.is_rescue() && recovery::rescue_lost_entries(inner, group, false).await.is_err() {
+        return;
+    }
+    if let Some((peer, end)) = decision.source() {
+        let copy = || copy_uncommitted(inner, group, node_of(peer), end);
+        if copy().await != Some(false) {
+            while copy().await == Some(true) {}
+            return;
+        }
+    }
+    if decision.is_rescue() {
+        let preview = rescue::inspect(inner, group, InspectJob::run).await.ok().flatten();
+        compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
+    }
 }
 
 /// Copies some of the committed entries that only `node` has. Returns whether the log has grown.
@@ -91,6 +103,7 @@ async fn backfill(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<
 }
 
 /// Like [`backfill`], including uncommitted entries, as long as the log on `node` has this `end`.
+/// Returns `None` if a request has failed or that log has changed.
 async fn copy_uncommitted(
     inner: &Inner,
     group: ReplicaGroupId,
@@ -98,7 +111,10 @@ async fn copy_uncommitted(
     end: (u64, u64),
 ) -> Option<bool> {
     let own = inner.shards.call(group, |reply| Input::LogPosition { group, reply }).await.ok()?;
-    let (_, last_index) = own.filter(|own| own.end < end && own.end.1 < end.1)?.end;
+    let (last_term, last_index) = own?.end;
+    if last_term > end.0 || last_index >= end.1 {
+        return Some(false);
+    }
     let mut entries = Vec::new();
     for indexes in [last_index..last_index + 1, last_index + 1..end.1 + 1] {
         let mut wanted = LostEntries { indexes, terms: [end.0].into() };

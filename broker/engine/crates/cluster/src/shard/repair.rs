@@ -117,12 +117,13 @@ impl Shard {
         Ok(())
     }
 
-    /// A replica is alone only if both its log and the metadata say so.
+    /// A replica is alone only if both its log and the metadata say so. The goal omits replicas
+    /// that are being removed, but an incomplete log is open only while others are assigned.
     fn peers_of(&self, replica: &Replica) -> Peers {
         let alone = [self.config.node];
         let is_assigned_alone =
             replica.settings.goal.as_ref().is_none_or(|goal| goal.nodes == alone);
-        match replica.has_members(&alone) && is_assigned_alone {
+        match replica.has_members(&alone) && is_assigned_alone && !replica.lost_log {
             true => Peers::None,
             false => Peers::Some,
         }

@@ -4,11 +4,13 @@ use std::path::Path;
 use std::time::Duration;
 
 use headrace_env::{Disk, OpenMode};
+use headrace_raft::Membership;
 use headrace_sim_runtime::scenario::{disk, network, simulate};
+use headrace_wire::records::batches;
 use tokio::time::{sleep, timeout};
 
 use crate::damage::{find, flip, write_values, SETTLE, SMALL_SEGMENTS};
-use crate::harness::{batch, Cluster};
+use crate::harness::{batch, read_values_except, Cluster};
 use crate::membership::{lose_journals, reassign, truncate_segment, wait_for_reassignment, ALL};
 
 fn read(path: &Path) -> Vec<u8> {
@@ -129,10 +131,10 @@ fn a_voter_that_missed_a_forced_recovery_does_not_confirm_a_cut_log() {
     simulate(missed_a_forced_recovery("value-1"));
 }
 
-/// Writes 61 records and removes one of two voters, which does not learn of the commit. The other
-/// then loses its journal and segments. Returns the group and that last voter.
-async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) {
-    let mut cluster = Cluster::started(3).await;
+/// Writes 61 records and removes one of two voters, which does not learn of the commit. Returns
+/// the partitioned cluster, the group and the last voter.
+async fn interrupt_removal(deleted_before: i64) -> (Cluster, u64, usize) {
+    let cluster = Cluster::started(3).await;
     let group = cluster.create_topic(0, "t", 1, 2, &SMALL_SEGMENTS).await[0];
     write_values(&cluster, group, 60).await;
     cluster.append(group, batch("newest")).await;
@@ -150,16 +152,49 @@ async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) 
         });
     };
     tokio::join!(reassign(&cluster, voter, "t", vec![voter as i32]), interrupt);
-    drop(partition);
+    (cluster, group, voter)
+}
+
+async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) {
+    let (mut cluster, group, voter) = interrupt_removal(deleted_before).await;
     cluster.stop_all().await;
+    network().heal();
     lose_journals(&cluster, voter);
     let log = format!("shard-{}/groups/{group:016x}", group % 2);
     for path in disk().files(&cluster.data_dir(voter).join(log)) {
         disk().remove_file(&path).expect("exists");
     }
-    network().heal();
     cluster.start_all();
     (cluster, group, voter)
+}
+
+/// The log is cut inside the removal, and has older corruption that no read has met.
+#[test]
+fn the_last_voter_repairs_and_copies_its_log_before_it_continues_alone() {
+    simulate(async {
+        let (mut cluster, group, voter) = interrupt_removal(0).await;
+        // With this record, the removed voter's log is too short to win an election.
+        let partition = cluster.node(voter).partition(group).expect("is hosted");
+        partition.append(batch("only copy"), ALL).await.expect("is committed");
+        drop(partition);
+        cluster.stop_all().await;
+        network().heal();
+        let (segment, _) = find(&cluster, voter, group, b"newest");
+        let bytes = read(&segment);
+        let end = bytes.windows(7).position(|value| value == b"newest\0").expect("is found") + 7;
+        let mut entries = batches(bytes[end..].to_vec().into()).map(|entry| entry.unwrap().1);
+        let removal =
+            entries.find(|entry| Membership::from_batch(entry).is_some()).expect("follows");
+        disk().tamper(&segment, |bytes| bytes.truncate(end + 1));
+        flip(find(&cluster, voter, group, b"value-010"));
+        cluster.start_all();
+        cluster.append(group, batch("after")).await;
+        wait_for_reassignment(&cluster, "t", group, &[voter as i32]).await;
+        assert_eq!(read_values_except(cluster.node(voter), group, Some(61)).len(), 62);
+        // A salvage would have changed its leader epoch.
+        find(&cluster, voter, group, &removal);
+        cluster.stop_all().await;
+    });
 }
 
 /// The removed voter's log starts too late for a backfill.
