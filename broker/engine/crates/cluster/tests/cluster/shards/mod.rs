@@ -595,16 +595,21 @@ fn after_majority_power_loss() -> Shards {
 
 #[test]
 fn a_majority_that_lost_power_lets_an_intact_replica_lead() {
-    let mut shards = after_majority_power_loss();
-    shards.holding = None;
-    shards.tick(&[0, 1, 2], 100);
-    assert_eq!([0, 1, 2].map(|node| shards.offsets(node).high_watermark), [1; 3]);
+    // Up to three election timeouts after the others have begun to campaign.
+    for delay in (0..=60).step_by(10) {
+        let mut shards = after_majority_power_loss();
+        shards.tick(&[1, 2], delay);
+        shards.holding = None;
+        shards.tick(&[0, 1, 2], 100);
+        let ends = [0, 1, 2].map(|node| shards.offsets(node).high_watermark);
+        assert_eq!(ends, [1; 3], "after {delay} ticks");
+    }
 }
 
 #[test]
 fn a_majority_that_lost_power_does_not_wait_for_a_dead_replica() {
     let mut shards = after_majority_power_loss();
-    shards.tick(&[1, 2], 100);
+    shards.tick(&[1, 2], 160);
     assert!((1..3).any(|node| shards.offsets(node).is_leader));
 }
 
