@@ -149,8 +149,8 @@ pub enum ForElection {
     Resume,
     /// Keep everything that is readable, and continue as the only member.
     Salvage,
-    /// No other replica can lead, but one has entries beyond the valid prefix. Rescue them, and
-    /// decide again by where a salvage would end.
+    /// No other replica can lead. Rescue what they have and this one has lost, and decide again by
+    /// where a salvage would end.
     Rescue {
         /// A peer whose log continues this one, and its end. Backfill from it too: a salvage
         /// gives records a new leader epoch, which their consumers take for a truncation.

@@ -17,6 +17,9 @@ use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
 const TIMEOUT: Duration = Duration::from_secs(4);
+/// A copy gives up after this many failures, because a read error may be permanent.
+const MAX_COPY_FAILURES: u32 = 5;
+const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// Fetches `gaps` from the other replicas and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
@@ -68,24 +71,33 @@ pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) 
     backfills().remove(&group);
 }
 
-/// Rescues and copies what `decision` asks for. The next comparison retries whatever fails.
+/// Copies and rescues what `decision` asks for. The next comparison retries whatever fails.
 async fn collect_entries(inner: &Arc<Inner>, group: ReplicaGroupId, decision: ForElection) {
-    // The rescue also repairs older entries. It comes first, because a complete copy lets the next
-    // comparison remove the other replicas.
-    if decision.is_rescue() && recovery::rescue_lost_entries(inner, group, false).await.is_err() {
-        return;
-    }
     if let Some((peer, end)) = decision.source() {
-        let copy = || copy_uncommitted(inner, group, node_of(peer), end);
-        if copy().await != Some(false) {
-            while copy().await == Some(true) {}
+        if copy_log(inner, group, node_of(peer), end).await {
             return;
         }
     }
-    if decision.is_rescue() {
+    if decision.is_rescue() && recovery::rescue_lost_entries(inner, group, false).await.is_ok() {
         let preview = rescue::inspect(inner, group, InspectJob::run).await.ok().flatten();
         compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
     }
+}
+
+/// Copies as much as possible of the log on `node`. Returns whether this replica's log has grown.
+async fn copy_log(inner: &Inner, group: ReplicaGroupId, node: NodeId, end: (u64, u64)) -> bool {
+    let (mut has_grown, mut failures) = (false, 0);
+    while failures < MAX_COPY_FAILURES {
+        match copy_uncommitted(inner, group, node, end).await {
+            Some(true) => has_grown = true,
+            Some(false) => break,
+            None => {
+                failures += 1;
+                tokio::time::sleep(COPY_RETRY_DELAY).await;
+            }
+        }
+    }
+    has_grown
 }
 
 /// Copies some of the committed entries that only `node` has. Returns whether the log has grown.

@@ -92,6 +92,8 @@ impl Shard {
             (ForElection::Rescue { .. }, Some(end)) => {
                 policy::for_election(&LogPosition { end, ..own.clone() }, others)
             }
+            // The valid prefix may have corruption that only the other replicas can repair.
+            (ForElection::Salvage, None) => ForElection::Rescue { source: None },
             (decision, _) => decision,
         });
         tracing::debug!(group, ?decision, ?own, ?others, "compared the logs");

@@ -168,17 +168,75 @@ async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) 
     (cluster, group, voter)
 }
 
+/// Returns the stopped cluster, the group, the last voter and the removed one, whose log is too
+/// short to win an election.
+async fn last_voter_commits_alone() -> (Cluster, u64, usize, usize) {
+    let (mut cluster, group, voter) = interrupt_removal(0).await;
+    let is_removed = |&node: &_| node != voter && cluster.node(node).partition(group).is_some();
+    let removed = (0..3).find(is_removed).expect("keeps its replica");
+    let partition = cluster.node(voter).partition(group).expect("is hosted");
+    partition.append(batch("only copy"), ALL).await.expect("is committed");
+    drop(partition);
+    cluster.stop_all().await;
+    network().heal();
+    (cluster, group, voter, removed)
+}
+
+/// Only the record that the removed voter never had may be lost.
+async fn assert_continues_alone(cluster: &Cluster, group: u64, voter: usize) {
+    sleep(2 * SETTLE).await;
+    cluster.append(group, batch("after")).await;
+    wait_for_reassignment(cluster, "t", group, &[voter as i32]).await;
+    assert_eq!(read_values_except(cluster.node(voter), group, Some(61)).len(), 62);
+}
+
+async fn repairs_older_segments(cut_at: &str) {
+    let (mut cluster, group, voter, _) = last_voter_commits_alone().await;
+    let locate = |value: &str| find(&cluster, voter, group, value.as_bytes());
+    let (segment, position) = locate(cut_at);
+    disk().tamper(&segment, |bytes| bytes.truncate(position));
+    for value in ["value-003", "value-015", "value-027", "value-039"] {
+        flip(locate(value));
+    }
+    cluster.start_all();
+    assert_continues_alone(&cluster, group, voter).await;
+    cluster.stop_all().await;
+}
+
+#[test]
+fn the_last_voter_repairs_older_segments_if_its_log_is_the_shorter_one() {
+    simulate(repairs_older_segments("value-058"));
+}
+
+#[test]
+fn the_last_voter_repairs_older_segments_if_its_log_is_the_longer_one() {
+    simulate(repairs_older_segments("only copy"));
+}
+
+#[test]
+fn the_last_voter_salvages_its_log_if_the_other_one_cannot_be_read() {
+    simulate(async {
+        let (mut cluster, group, voter, removed) = last_voter_commits_alone().await;
+        let (segment, position) = find(&cluster, voter, group, b"newest");
+        disk().tamper(&segment, |bytes| bytes.truncate(position + 8));
+        // The voter quarantines everything after this record.
+        let (segment, position) = find(&cluster, voter, group, b"value-015");
+        disk().remove_file(&segment.with_extension("idx")).expect("exists");
+        flip((segment, position));
+        let (unreadable, _) = find(&cluster, removed, group, b"value-035");
+        cluster.start_all();
+        cluster.until("the removed voter", |c| c.node(removed).partition(group)).await;
+        disk().set_unreadable(Some(&unreadable));
+        assert_continues_alone(&cluster, group, voter).await;
+        cluster.stop_all().await;
+    });
+}
+
 /// The log is cut inside the removal, and has older corruption that no read has met.
 #[test]
 fn the_last_voter_repairs_and_copies_its_log_before_it_continues_alone() {
     simulate(async {
-        let (mut cluster, group, voter) = interrupt_removal(0).await;
-        // With this record, the removed voter's log is too short to win an election.
-        let partition = cluster.node(voter).partition(group).expect("is hosted");
-        partition.append(batch("only copy"), ALL).await.expect("is committed");
-        drop(partition);
-        cluster.stop_all().await;
-        network().heal();
+        let (mut cluster, group, voter, _) = last_voter_commits_alone().await;
         let (segment, _) = find(&cluster, voter, group, b"newest");
         let bytes = read(&segment);
         let end = bytes.windows(7).position(|value| value == b"newest\0").expect("is found") + 7;
@@ -188,9 +246,7 @@ fn the_last_voter_repairs_and_copies_its_log_before_it_continues_alone() {
         disk().tamper(&segment, |bytes| bytes.truncate(end + 1));
         flip(find(&cluster, voter, group, b"value-010"));
         cluster.start_all();
-        cluster.append(group, batch("after")).await;
-        wait_for_reassignment(&cluster, "t", group, &[voter as i32]).await;
-        assert_eq!(read_values_except(cluster.node(voter), group, Some(61)).len(), 62);
+        assert_continues_alone(&cluster, group, voter).await;
         // A salvage would have changed its leader epoch.
         find(&cluster, voter, group, &removal);
         cluster.stop_all().await;

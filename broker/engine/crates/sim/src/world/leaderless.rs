@@ -28,10 +28,10 @@ impl World {
                 }
             }
             let is_rescue = decision.is_some_and(ForElection::is_rescue);
-            let salvage_end = is_rescue.then(|| self.rescue(group, node, &others)).flatten();
             let source = decision.and_then(ForElection::source).map(|(peer, _)| peer as usize - 1);
             let has_grown = source.is_some_and(|source| self.backfill(group, source, node, true));
             if is_rescue && !has_grown {
+                let salvage_end = self.rescue(group, node, &others);
                 self.compare_logs(group, node, &others, salvage_end);
             }
         }
