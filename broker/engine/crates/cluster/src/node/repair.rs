@@ -17,9 +17,9 @@ use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// A copy gives up after this many failures, because a read error may be permanent.
-const MAX_COPY_FAILURES: u32 = 5;
-const COPY_RETRY_DELAY: Duration = Duration::from_secs(1);
+/// How long a copy is retried. The other replica's read error may be permanent.
+const COPY_RETRY_LIMIT_MS: i64 = 60_000;
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fetches `gaps` from the other replicas and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
@@ -78,26 +78,48 @@ async fn collect_entries(inner: &Arc<Inner>, group: ReplicaGroupId, decision: Fo
             return;
         }
     }
-    if decision.is_rescue() && recovery::rescue_lost_entries(inner, group, false).await.is_ok() {
+    if !decision.is_rescue() {
+        return;
+    }
+    // The wait for repairs is limited, and must not run out because a peer is unreachable.
+    let is_rescued = tokio::select! {
+        biased;
+        rescued = recovery::rescue_lost_entries(inner, group, false) => rescued.is_ok(),
+        () = until_a_peer_is_unreachable(inner, group) => false,
+    };
+    if is_rescued {
         let preview = rescue::inspect(inner, group, InspectJob::run).await.ok().flatten();
         compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
     }
 }
 
-/// Copies as much as possible of the log on `node`. Returns whether this replica's log has grown.
-async fn copy_log(inner: &Inner, group: ReplicaGroupId, node: NodeId, end: (u64, u64)) -> bool {
-    let (mut has_grown, mut failures) = (false, 0);
-    while failures < MAX_COPY_FAILURES {
-        match copy_uncommitted(inner, group, node, end).await {
-            Some(true) => has_grown = true,
-            Some(false) => break,
-            None => {
-                failures += 1;
-                tokio::time::sleep(COPY_RETRY_DELAY).await;
+async fn until_a_peer_is_unreachable(inner: &Inner, group: ReplicaGroupId) {
+    loop {
+        tokio::time::sleep(POLL_INTERVAL).await;
+        for node in peers(inner, group) {
+            if log_position(inner, group, node).await.is_none() {
+                return;
             }
         }
     }
-    has_grown
+}
+
+/// Copies as much as possible of the log on `node`. Returns whether the comparison is outdated.
+async fn copy_log(inner: &Inner, group: ReplicaGroupId, node: NodeId, end: (u64, u64)) -> bool {
+    let copy = || copy_uncommitted(inner, group, node, end);
+    let deadline_ms = inner.monotonic_ms() + COPY_RETRY_LIMIT_MS;
+    while inner.monotonic_ms() < deadline_ms {
+        if let Some(has_grown) = copy().await {
+            while has_grown && copy().await == Some(true) {}
+            return has_grown;
+        }
+        let other = log_position(inner, group, node).await;
+        if other.is_none_or(|other| other.end != end) || inner.has_live_leader(group) {
+            return true;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    false
 }
 
 /// Copies some of the committed entries that only `node` has. Returns whether the log has grown.

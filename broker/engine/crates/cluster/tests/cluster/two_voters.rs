@@ -3,6 +3,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use headrace_cluster::Isolation;
 use headrace_env::{Disk, OpenMode};
 use headrace_raft::Membership;
 use headrace_sim_runtime::scenario::{disk, network, simulate};
@@ -213,20 +214,65 @@ fn the_last_voter_repairs_older_segments_if_its_log_is_the_longer_one() {
     simulate(repairs_older_segments("only copy"));
 }
 
-#[test]
-fn the_last_voter_salvages_its_log_if_the_other_one_cannot_be_read() {
-    simulate(async {
-        let (mut cluster, group, voter, removed) = last_voter_commits_alone().await;
-        let (segment, position) = find(&cluster, voter, group, b"newest");
-        disk().tamper(&segment, |bytes| bytes.truncate(position + 8));
-        // The voter quarantines everything after this record.
-        let (segment, position) = find(&cluster, voter, group, b"value-015");
+/// Cuts the last voter's log and corrupts offset 15. The removed voter cannot read the segment
+/// that holds `unreadable`.
+async fn start_with_read_error(
+    unreadable: &str,
+    quarantines_suffix: bool,
+) -> (Cluster, u64, usize, usize) {
+    let (mut cluster, group, voter, removed) = last_voter_commits_alone().await;
+    let (segment, position) = find(&cluster, voter, group, b"newest");
+    disk().tamper(&segment, |bytes| bytes.truncate(position + 8));
+    let (segment, position) = find(&cluster, voter, group, b"value-015");
+    if quarantines_suffix {
         disk().remove_file(&segment.with_extension("idx")).expect("exists");
-        flip((segment, position));
-        let (unreadable, _) = find(&cluster, removed, group, b"value-035");
-        cluster.start_all();
-        cluster.until("the removed voter", |c| c.node(removed).partition(group)).await;
-        disk().set_unreadable(Some(&unreadable));
+    }
+    flip((segment, position));
+    let (unreadable, _) = find(&cluster, removed, group, unreadable.as_bytes());
+    cluster.start_all();
+    cluster.until("the removed voter", |c| c.node(removed).partition(group)).await;
+    disk().set_unreadable(Some(&unreadable));
+    (cluster, group, voter, removed)
+}
+
+#[test]
+fn the_last_voter_salvages_its_log_if_the_other_one_stays_unreadable() {
+    simulate(async {
+        let (mut cluster, group, voter, _) = start_with_read_error("value-035", true).await;
+        sleep(Duration::from_secs(90)).await;
+        assert_continues_alone(&cluster, group, voter).await;
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn the_last_voter_keeps_leader_epochs_if_the_other_log_is_briefly_unreadable() {
+    simulate(async {
+        let (mut cluster, group, voter, removed) = start_with_read_error("value-035", true).await;
+        let last_record = |node| {
+            let partition = cluster.node(node).partition(group).expect("is hosted");
+            partition.read_replica(59, 1, Isolation::ReadUncommitted).expect("is read").batches
+        };
+        sleep(SETTLE).await;
+        let original = last_record(removed);
+        disk().set_unreadable(None);
+        assert_continues_alone(&cluster, group, voter).await;
+        assert_eq!(last_record(voter), original);
+        cluster.stop_all().await;
+    });
+}
+
+/// The network heals just before the wait for repairs would have ended.
+#[test]
+fn the_last_voter_waits_for_repairs_again_after_a_network_partition() {
+    simulate(async {
+        let (mut cluster, group, voter, removed) = start_with_read_error("value-015", false).await;
+        sleep(Duration::from_secs(20)).await;
+        network().cut((voter as u8, removed as u8));
+        network().cut((removed as u8, voter as u8));
+        disk().set_unreadable(None);
+        sleep(Duration::from_secs(50)).await;
+        network().heal();
         assert_continues_alone(&cluster, group, voter).await;
         cluster.stop_all().await;
     });
