@@ -151,8 +151,9 @@ pub(super) async fn rescue_lost_entries(
     peers.retain(|&node| inner.is_alive(node));
     if !peers.is_empty() {
         rescue::scrub(inner, group).await?;
-        if may_close_replica {
-            rescue::quarantine_unrepaired(inner, group).await?;
+        match may_close_replica {
+            true => rescue::quarantine_unrepaired(inner, group).await?,
+            false => rescue::wait_for_untried_repairs(inner, group).await?,
         }
     }
     for node in peers {

@@ -115,8 +115,20 @@ pub(super) async fn scrub(inner: &Inner, group: ReplicaGroupId) -> Result<(), St
         next = inspect(inner, group, move |job| Ok(job.scrub_before(index))).await?.flatten();
     }
     let Some(log) = inspect(inner, group, Ok).await? else { return Ok(()) };
+    log.reader().reset_repair_attempts();
     let deadline_ms = inner.monotonic_ms() + REPAIR_LIMIT_MS;
     while log.awaits_repair() && inner.monotonic_ms() < deadline_ms {
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+/// Waits for the repairs that [`scrub`] had no time for. A shard repairs one segment at a time.
+pub(super) async fn wait_for_untried_repairs(
+    inner: &Inner,
+    group: ReplicaGroupId,
+) -> Result<(), String> {
+    while inspect(inner, group, Ok).await?.is_some_and(|log| log.reader().has_untried_repairs()) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())

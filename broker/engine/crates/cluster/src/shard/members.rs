@@ -89,6 +89,12 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
         Step::Change(Membership::Remove(peer)) if is_state_at_risk && is_only_other_voter(peer) => {
             Some(Step::SaveState)
         }
+        // That voter may have the only intact copy of a corrupt batch.
+        Step::Change(Membership::Remove(peer))
+            if is_only_other_voter(peer) && replica.log.has_untried_repairs() =>
+        {
+            None
+        }
         Step::TransferLeadership(first) if !in_sync.may_take_over(first, now_ms) => {
             let other = goal.nodes.iter().find(|&&node| in_sync.may_take_over(node, now_ms));
             other.map(|&node| Step::TransferLeadership(node))

@@ -413,6 +413,7 @@ impl Replica {
                 }
             };
             self.leader = Some(Leader::new(epoch, self.log.end_offset(), producers, self.limits));
+            self.log.reset_repair_attempts();
             let voters = self.raft.members().voters.len();
             self.in_sync = Some(IsrTracker::new(
                 local_id,

@@ -132,12 +132,11 @@ fn a_voter_that_missed_a_forced_recovery_does_not_confirm_a_cut_log() {
     simulate(missed_a_forced_recovery("value-1"));
 }
 
-/// Writes 61 records and removes one of two voters, which does not learn of the commit. Returns
-/// the partitioned cluster, the group and the last voter.
-async fn interrupt_removal(deleted_before: i64) -> (Cluster, u64, usize) {
-    let cluster = Cluster::started(3).await;
+/// Writes `count + 1` records and removes one of two voters, which does not learn of the commit.
+/// Leaves the network partitioned, and returns the group and the last voter.
+async fn interrupt_removal(cluster: &Cluster, count: usize, deleted_before: i64) -> (u64, usize) {
     let group = cluster.create_topic(0, "t", 1, 2, &SMALL_SEGMENTS).await[0];
-    write_values(&cluster, group, 60).await;
+    write_values(cluster, group, count).await;
     cluster.append(group, batch("newest")).await;
     let voter = cluster.leader(group).await;
     let partition = cluster.node(voter).partition(group).expect("is hosted");
@@ -152,12 +151,13 @@ async fn interrupt_removal(deleted_before: i64) -> (Cluster, u64, usize) {
             network().cut((b, a));
         });
     };
-    tokio::join!(reassign(&cluster, voter, "t", vec![voter as i32]), interrupt);
-    (cluster, group, voter)
+    tokio::join!(reassign(cluster, voter, "t", vec![voter as i32]), interrupt);
+    (group, voter)
 }
 
 async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) {
-    let (mut cluster, group, voter) = interrupt_removal(deleted_before).await;
+    let mut cluster = Cluster::started(3).await;
+    let (group, voter) = interrupt_removal(&cluster, 60, deleted_before).await;
     cluster.stop_all().await;
     network().heal();
     lose_journals(&cluster, voter);
@@ -172,7 +172,11 @@ async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) 
 /// Returns the stopped cluster, the group, the last voter and the removed one, whose log is too
 /// short to win an election.
 async fn last_voter_commits_alone() -> (Cluster, u64, usize, usize) {
-    let (mut cluster, group, voter) = interrupt_removal(0).await;
+    commit_alone_after(Cluster::started(3).await, 60).await
+}
+
+async fn commit_alone_after(mut cluster: Cluster, count: usize) -> (Cluster, u64, usize, usize) {
+    let (group, voter) = interrupt_removal(&cluster, count, 0).await;
     let is_removed = |&node: &_| node != voter && cluster.node(node).partition(group).is_some();
     let removed = (0..3).find(is_removed).expect("keeps its replica");
     let partition = cluster.node(voter).partition(group).expect("is hosted");
@@ -212,6 +216,108 @@ fn the_last_voter_repairs_older_segments_if_its_log_is_the_shorter_one() {
 #[test]
 fn the_last_voter_repairs_older_segments_if_its_log_is_the_longer_one() {
     simulate(repairs_older_segments("only copy"));
+}
+
+/// Every segment of `count` records needs a repair. The same shard holds `unrepairable` records of
+/// another topic, whose segments are corrupt on all replicas.
+async fn waits_for_queued_repairs(count: usize, unrepairable: usize) {
+    let cluster = Cluster::started(3).await;
+    let others = cluster.create_topic(0, "other", 2, 3, &SMALL_SEGMENTS).await;
+    for &other in &others {
+        write_values(&cluster, other, unrepairable + 30).await;
+    }
+    let (mut cluster, group, voter, _) = commit_alone_after(cluster, count).await;
+    let other = others.into_iter().find(|other| other % 2 == group % 2).expect("shares the shard");
+    let corrupt = |node, group, count| {
+        for n in (3..count).step_by(10) {
+            flip(find(&cluster, node, group, format!("value-{n:03}-").as_bytes()));
+        }
+    };
+    (0..3).for_each(|node| corrupt(node, other, unrepairable));
+    corrupt(voter, group, count - 20);
+    let (segment, position) = find(&cluster, voter, group, b"only copy");
+    disk().tamper(&segment, |bytes| bytes.truncate(position));
+    cluster.start_all();
+    let other = cluster.until("the other topic", |c| c.node(voter).partition(other)).await;
+    for offset in (3..unrepairable as i64).step_by(10) {
+        other.read_replica(offset, 1, Isolation::ReadUncommitted).expect_err("is corrupt");
+    }
+    drop(other);
+    sleep(Duration::from_secs(300)).await;
+    cluster.append(group, batch("after")).await;
+    wait_for_reassignment(&cluster, "t", group, &[voter as i32]).await;
+    let values = read_values_except(cluster.node(voter), group, Some(count as i64 + 1));
+    assert_eq!(values.len(), count + 2);
+    cluster.stop_all().await;
+}
+
+#[test]
+fn the_last_voter_waits_for_the_repair_of_many_segments() {
+    simulate(waits_for_queued_repairs(900, 0));
+}
+
+#[test]
+fn the_last_voter_waits_for_repairs_behind_those_of_another_topic() {
+    simulate(waits_for_queued_repairs(60, 240));
+}
+
+#[test]
+fn the_last_voter_gives_up_a_batch_that_is_corrupt_on_both_replicas() {
+    simulate(async {
+        let (mut cluster, group, voter, removed) = last_voter_commits_alone().await;
+        let (segment, position) = find(&cluster, voter, group, b"only copy");
+        disk().tamper(&segment, |bytes| bytes.truncate(position));
+        for node in [voter, removed] {
+            flip(find(&cluster, node, group, b"value-015"));
+        }
+        cluster.start_all();
+        sleep(4 * SETTLE).await;
+        assert_eq!(cluster.append(group, batch("after")).await.base_offset, 62);
+        cluster.stop_all().await;
+    });
+}
+
+/// Repairs have failed while the replica that is being removed was down.
+async fn shrinks_with_known_corruption(is_repairable: bool) {
+    let mut cluster = Cluster::started(3).await;
+    let group = cluster.create_topic(0, "t", 1, 2, &SMALL_SEGMENTS).await[0];
+    write_values(&cluster, group, 120).await;
+    let kept = cluster.leader(group).await;
+    let is_removed = |&node: &_| node != kept && cluster.node(node).partition(group).is_some();
+    let removed = (0..3).find(is_removed).expect("has acknowledged the writes");
+    cluster.stop_all().await;
+    let corrupt = (3..100).step_by(12);
+    for offset in corrupt.clone() {
+        flip(find(&cluster, kept, group, format!("value-{offset:03}").as_bytes()));
+    }
+    if !is_repairable {
+        flip(find(&cluster, removed, group, b"value-015"));
+    }
+    (0..3).filter(|&node| node != removed).for_each(|node| cluster.start(node));
+    sleep(SETTLE).await;
+    let partition = cluster.node(kept).partition(group).expect("is hosted");
+    for offset in corrupt {
+        partition.read_replica(offset, 1, Isolation::ReadUncommitted).expect_err("is corrupt");
+    }
+    drop(partition);
+    reassign(&cluster, kept, "t", vec![kept as i32]).await;
+    sleep(6 * SETTLE).await;
+    cluster.start(removed);
+    sleep(4 * SETTLE).await;
+    wait_for_reassignment(&cluster, "t", group, &[kept as i32]).await;
+    let values = read_values_except(cluster.node(kept), group, (!is_repairable).then_some(15));
+    assert_eq!(values.len(), 119 + usize::from(is_repairable));
+    cluster.stop_all().await;
+}
+
+#[test]
+fn the_other_voter_is_removed_after_known_corruption_is_repaired() {
+    simulate(shrinks_with_known_corruption(true));
+}
+
+#[test]
+fn the_other_voter_is_removed_although_a_batch_is_corrupt_on_both() {
+    simulate(shrinks_with_known_corruption(false));
 }
 
 /// Cuts the last voter's log and corrupts offset 15. The removed voter cannot read the segment

@@ -113,6 +113,7 @@ pub(crate) struct Segment {
     generation: AtomicU64,
     /// Whether a read failed.
     suspect: AtomicBool,
+    pub(crate) failed_repairs: AtomicU64,
     disk: Arc<dyn Disk>,
     /// The length that the index file covers.
     indexed_len: AtomicU64,
@@ -241,6 +242,7 @@ impl Segment {
             index_lock: Mutex::new(()),
             generation: AtomicU64::new(0),
             suspect: AtomicBool::new(false),
+            failed_repairs: AtomicU64::new(0),
             disk: disk.handle(),
             indexed_len: AtomicU64::new(0),
             index_is_used: AtomicBool::new(false),
@@ -295,6 +297,7 @@ impl Segment {
 
     pub(crate) fn clear_suspect(&self) {
         self.suspect.store(false, Ordering::Release);
+        self.failed_repairs.store(0, Ordering::Relaxed);
     }
 
     pub(crate) fn generation(&self) -> u64 {

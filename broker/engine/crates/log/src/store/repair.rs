@@ -23,10 +23,13 @@ use crate::io_budget::Pacer;
 use crate::segment::{Header, LenientReader, Purpose, Replacement, Rewrite, Segment};
 use crate::space::SpaceBudget;
 use crate::types::{LogEntry, LogMeta};
-use crate::{LogId, Store, StoreError};
+use crate::{LogId, LogReader, Store, StoreError};
 
 /// Delay before flagged segments are tried again after a repair could not be written.
 const RETRY_MS: i64 = 10_000;
+/// Failed repairs after which a segment is no longer waited for. The first may have begun before
+/// the wait did.
+const AWAITED_ATTEMPTS: u64 = 2;
 /// The size of a transaction marker, which is the largest common batch in a pack.
 const UNPACKED_BYTES: u64 = 78;
 
@@ -277,6 +280,29 @@ impl Position {
     }
 }
 
+impl LogReader {
+    /// Whether a flagged segment has not had its attempts since [`Self::reset_repair_attempts`].
+    pub fn has_untried_repairs(&self) -> bool {
+        let is_untried = |s: &Segment| s.failed_repairs.load(Ordering::Relaxed) < AWAITED_ATTEMPTS;
+        self.with(|state| state.segments.iter().any(|s| s.is_suspect() && is_untried(s)))
+    }
+
+    /// Forgets failed repairs, because the other replicas may have been unreachable.
+    pub fn reset_repair_attempts(&self) {
+        self.with(|state| {
+            for segment in state.segments.iter().filter(|segment| segment.is_suspect()) {
+                segment.failed_repairs.store(0, Ordering::Relaxed);
+                self.flag_suspect(segment);
+            }
+        });
+    }
+
+    fn record_failed_repair(&self, segment: &Segment) {
+        segment.failed_repairs.fetch_add(1, Ordering::Relaxed);
+        self.flag_suspect(segment);
+    }
+}
+
 impl Store {
     /// Returns a job for a flagged segment or the next one due for scrubbing. Only one job runs at
     /// a time. `now_ms` is monotonic.
@@ -350,6 +376,10 @@ impl Store {
         match job.result.take().unwrap_or(Err(StoreError::Poisoned)) {
             Ok(Outcome::Scrubbed(index)) => self.scrubber.position = (job.log_id, index),
             Ok(Outcome::Intact) => job.segment.clear_suspect(),
+            Ok(Outcome::Gaps(_)) if matches!(job.source, Source::Entries { .. }) => {
+                tracing::warn!(%topic_id, partition, %path, "fetched entries do not fit the gaps");
+                log.record_failed_repair(&job.segment);
+            }
             Ok(Outcome::Gaps(unreadable)) => {
                 let Unreadable { gaps, is_io_error } = &unreadable;
                 tracing::error!(
@@ -382,7 +412,7 @@ impl Store {
             }
             Err(error) => {
                 tracing::warn!(%topic_id, partition, %error, "segment repair failed; will retry");
-                log.flag_suspect(&job.segment);
+                log.record_failed_repair(&job.segment);
                 self.repairs.suspects_paused_until_ms = job.started_ms + RETRY_MS;
             }
         }
@@ -393,7 +423,7 @@ impl Store {
     pub fn repair_failed(&mut self, job: &RepairJob) {
         self.repairs.busy = false;
         if let Some(log) = self.logs.get(&job.log_id) {
-            log.flag_suspect(&job.segment);
+            log.record_failed_repair(&job.segment);
         }
     }
 }

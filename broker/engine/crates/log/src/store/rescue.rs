@@ -6,7 +6,7 @@ use super::InspectJob;
 use crate::log::damage;
 use crate::segment::{term_of, LenientReader, MergedReader};
 use crate::types::{LogEnd, LogEntry, LostEntries};
-use crate::{LogId, Store, StoreError};
+use crate::{LogId, LogReader, Store, StoreError};
 
 /// Collects entries until it is known whether they belong to the other replica's log.
 struct Collector<'a> {
@@ -76,6 +76,10 @@ impl InspectJob {
             self.log.flag_suspect(&segment);
         }
         Some(segment.header.base_index)
+    }
+
+    pub fn reader(&self) -> &LogReader {
+        &self.log
     }
 
     pub fn awaits_repair(&self) -> bool {

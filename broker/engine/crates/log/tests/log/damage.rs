@@ -317,6 +317,26 @@ fn repair_skips_entries_before_log_start() {
     assert_eq!(records(&store), all_but(|index| index <= first + 1));
 }
 
+/// Fetching the same entries again would block all other repairs, and whatever waits for them.
+#[test]
+fn repair_fails_if_the_fetched_entries_do_not_fit() {
+    let sim = populated_env();
+    let path = segments(&sim).swap_remove(1);
+    let first = first_index(&path);
+    let (mut store, _) = open(&sim);
+    flip(&sim, &path, epoch_at(&sim, &path, 1) + 60);
+    assert!(store.log(LOG).unwrap().read(2 * first as i64, 1, END.offset, true).is_err());
+    // A scrub takes its turn between the two attempts.
+    for _job in 0..3 {
+        assert!(store.log(LOG).unwrap().has_untried_repairs());
+        let mut job = Box::new(store.take_repair(0).unwrap());
+        job.fill(vec![entry(first + 1, 0)], 1);
+        job.run();
+        assert!(matches!(store.repair_done(job), Ok(RepairStatus::Done)));
+    }
+    assert!(!store.log(LOG).unwrap().has_untried_repairs());
+}
+
 #[test]
 fn missing_index_file_loses_no_records() {
     let sim = populated_env();
