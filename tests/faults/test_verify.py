@@ -9,10 +9,10 @@ from confluent_kafka import Producer
 from damage import largest_segment, wait_until_replicated
 from devcluster import headrace
 from forkedcli import run_cli
-from nodeprocess import is_healthy
+from nodeprocess import admin_get, is_healthy
 from rawkafka import crc32c
 from records import eventually
-from steadyload import SteadyLoad, make_topic
+from steadyload import SteadyLoad, make_topic, read_topic
 
 TOPIC = "numbers"
 # Positions in a record batch.
@@ -92,3 +92,29 @@ def test_verify_resumes_across_requests(start_cluster):
     (partition,) = json.loads(headrace("cluster", "verify", *arguments))["partitions"]
     assert partition["status"] == "equal"
     assert partition["bytes_read"] > 5_000_000
+
+
+def test_verifying_until_equal_makes_a_reassignment_to_one_replica_safe(start_cluster):
+    cluster = start_cluster(3)
+    make_topic(cluster.bootstrap, TOPIC, 1, internal_segment_bytes="8192")
+    admin = ("--admin", cluster.node(0)["admin"])
+    with SteadyLoad(cluster.bootstrap, TOPIC, batch_records=100) as load:
+        load.wait_for(4_000)
+    wait_until_replicated(cluster, load)
+    group = admin_get(cluster.node(0)["admin"], f"/v1/partitions/kafka/{TOPIC}/0")["raft_group_id"]
+    cluster.down()
+    segments = Path(cluster.node(0)["dir"]).glob(f"data/shard-*/groups/{group:016x}/*.log")
+    # Startup does not read closed segments, so only a verification finds this corruption.
+    for segment in sorted(segments)[:3]:
+        data = bytearray(segment.read_bytes())
+        data[-1] ^= 1
+        segment.write_bytes(data)
+    cluster.restart_stopped()
+
+    def is_equal() -> bool:
+        return run_cli("cluster", "verify", TOPIC, *admin, timeout=120).returncode == 0
+
+    eventually(is_equal, "every corrupt batch is repaired", 120)
+    headrace("cluster", "reassign", TOPIC, "0", "0", *admin)
+    headrace("cluster", "reassignments", "--watch", *admin)
+    assert read_topic(cluster.bootstrap, TOPIC) == load.acked
