@@ -36,10 +36,11 @@ from securedlinks import (
 
 import peer
 from headrace._engine import make_certificate
+from headrace.cli.dev.ports import choose_base_port
 
 sys.path.insert(0, str(Path(__file__).parent / "drill"))
 
-from drillbrokers import BASE_PORT, SmallKafka, wait_until_in_sync
+from drillbrokers import SmallKafka, wait_until_in_sync
 from drillclients import HERE, JAVA_LOGGING
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
@@ -409,8 +410,7 @@ def kill_brokers(kafka: SmallKafka) -> None:
 
 def test_applications_move_with_exact_results(tmp_path):
     libs = peer.assemble(peer.cache_dir())
-    # The migration drill can run at the same time.
-    kafka = SecuredKafka(tmp_path / "kafka", libs, 3, BASE_PORT + 100, "256m")
+    kafka = SecuredKafka(tmp_path / "kafka", libs, 3, choose_base_port(tmp_path, 3), "256m")
     with running_site(tmp_path / "headrace") as site, ExitStack() as stack:
         applications = Applications(tmp_path / "applications", libs, stack)
         stack.callback(kill_brokers, kafka)

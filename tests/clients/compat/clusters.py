@@ -17,13 +17,13 @@ from kafka.protocol.admin import IncrementalAlterConfigsRequest  # noqa: E402
 from rawkafka import RawConnection  # noqa: E402
 
 import peer  # noqa: E402
+from headrace.cli.dev.ports import choose_base_port  # noqa: E402
 from headrace.settings.cluster_keys import CLUSTER_KEYS  # noqa: E402
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
 TARGETS = ("headrace", "kafka")
-ORACLE_BASE_PORT = 25500
 # The config resource type and operation codes of KIP-339.
 BROKER, SET = 4, 0
 
@@ -173,8 +173,8 @@ class Oracle(peer.KafkaPeer):
 @contextlib.contextmanager
 def _kafka(spec: ClusterSpec, directory: Path) -> Iterator[RunningCluster]:
     libs = peer.assemble(peer.cache_dir())
-    heap = "512m"
-    oracle = Oracle(directory, libs, spec.nodes, ORACLE_BASE_PORT, heap, spec=spec)
+    base_port = choose_base_port(directory, spec.nodes)
+    oracle = Oracle(directory, libs, spec.nodes, base_port, "512m", spec=spec)
     oracle.start()
     try:
         yield RunningCluster("kafka", oracle.bootstrap.split(","))

@@ -14,12 +14,12 @@ from confluent_kafka.admin import AdminClient
 from records import eventually
 
 import peer
+from headrace.cli.dev.ports import choose_base_port
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
     from pathlib import Path
 
-BASE_PORT = 24500
 RECOVERY_SECONDS = 300
 JVM = ("-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC")
 PROPERTIES = """auto.create.topics.enable=false
@@ -60,7 +60,8 @@ class SmallKafka(peer.KafkaPeer):
 
 @contextlib.contextmanager
 def running_kafka(directory: Path, nodes: int) -> Iterator[SmallKafka]:
-    kafka = SmallKafka(directory, peer.assemble(peer.cache_dir()), nodes, BASE_PORT, "256m")
+    base_port = choose_base_port(directory, nodes)
+    kafka = SmallKafka(directory, peer.assemble(peer.cache_dir()), nodes, base_port, "256m")
     try:
         kafka.start()
         yield kafka
