@@ -63,6 +63,8 @@ func (s session) connect(options ...kgo.Opt) *kgo.Client {
 	client, err := kgo.NewClient(append(options,
 		kgo.SeedBrokers(strings.Split(s.bootstrap, ",")...),
 		kgo.ClientID(s.client()),
+		// By default, a broker that is killed during a handshake looks like a TLS mismatch.
+		kgo.AlwaysRetryEOF(),
 		kgo.WithLogger(kgo.BasicLogger(os.Stderr, kgo.LogLevelInfo, func() string {
 			return time.Now().Format("15:04:05.000 ") + s.id + " "
 		})),
