@@ -130,6 +130,10 @@ class Topic:
             self.commit(link.target, "local" if self.is_standby else "moved", 5)
 
         if self.history == "recreated":
+            # The release's sync may have overwritten the commit. The next one restores it from the
+            # source, whose offsets are deleted with the topic.
+            link.sync()
+            self.wait_for_offsets()
             link.source.delete(self.name)
             link.source.create(self.name)
         elif self.history == "transactional":
