@@ -11,6 +11,7 @@ sys.path[:0] = [str(TESTS.parent / directory) for directory in SOURCES]
 import connectworker  # noqa: E402
 import generate  # noqa: E402
 import kubeschema  # noqa: E402
+import mysqlserver  # noqa: E402
 import objectstores  # noqa: E402
 import rustclient  # noqa: E402
 from javatools import JavaTools  # noqa: E402
@@ -32,7 +33,8 @@ def download() -> None:
         node_modules(TESTS / project)
     axe_source()
     objectstores.install_seaweedfs()
-    connectworker.download()
+    connectworker.download([*connectworker.PLUGINS, "debezium-mysql"])
+    mysqlserver.install()
     for version in (kubeschema.OLDEST, kubeschema.NEWEST):
         kubeschema.definitions(f"v{version}")
 

@@ -409,6 +409,17 @@ def test_the_job_gets_the_bucket_and_brokers_get_rotated_credentials(helm):
     assert (secret["secretName"], secret["items"]) == ("keys", [{"key": "aws", "path": file.name}])
 
 
+def test_brokers_find_connect_workers_in_an_optional_secret(helm):
+    pod = pod_specs(render(helm, *values(connectSecret="workers")))[0]
+    broker = pod["containers"][0]
+    (file,) = [Path(e["value"]) for e in broker["env"] if e["name"] == "HEADRACE_CONNECT_CONFIG"]
+    assert file.name == "connect.yaml"
+    assert {"name": "connect", "mountPath": str(file.parent)} in broker["volumeMounts"]
+    (secret,) = [volume["secret"] for volume in pod["volumes"] if volume["name"] == "connect"]
+    assert secret == {"secretName": "workers", "defaultMode": 0o440, "optional": True}
+    assert "fsGroup" in pod["securityContext"], "otherwise only root can read the secret"
+
+
 def test_only_brokers_get_the_cloud_identity(helm):
     def identity(role: str) -> list[dict]:
         return render(helm, *values(serviceAccount={"annotations": {"role": role}}))
