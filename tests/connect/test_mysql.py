@@ -53,7 +53,8 @@ def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path,
         login = f'username="ann" password="{PASSWORD}"'
         file = java_client_config(cluster, tmp_path / "ann.properties", "SCRAM-SHA-512", login)
         client = Path(file).read_text()
-        connectors = yaml.safe_load(example("connect.md", "store:"))
+        guide = yaml.safe_load(example("connect.md", "headrace_connect_plugins: [debezium-mysql"))
+        plugins, connectors = guide["headrace_connect_plugins"], guide["headrace_connectors"]
         request = {"group": "workers", "salt": "s", "user": "ann", "connectors": connectors}
         request["client"] = dict(line.split("=", 1) for line in client.splitlines())
 
@@ -65,7 +66,7 @@ def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path,
         wrong, plan = prepare("wrong"), prepare("CAPTURE_PASSWORD")
         access = {"users": {"ann": {"rules": WORKER_RULES}}, "roles": plan["roles"]}
         run("security", "apply", "-", "--admin", cluster.node(0)["admin"], stdin=access)
-        with worker(tmp_path, client, ["debezium-mysql"], exactly_once=True) as url:
+        with worker(tmp_path, client, plugins, exactly_once=True) as url:
             endpoint = {"urls": [url], "username": "admin", "password": REST_PASSWORD}
             (tmp_path / "connect.yaml").write_text(json.dumps(endpoint))
             monkeypatch.setenv("HEADRACE_CONNECT_CONFIG", str(tmp_path / "connect.yaml"))
@@ -85,7 +86,7 @@ def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path,
 
         # The next worker can name this row's columns only from the schema history.
         database.sql("INSERT shop.orders VALUES (3, 'b'); ALTER TABLE shop.orders DROP item")
-        with worker(tmp_path, client, ["debezium-mysql"], exactly_once=True):
+        with worker(tmp_path, client, plugins, exactly_once=True):
             eventually(lambda: len(rows(cluster)) >= 3, "the third row arrives", WAIT_SECONDS)
         assert rows(cluster) == [{"id": 1}, {"id": 2, "item": "a"}, {"id": 3, "item": "b"}]
 
