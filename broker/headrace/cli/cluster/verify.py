@@ -49,8 +49,9 @@ def verify(
 ) -> None:
     """Compare the committed records and state of all replicas.
 
-    Changes nothing, and allows for compaction and retention. Exits with status 3 if replicas
-    differ, or 4 if a replica could not be compared. Ctrl-C stops the comparison.
+    Allows for compaction and retention. Changes no records, but starts the repair of a corrupt
+    batch that it finds. Exits with status 3 if replicas differ, or 4 if a replica could not be
+    compared. Ctrl-C stops the comparison.
     """
     bytes_per_s = parse_byte_rate("--rate", rate)
     if bytes_per_s < MIN_BYTES_PER_S:
