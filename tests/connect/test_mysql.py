@@ -47,7 +47,7 @@ def rows(cluster) -> list[dict]:
     return sorted((json.loads(e)["payload"]["after"] for e in events), key=lambda row: row["id"])
 
 
-def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path, monkeypatch):
+def test_changes_arrive_across_schema_changes_and_a_killed_worker(tmp_path, monkeypatch):
     with secured_cluster(tmp_path / "cluster") as cluster, mysql() as database:
         database.sql(ORDERS + example("connect.md", "CREATE USER capture"))
         login = f'username="ann" password="{PASSWORD}"'
@@ -63,7 +63,7 @@ def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path,
             connectors["store"] |= address | {"database.password": password}
             return json.loads(run("connect", "prepare", tmp_path, stdin=request))
 
-        wrong, plan = prepare("wrong"), prepare("CAPTURE_PASSWORD")
+        wrong, plan = prepare("wrong"), prepare("STORE_PASSWORD")
         access = {"users": {"ann": {"rules": WORKER_RULES}}, "roles": plan["roles"]}
         run("security", "apply", "-", "--admin", cluster.node(0)["admin"], stdin=access)
         with worker(tmp_path, client, plugins, exactly_once=True) as url:
@@ -82,7 +82,7 @@ def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path,
                 "USE shop; ALTER TABLE orders ADD item text; INSERT orders VALUES (2, 'a')"
             )
             eventually(lambda: len(rows(cluster)) >= 2, "the second row arrives", WAIT_SECONDS)
-        log = (tmp_path / "log").read_text()
+        logs = [(tmp_path / "log").read_text()]
 
         # The next worker can name this row's columns only from the schema history.
         database.sql("INSERT shop.orders VALUES (3, 'b'); ALTER TABLE shop.orders DROP item")
@@ -91,6 +91,8 @@ def test_changes_arrive_once_across_schema_changes_and_a_killed_worker(tmp_path,
         assert rows(cluster) == [{"id": 1}, {"id": 2, "item": "a"}, {"id": 3, "item": "b"}]
 
         stored = read_back(cluster.bootstrap, "workers-config", **settings(cluster))
-        text = str(values(stored)) + log + (tmp_path / "log").read_text()
+        logs.append((tmp_path / "log").read_text())
+        assert all("database.user = capture" in log for log in logs), "the configuration is logged"
+        text = "".join([str(values(stored)), *logs])
         assert "${secrets:" in text
-        assert not [secret for secret in (PASSWORD, "CAPTURE_PASSWORD") if secret in text]
+        assert not [secret for secret in (PASSWORD, "STORE_PASSWORD") if secret in text]

@@ -143,6 +143,7 @@ def test_an_update_that_fails_is_undone(pipeline):
 
 def test_secrets_stay_out_of_topics_and_the_log(pipeline):
     stored = (pipeline.directory / "log").read_text()
+    assert "database.user = capture" in stored, "the configuration is logged"
     for topic in ("workers-config", "workers-status"):
         records = read_back(pipeline.cluster.bootstrap, topic, **settings(pipeline.cluster))
         stored += str(values(records))

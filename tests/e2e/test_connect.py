@@ -158,10 +158,18 @@ def test_mistakes_leave_the_running_connectors_alone():
     assert records("headrace-connect-configs") == before
 
 
+def test_a_plugin_is_removed_only_with_its_connectors():
+    before, without_jdbc = pids(), {"headrace_connect_plugins": ["debezium-postgres"]}
+    for connectors in ({}, {"headrace_connectors": {}}):
+        result = deploy(**without_jdbc, **connectors).must_fail()
+        assert "a connector needs JdbcSinkConnector" in result.one_line
+    absent = {"warehouse": {"state": "absent"}}
+    deploy("connect.yml", "--check", **without_jdbc, headrace_connectors=absent).must_pass()
+    assert pids() == before
+
+
 def test_changes_that_would_break_workers_are_refused():
     before, file = pids(), INVENTORY / "private/connect.password"
-    result = deploy(headrace_connect_plugins=["debezium-postgres"]).must_fail()
-    assert "a connector needs JdbcSinkConnector" in result.one_line
     password = file.read_text()
     for text, cause in (("\ufeff\n", "connect.password is empty"), ("r0tated", "no --limit")):
         file.write_text(text)

@@ -32,6 +32,16 @@
     - name: Store the secrets of the connectors
       ansible.builtin.import_tasks: secrets.yml
 
+    - name: List the connectors that the workers have
+      # A worker that is down cannot answer, and must remain repairable.
+      ansible.builtin.command: headrace connect list --format json
+      environment:
+        HEADRACE_CONNECT_CONFIG: "{{ __headrace_connect_active }}/connect.yaml"
+      register: __headrace_connect_registered
+      changed_when: false
+      failed_when: false
+      check_mode: false
+
     - name: Refuse to remove a plugin that a connector needs
       # A JAR lists the names of its files uncompressed.
       ansible.builtin.shell:
@@ -41,14 +51,22 @@
             has {{ __headrace_connect_directories | map('quote') | join(' ') }}
             # Status 2 means that check mode has not installed a new plugin.
             if [ $? = 1 ] && has /opt/headrace-connect; then
-              echo "a connector needs $class; keep its plugin in headrace_connect_plugins" >&2
+              echo "a connector needs $class; keep its plugin in headrace_connect_plugins," \
+                "or delete the connector" >&2
               exit 1
             fi
           done
-      environment:
-        classes: >-
+      vars:
+        __headrace_connect_listed: >-
           {{ __headrace_connect_plan.connectors | map(attribute='config') | map('dict2items') | flatten
-             | selectattr('key', 'eq', 'connector.class') | map(attribute='value') | unique | join(' ') }}
+             | selectattr('key', 'eq', 'connector.class') | map(attribute='value') }}
+        # A connector keeps running after its entry is removed from the inventory.
+        __headrace_connect_unlisted: >-
+          {{ __headrace_connect_registered.stdout | default('[]', true) | from_json
+             | rejectattr('name', 'in', __headrace_connect_plan.connectors | map(attribute='name') | list)
+             | map(attribute='plugin') }}
+      environment:
+        classes: "{{ (__headrace_connect_listed + __headrace_connect_unlisted) | unique | join(' ') }}"
       changed_when: false
       check_mode: false
 
