@@ -158,18 +158,10 @@ def test_mistakes_leave_the_running_connectors_alone():
     assert records("headrace-connect-configs") == before
 
 
-def test_a_plugin_is_removed_only_with_its_connectors():
-    before, without_jdbc = pids(), {"headrace_connect_plugins": ["debezium-postgres"]}
-    for connectors in ({}, {"headrace_connectors": {}}):
-        result = deploy(**without_jdbc, **connectors).must_fail()
-        assert "a connector needs JdbcSinkConnector" in result.one_line
-    absent = {"warehouse": {"state": "absent"}}
-    deploy("connect.yml", "--check", **without_jdbc, headrace_connectors=absent).must_pass()
-    assert pids() == before
-
-
 def test_changes_that_would_break_workers_are_refused():
     before, file = pids(), INVENTORY / "private/connect.password"
+    result = deploy(headrace_connect_plugins=["debezium-postgres"]).must_fail()
+    assert "a connector needs JdbcSinkConnector" in result.one_line
     password = file.read_text()
     for text, cause in (("\ufeff\n", "connect.password is empty"), ("r0tated", "no --limit")):
         file.write_text(text)
@@ -231,3 +223,17 @@ def test_no_secret_is_in_a_topic_or_a_log():
         assert_no_secret(str(records(topic)))
     for host in (BROKER, *WORKERS):
         assert_no_secret(run(host, "journalctl --all --output verbose"))
+
+
+def test_a_plugin_is_removed_only_after_its_connectors():
+    plugins = {"headrace_connect_plugins": ["debezium-postgres"]}
+    absent = {"headrace_connectors": {"warehouse": {"state": "absent"}}}
+    result = deploy(**plugins, **absent).must_fail()
+    assert "a connector needs JdbcSinkConnector" in result.one_line
+    # Now only the other worker knows of the connector.
+    run(WORKERS[0], "systemctl stop headrace-connect; ls -d /opt/headrace-connect/debezium-jdbc*")
+    result = deploy("connect.yml", f"--limit={WORKERS[0]}", **plugins, headrace_connectors={})
+    assert "a connector needs JdbcSinkConnector" in result.must_fail().one_line
+    deploy(**absent).must_pass()
+    deploy(**plugins, **absent).must_pass()
+    assert not [host for host in WORKERS if "jdbc" in run(host, "ls /opt/headrace-connect")]

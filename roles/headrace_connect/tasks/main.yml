@@ -33,11 +33,14 @@
       ansible.builtin.import_tasks: secrets.yml
 
     - name: List the connectors that the workers have
-      # A worker that is down cannot answer, and must remain repairable.
-      ansible.builtin.command: headrace connect list --format json
-      environment:
-        HEADRACE_CONNECT_CONFIG: "{{ __headrace_connect_active }}/connect.yaml"
+      # The second command also asks the other workers. If all are down, they must remain repairable.
+      ansible.builtin.shell:
+        cmd: |
+          HEADRACE_CONNECT_CONFIG={{ __headrace_connect_active }}/connect.yaml \
+            headrace connect list --format json || headrace connect list --format json
       register: __headrace_connect_registered
+      # The error of a failed task may quote a record.
+      no_log: true
       changed_when: false
       failed_when: false
       check_mode: false
@@ -52,7 +55,7 @@
             # Status 2 means that check mode has not installed a new plugin.
             if [ $? = 1 ] && has /opt/headrace-connect; then
               echo "a connector needs $class; keep its plugin in headrace_connect_plugins," \
-                "or delete the connector" >&2
+                "or delete the connector in an earlier run (see 'headrace connect list')" >&2
               exit 1
             fi
           done
@@ -60,13 +63,12 @@
         __headrace_connect_listed: >-
           {{ __headrace_connect_plan.connectors | map(attribute='config') | map('dict2items') | flatten
              | selectattr('key', 'eq', 'connector.class') | map(attribute='value') }}
-        # A connector keeps running after its entry is removed from the inventory.
-        __headrace_connect_unlisted: >-
+        # Connectors outlive their entries, and are changed or deleted only after the restart.
+        __headrace_connect_running: >-
           {{ __headrace_connect_registered.stdout | default('[]', true) | from_json
-             | rejectattr('name', 'in', __headrace_connect_plan.connectors | map(attribute='name') | list)
              | map(attribute='plugin') }}
       environment:
-        classes: "{{ (__headrace_connect_listed + __headrace_connect_unlisted) | unique | join(' ') }}"
+        classes: "{{ (__headrace_connect_listed + __headrace_connect_running) | unique | join(' ') }}"
       changed_when: false
       check_mode: false
 
