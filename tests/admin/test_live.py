@@ -190,6 +190,7 @@ METRICS_PAGE = Path(__file__).parents[2] / "docs" / "operate" / "metrics.md"
 # Zero unless there is a fault or a telemetry subscription. The engine's tests cover these.
 ZERO_WITHOUT_FAULTS = {
     "headrace_task_failures_total",
+    "headrace_cache_losses_total",
     "headrace_consumer_group_lag_unknown_partitions",
     "headrace_damage_actions_total",
     "headrace_failed_journals",

@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import re
 from collections import Counter
+from pathlib import Path
 
+from grouplag import metric
 from nodeprocess import is_healthy
 from records import eventually
 from steadyload import SteadyLoad, elected_leaders, make_topic
@@ -48,6 +51,30 @@ def test_killing_all_nodes_loses_no_cached_write(start_cluster):
     load.check()
     wait_until_healthy(cluster)
     assert not cluster.unexpected_log_lines()
+
+
+def test_a_reboot_of_all_nodes_is_reported_for_cached_topics(start_cluster):
+    """Only the boot ID changes here. The simulation also drops the unsynced writes."""
+    cluster = start_cluster(3)
+    nodes = cluster.info["nodes"]
+    make_topic(cluster.bootstrap, TOPIC, PARTITIONS, write_caching="true")
+    make_topic(cluster.bootstrap, "durable", 1)
+    with SteadyLoad(cluster.bootstrap, TOPIC) as load:
+        load.wait_for(RECORDS_BETWEEN_FAULTS)
+        for node in nodes:
+            cluster.kill(node["id"])
+        for node in nodes:
+            for marker in Path(node["dir"]).glob("data/*/boot"):
+                marker.write_text("an earlier boot")
+        cluster.restart_stopped()
+        load.wait_for(RECORDS_BETWEEN_FAULTS)
+    load.check()
+    wait_until_healthy(cluster)
+    errors = cluster.unexpected_log_lines()
+    reports = [re.search(r"may be lost partition=(\S+) from_offset=\d+", line) for line in errors]
+    assert all(reports), errors
+    assert {report[1] for report in reports} == {f"kafka/{TOPIC}/{n}" for n in range(PARTITIONS)}
+    assert sum(metric(nodes, "headrace_cache_losses_total")) == len(reports)
 
 
 def test_killing_the_busiest_leader_causes_no_producer_errors(start_cluster):

@@ -140,6 +140,27 @@ tests:
             value: 1
   - interval: 1m
     input_series:
+      # One report precedes the first scrape, and another follows much later.
+      - series: headrace_cache_losses_total{job="headrace",host="a"}
+        values: 1x89 2x80
+      - series: process_start_time_seconds{job="headrace",host="a"}
+        values: 0x170
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
+        eval_time: 2m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+      - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
+        eval_time: 80m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
+        eval_time: 95m
+        exp_samples:
+          - labels: '{}'
+            value: 1
+  - interval: 1m
+    input_series:
       - series: headrace_partitions_with_differing_replicas{job="headrace",host="a"}
         values: 0 1 1 0
       - series: headrace_partitions_with_differing_replicas{job="headrace",host="b"}

@@ -265,6 +265,22 @@ groups:
           description: >-
             No replica had an intact copy. `headrace cluster health` lists the offsets, and
             `headrace partition acknowledge-loss` ends this alert.
+      - alert: HeadraceCachedRecordsMayBeLost
+        # The report follows a restart, often before the first scrape, so `increase` can miss it.
+        expr: >-
+          sum by (cluster, namespace, kafka_cluster) (
+            increase(headrace_cache_losses_total[1h]) > 0
+            or (max_over_time(headrace_cache_losses_total[1h]) > 0
+                and (time() - max_over_time(process_start_time_seconds[1h]) < 3600))
+          ) > 0
+        labels:
+          severity: critical
+        annotations:
+          summary: Records of topics with write caching may have been lost
+          description: >-
+            Search the brokers' logs for `cached records may be lost`, which names each partition
+            and the first offset in question. New records reuse those offsets. This alert ends
+            after an hour.
       - alert: HeadraceReplicasDiffer
         expr: >-
           max by (cluster, namespace, kafka_cluster) (headrace_partitions_with_differing_replicas)

@@ -35,6 +35,7 @@ pub struct Metrics {
     pub(crate) topic_records: Mutex<HashMap<Uuid, u64>>,
     pub(crate) elections_won: Counter,
     pub(crate) leaderships_lost: Counter,
+    pub(crate) cache_losses: Counter,
     pub(crate) journal_backlog_bytes: Gauge,
     pub(crate) group_quiescences: Counter,
     pub(crate) rpc: Counters,
@@ -117,6 +118,7 @@ impl Default for Metrics {
             appended_bytes: counter(r, "appended_bytes", "Bytes appended as leader"),
             elections_won: counter(r, "elections_won", "Leader elections won"),
             leaderships_lost: counter(r, "leaderships_lost", "Times a local leader stepped down"),
+            cache_losses: counter(r, "cache_losses", "Times cached records may have been lost"),
             journal_backlog_bytes: gauge(
                 r,
                 "journal_backlog_bytes",

@@ -168,6 +168,65 @@ fn a_stale_commit_index_does_not_revive_an_old_majority() {
     }
 }
 
+/// Lets peer 1 win with the votes of peer 2.
+fn elect(group: &mut RaftGroup, log: &MemoryLog, doubtful: bool) {
+    group.campaign();
+    let term = group.status().term + 1;
+    for pre in [true, false] {
+        let (reject, commit, commit_term) = (false, 0, 0);
+        let body = Body::VoteResponse { pre, reject, commit, commit_term, doubtful };
+        group.step(2, RaftMessage { term, body });
+        stage(group, log);
+    }
+    assert_eq!(group.status().role, Role::Leader);
+}
+
+#[test]
+fn cached_entries_count_only_while_the_membership_is_stable() {
+    let log = MemoryLog::default();
+    let mut group = open(&log, HardState::default(), vec![1, 2], None);
+    elect(&mut group, &log, false);
+    let cache_one = |group: &mut RaftGroup| {
+        let index = group.propose_barrier().expect("is leader");
+        let token = stage(group, &log).expect("an entry");
+        group.persisted(token);
+        group.step(2, RaftMessage { term: 1, body: Body::Cached { index } });
+        group.cached_commit()
+    };
+    let commit = |group: &mut RaftGroup, index| {
+        let body = Body::AppendResponse { index, commit: 0, reject: None };
+        group.step(2, RaftMessage { term: 1, body });
+        stage(group, &log);
+    };
+    assert_eq!(cache_one(&mut group), 2);
+    commit(&mut group, 2);
+    group.propose_membership(Membership::AddVoter(3), 0).expect("is leader");
+    assert_eq!(cache_one(&mut group), 2);
+    commit(&mut group, 4);
+    assert_eq!(cache_one(&mut group), 4, "peer 2 may not have stored the commit index");
+    commit(&mut group, 5);
+    assert_eq!(cache_one(&mut group), 6);
+}
+
+/// If peer 3 has become a voter, peer 2 may have shared its cached entries with peer 3 alone.
+#[test]
+fn a_flagged_vote_reports_a_loss_while_the_membership_is_uncertain() {
+    let change = Payload::Membership { change: Membership::AddVoter(3), goal: 0 };
+    for (payload, doubtful, is_reported) in
+        [(change.clone(), true, true), (change, false, false), (Payload::Empty, true, false)]
+    {
+        let log = MemoryLog::default();
+        let mut group = open(&log, HardState::default(), vec![1, 2], None);
+        let entries = vec![RaftEntry { term: 1, payload }];
+        let body = Body::Append { index: 0, log_term: 0, commit: 0, entries };
+        group.step(2, RaftMessage { term: 1, body });
+        let token = stage(&mut group, &log).expect("an entry");
+        group.persisted(token);
+        elect(&mut group, &log, doubtful);
+        assert_eq!([group.take_cache_loss(), group.take_cache_loss()], [is_reported, false]);
+    }
+}
+
 #[test]
 fn unreadable_entries_postpone_a_campaign() {
     let log = MemoryLog::default();

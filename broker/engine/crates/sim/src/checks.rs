@@ -11,6 +11,15 @@ use headrace_wire::batch::BatchHeader;
 
 use crate::node::MACHINE_GROUP;
 
+/// A fault that may have destroyed every copy of a group's newest acknowledged records.
+#[derive(Debug)]
+struct Exposure {
+    /// The records before this offset have survived.
+    kept: i64,
+    /// The first term whose leader has since reported a possible loss, and the lowest such offset.
+    reported: Option<(u64, i64)>,
+}
+
 /// The history against which invariants are checked.
 #[derive(Debug, Default)]
 pub struct Checks {
@@ -29,6 +38,10 @@ pub struct Checks {
     retention_ms: Option<i64>,
     /// Creation time of each retained batch, by group and last offset.
     created: BTreeMap<ReplicaGroupId, BTreeMap<i64, i64>>,
+    /// The exposed groups, until their next leader serves.
+    exposures: BTreeMap<ReplicaGroupId, Exposure>,
+    /// The first lost offset of each loss that the group's producer has yet to make up for.
+    pub losses: Vec<(ReplicaGroupId, i64)>,
 }
 
 impl Checks {
@@ -57,9 +70,47 @@ impl Checks {
         *start = (*start).max(offset);
     }
 
-    /// Discards acknowledgments after a cluster-wide power loss, except those of `except`.
-    pub fn forget_acknowledged(&mut self, except: ReplicaGroupId) {
-        self.acknowledged.retain(|&group, _| group == except);
+    /// Lets the group's next leader lack the records from `kept` onward, if that is reported.
+    pub fn expose(&mut self, group: ReplicaGroupId, kept: i64) {
+        let exposure = self.exposures.entry(group).or_insert(Exposure { kept, reported: None });
+        exposure.kept = exposure.kept.min(kept);
+    }
+
+    /// Records a leader's report that the records from `offset` onward may be lost.
+    pub fn reported(&mut self, group: ReplicaGroupId, term: u64, offset: i64) {
+        if let Some(Exposure { reported, .. }) = self.exposures.get_mut(&group) {
+            let earliest = reported.get_or_insert((term, offset));
+            *earliest = (earliest.0.min(term), earliest.1.min(offset));
+        }
+    }
+
+    /// Checks that a new leader, which serves up to `end`, has lost only exposed records, and that
+    /// their loss was reported.
+    fn check_survivors(
+        &mut self,
+        group: ReplicaGroupId,
+        end: i64,
+        shard: &Shard,
+    ) -> Result<(), String> {
+        let (acknowledged, exposure) =
+            (self.acknowledged_end(group), self.exposures.remove(&group));
+        // New batches may already have taken the offsets of the lost ones.
+        let new_from = exposure.as_ref().and_then(|e| e.reported).and_then(|(term, _)| {
+            shard.with_log(group, |log| log.epoch_end_offset(term as i32 - 1, 0).1)
+        });
+        let end = new_from.map_or(end, |offset| offset.min(end));
+        if end >= acknowledged {
+            return Ok(());
+        }
+        let is_reported = |e: &Exposure| e.reported.is_some_and(|(_, offset)| offset <= end);
+        if !exposure.as_ref().is_some_and(|exposure| exposure.kept <= end && is_reported(exposure))
+        {
+            return Err(format!("records before {acknowledged} were acknowledged: {exposure:?}"));
+        }
+        self.acknowledged.insert(group, end);
+        self.created.entry(group).or_default().split_off(&end);
+        self.losses.push((group, end));
+        Ok(())
     }
 
     /// Clears the per-process state of a restarted node.
@@ -184,12 +235,11 @@ impl Checks {
             ));
         }
         let newest = !self.leaders.keys().any(|&(g, t)| g == group && t > term);
-        let acknowledged = self.acknowledged_end(group);
-        if first_check && newest && high_watermark < acknowledged {
-            return Err(format!(
-                "group {group}, term {term}: node {node} serves up to {high_watermark}, but \
-                 records before {acknowledged} were acknowledged"
-            ));
+        if first_check && newest {
+            self.check_survivors(group, high_watermark, shard).map_err(|reason| {
+                let serves = format!("node {node} serves up to {high_watermark}");
+                format!("group {group}, term {term}: {serves}, but {reason}")
+            })?;
         }
         let deleted = self.deleted.get(&group).copied().unwrap_or(0);
         let start = shard.shared(group).map_or(0, |shared| shared.offsets().log_start);
@@ -203,7 +253,6 @@ impl Checks {
     }
 }
 
-/// Whether a batch has no records.
 /// Returns the bytes of a batch that compaction never changes.
 fn stable_fields(batch: &Bytes) -> Result<Bytes, String> {
     let header = BatchHeader::parse(batch).map_err(|e| e.to_string())?;

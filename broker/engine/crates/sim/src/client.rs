@@ -105,10 +105,6 @@ impl Client {
         self.group
     }
 
-    pub fn id(&self) -> i64 {
-        self.id
-    }
-
     pub fn is_idle(&self) -> bool {
         self.pending.is_empty() && self.ending.is_none()
     }
@@ -152,6 +148,21 @@ impl Client {
         }
     }
 
+    /// Produces the acknowledged records from `offset` onward again, and returns their number.
+    pub fn replay_from(&mut self, offset: i64, created_ms: i64) -> u64 {
+        let mut replayed = 0;
+        self.acknowledged.retain(|&sequence, &mut (base_offset, records)| {
+            if base_offset >= offset {
+                self.pending.push_back(PendingBatch { sequence, records, created_ms, sent: None });
+                replayed += u64::from(records.unsigned_abs());
+            }
+            base_offset < offset
+        });
+        self.pending.make_contiguous().sort_by_key(|pending| pending.sequence);
+        self.pending.iter_mut().for_each(|pending| pending.sent = None);
+        replayed
+    }
+
     /// Picks a target among the nodes that claim leadership.
     pub fn choose_target(&mut self, leaders: &[NodeId], random: &SimRandom) {
         let still_leads = self.target.is_some_and(|t| leaders.contains(&t));
@@ -171,7 +182,7 @@ impl Client {
             self.pending.iter_mut().for_each(|pending| pending.sent = None);
         }
         self.send_marker(node, now_ms);
-        for slot in 0..self.pending.len() {
+        for slot in 0..self.pending.len().min(MAX_IN_FLIGHT) {
             if self.pending[slot].sent.is_some() {
                 continue;
             }

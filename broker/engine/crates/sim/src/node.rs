@@ -9,7 +9,7 @@ use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::shard::{
     CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
-    ShardConfig, Throttle, Throttled,
+    ShardConfig, ShardEvent, Throttle, Throttled,
 };
 use headrace_cluster::{
     ForElection, LogPosition, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
@@ -97,6 +97,8 @@ pub(crate) struct SimNode {
     end_offsets: BTreeMap<ReplicaGroupId, (i64, i64)>,
     /// The end offsets that were not synced when the node lost power, until it has caught up.
     pub dropped_ends: BTreeMap<ReplicaGroupId, i64>,
+    /// The reports of possibly lost records that have not been checked yet, with their offsets.
+    pub cache_losses: Vec<(ReplicaGroupId, i64)>,
     pub throttle: Arc<Throttle>,
 }
 
@@ -177,6 +179,7 @@ impl SimNode {
             unsynced_voters: Vec::new(),
             end_offsets: BTreeMap::new(),
             dropped_ends: BTreeMap::new(),
+            cache_losses: Vec::new(),
             throttle,
         }
     }
@@ -358,14 +361,10 @@ impl SimNode {
         }
     }
 
-    /// Truncates a random group's newest segment by half while the node is down, unless the
-    /// group is in `spared`.
-    pub fn damage(&mut self, random: &SimRandom, spared: &[ReplicaGroupId]) -> Result<(), String> {
+    /// Truncates a random group's newest segment by half while the node is down.
+    pub fn damage(&mut self, random: &SimRandom) -> Result<(), String> {
         let disk = &self.env.env.disk;
         let group = self.groups[random.below(self.groups.len() as u64) as usize];
-        if spared.contains(&group) {
-            return Ok(());
-        }
         // A smaller group needs the node to compare logs, which `sim-nodes` covers.
         let is_small =
             |p: &Partition| p.replicas.len() - p.adding.len() < 3 || p.target().len() < 3;
@@ -621,8 +620,21 @@ impl SimNode {
         let now = self.now();
         let Some(shard) = &mut self.shard else { return Ok(Vec::new()) };
         let IterationOutput {
-            files, frames, heartbeats, round, checkpoint, catch_up, clean, ..
+            files,
+            frames,
+            heartbeats,
+            round,
+            checkpoint,
+            catch_up,
+            clean,
+            events,
+            ..
         } = without_sync(&self.env, || shard.run_iteration());
+        for event in events {
+            if let ShardEvent::CacheLoss { group, offset, .. } = event {
+                self.cache_losses.push((group, offset));
+            }
+        }
         self.files = self.files.take().or(files.map(|job| (job, false)));
         self.track_resets();
         self.track_unsynced();

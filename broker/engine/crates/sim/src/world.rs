@@ -20,7 +20,7 @@ use crate::machine::{take_violation, Chain};
 use crate::network::{Network, NetworkFaults};
 use crate::node::{NodeSpec, SimNode, MACHINE_GROUP, START_MS};
 use crate::reassignments::Reassignments;
-use logs::{check_log, client_id, missing, read_log, tail_of, Records, POST_BLACKOUT_ID};
+use logs::{check_log, client_id, tail_of};
 
 /// How often nodes exchange wall-clock times.
 const GOSSIP_INTERVAL_MS: i64 = 50;
@@ -76,9 +76,10 @@ pub struct Plan {
     pub write_caching: bool,
     /// With write caching, the percentage of crashes that kill only the process.
     pub kill_percent: u64,
-    /// With write caching, damage spares the last copy of a record that a power loss has dropped.
-    pub spare_last_copy: bool,
-    /// Whether all nodes lose power after the fault phase, after which new producers start.
+    /// Whether a leader may report the loss of a cached record whose last copy was truncated, after
+    /// a power loss had dropped the other. The faults are the same without it.
+    pub may_lose_last_copy: bool,
+    /// Whether all nodes lose power after the fault phase, after which the producers continue.
     pub blackout: bool,
     /// Per-node replication throttle in bytes per second, in each direction.
     pub throttle_rate: Option<u64>,
@@ -112,7 +113,7 @@ impl Plan {
             compact: random.below(3) == 0,
             write_caching: false,
             kill_percent: 0,
-            spare_last_copy: false,
+            may_lose_last_copy: false,
             blackout: false,
             throttle_rate: None,
         }
@@ -135,8 +136,8 @@ pub struct World {
     crashes: u64,
     quiescent_ms: u64,
     reassignments: Option<Reassignments>,
-    /// Acknowledged records lost in a blackout.
     lost: u64,
+    cache_losses: u64,
     deletions: Vec<Deletion>,
 }
 
@@ -156,8 +157,10 @@ pub struct Summary {
     pub reassignments: u64,
     /// Batches that compaction has emptied, on all nodes.
     pub emptied: usize,
-    /// Acknowledged records lost in a blackout.
+    /// Cached records that were acknowledged, reported as lost and produced again.
     pub lost: u64,
+    /// Reports that cached records may be lost.
+    pub cache_losses: u64,
     /// Sum of the final log start offsets.
     pub deleted: i64,
     /// Bytes sent under the replication throttle.
@@ -207,6 +210,7 @@ impl World {
             quiescent_ms: 0,
             reassignments,
             lost: 0,
+            cache_losses: 0,
             deletions: Vec::new(),
         }
     }
@@ -227,6 +231,7 @@ impl World {
             reassignments: self.reassignments.as_ref().map_or(0, |moves| moves.finished),
             emptied: self.nodes.iter().map(|node| node.emptied()).sum(),
             lost: self.lost,
+            cache_losses: self.cache_losses,
             throttled: self.nodes.iter().map(|node| node.throttle.sent_bytes()).sum(),
             deleted: (1..self.plan.groups).filter_map(|g| self.starts(g).into_iter().max()).sum(),
         }
@@ -242,7 +247,7 @@ impl World {
             self.step(true)?;
         }
         if self.plan.blackout {
-            return self.black_out();
+            self.black_out()?;
         }
         self.converge()?;
         let end_ms = self.now_ms + self.plan.idle_ms;
@@ -252,8 +257,7 @@ impl World {
         self.final_checks()
     }
 
-    /// Cuts power to all nodes. Only a suffix of the acknowledged records may be lost, and the
-    /// replicas must agree and keep accepting writes.
+    /// Cuts power to all nodes. Each partition may lose a suffix, which it must report.
     fn black_out(&mut self) -> Result<(), String> {
         for node in &mut self.nodes {
             node.crash(&self.random);
@@ -261,42 +265,11 @@ impl World {
             node.restart_ms = self.now_ms + 20 + self.random.below(1_000) as i64;
         }
         self.crashes += self.nodes.len() as u64;
-        self.checks.forget_acknowledged(MACHINE_GROUP);
-        let later = |group| {
-            Client::new(POST_BLACKOUT_ID + group as i64, group, group != MACHINE_GROUP, false)
-        };
-        let later = (0..self.plan.groups).map(later).collect();
-        let before = std::mem::replace(&mut self.clients, later);
+        (1..self.plan.groups).for_each(|group| self.checks.expose(group, 0));
         let end_ms = self.now_ms + self.plan.fault_phase_ms;
         while self.now_ms < end_ms {
             self.restart_due_nodes(false)?;
             self.step(true)?;
-        }
-        self.converge()?;
-        for (before, later) in before.iter().zip(&self.clients) {
-            let group = before.group();
-            let holders = self.nodes.iter().filter(|node| self.holds(node.id, group));
-            let shards = holders.filter_map(|node| node.shard.as_ref());
-            let mut logs: Vec<Records> =
-                shards.map(|s| read_log(s, group)).collect::<Result<_, _>>()?;
-            // State machine replicas truncate their logs independently.
-            let start = logs.iter().map(|log| log.1).max().unwrap_or(0);
-            for (records, from, _) in &mut logs {
-                (*records, *from) = (records.split_off(&start), start);
-            }
-            if logs.windows(2).any(|pair| pair[0] != pair[1]) {
-                return Err(format!("group {group}: the replicas differ"));
-            }
-            let (has_hole, lost) = missing(before, &logs[0].0, start);
-            self.lost += lost as u64;
-            if lost > 0 && (has_hole || group == MACHINE_GROUP) {
-                return Err(format!("group {group}: {lost} records lost unexpectedly"));
-            }
-            if later.acknowledged.is_empty() || missing(later, &logs[0].0, start).1 > 0 {
-                return Err(format!(
-                    "group {group}: records written after the blackout are missing"
-                ));
-            }
         }
         Ok(())
     }
@@ -450,17 +423,18 @@ impl World {
             && !self.nodes[victim as usize].unsynced_voters.iter().any(is_majority)
     }
 
-    /// Whether only `victim` may still have an acknowledged record, because another node lost power
-    /// before syncing it.
-    fn has_last_copy(&self, victim: NodeId, group: ReplicaGroupId) -> bool {
+    /// Returns the offset from which only `victim` may still have acknowledged records, because
+    /// another node lost power before syncing them.
+    fn last_copies_from(&self, victim: NodeId, group: ReplicaGroupId) -> Option<i64> {
         let others = || self.nodes.iter().filter(|node| node.id != victim);
         let kept = others().filter_map(|node| node.end_offset(group)).max().unwrap_or(0);
         let dropped_more = |node: &SimNode| node.dropped_ends.get(&group) > Some(&kept);
         let may_have_more =
             |node: &SimNode| node.end_offset(group) > Some(kept) || dropped_more(node);
-        kept < self.checks.acknowledged_end(group)
+        let has_last_copy = kept < self.checks.acknowledged_end(group)
             && self.nodes.get(victim as usize).is_some_and(may_have_more)
-            && others().any(dropped_more)
+            && others().any(dropped_more);
+        has_last_copy.then_some(kept)
     }
 
     /// A stopped node loses half of a segment.
@@ -473,8 +447,8 @@ impl World {
         if self.plan.write_caching && !self.can_lose_entries(victim) {
             return Ok(());
         }
-        let is_spared = |&group: &_| self.plan.spare_last_copy && self.has_last_copy(victim, group);
-        let spared: Vec<_> = (1..self.plan.groups).filter(is_spared).collect();
+        let last_copies: Vec<_> =
+            (0..self.plan.groups).map(|group| self.last_copies_from(victim, group)).collect();
         let Some(node) = self.nodes.get_mut(victim as usize) else { return Ok(()) };
         // Cut the power too: the journal cannot reveal the loss of entries that were only cached.
         if node.shard.is_some() || self.plan.write_caching {
@@ -483,7 +457,12 @@ impl World {
             node.restart_ms = self.now_ms + 50;
         }
         self.checks.restarted(node.id);
-        node.damage(&self.random, &spared)
+        node.damage(&self.random)?;
+        let exposed = |&group: &_| self.plan.may_lose_last_copy && group != MACHINE_GROUP;
+        if let Some(group) = node.truncated.filter(exposed) {
+            last_copies[group as usize].inspect(|&kept| self.checks.expose(group, kept));
+        }
+        Ok(())
     }
 
     fn restart_due_nodes(&mut self, all: bool) -> Result<(), String> {
@@ -524,11 +503,19 @@ impl World {
             for (to, frame) in frames {
                 self.network.send(self.now_ms, node.id, to, frame, faults, &self.random);
             }
+            for (group, offset) in node.cache_losses.drain(..) {
+                let status = node.shard.as_ref().and_then(|shard| shard.status(group));
+                self.checks.reported(group, status.map_or(0, |status| status.term), offset);
+                self.cache_losses += 1;
+            }
             if let Some(shard) = &node.shard {
                 self.checks.check_node(node.id, shard, self.now_ms)?;
                 let quiescent = (0..self.plan.groups).filter(|&group| shard.is_quiescent(group));
                 self.quiescent_ms += quiescent.count() as u64;
             }
+        }
+        for (group, offset) in self.checks.losses.drain(..) {
+            self.lost += self.clients[group as usize].replay_from(offset, self.now_ms);
         }
         take_violation().map_or(Ok(()), Err)
     }

@@ -78,7 +78,7 @@ fn fault_free() -> Plan {
         compact: false,
         write_caching: false,
         kill_percent: 0,
-        spare_last_copy: false,
+        may_lose_last_copy: false,
         blackout: false,
         throttle_rate: None,
     }
@@ -131,6 +131,7 @@ fn cached_writes_survive_process_crashes() {
         let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
         let summary = World::new(seed, if seed % 4 == 3 { reassigning } else { plan }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
+        assert!(plan.damage_interval_ms > 0 || summary.cache_losses == 0, "seed {seed}");
     }
 }
 
@@ -147,26 +148,26 @@ fn cached_writes_survive_minority_power_loss() {
     }
 }
 
-/// A cluster-wide power loss drops only the newest records, and the cluster recovers automatically.
+/// A cluster-wide power loss drops only the newest records, which the new leaders report.
 #[test]
 fn blackout_loses_only_the_newest_cached_writes() {
-    let mut lost = 0;
     for seed in seeds(20) {
         let base = Plan { damage_interval_ms: 0, compact: false, ..Plan::from_seed(seed) };
         let plan = Plan { retention_bytes: -1, delete_interval_ms: 0, sync_ms: 30, ..base };
         let plan = Plan { write_caching: true, blackout: true, kill_percent: 100, ..plan };
         let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
-        lost += World::new(seed, if seed % 2 == 1 { reassigning } else { plan }).run().lost;
+        World::new(seed, if seed % 2 == 1 { reassigning } else { plan }).run();
     }
-    assert!(lost > 0, "no blackout came between a write and its sync");
 }
 
 #[test]
-fn an_only_replica_loses_only_its_newest_cached_writes() {
-    let plan = Plan { nodes: 1, sync_ms: 30, write_caching: true, blackout: true, ..fault_free() };
-    let plan = Plan { fault_phase_ms: 2_000, ..plan };
-    let lost: u64 = (0..20).map(|seed| World::new(seed, plan).run().lost).sum();
-    assert!(lost > 0, "no power loss came between a write and its sync");
+fn a_healthy_cluster_reports_the_cached_writes_that_a_blackout_drops() {
+    for nodes in [1, 3] {
+        let plan = Plan { nodes, sync_ms: 30, write_caching: true, blackout: true, ..fault_free() };
+        let plan = Plan { fault_phase_ms: 2_000, ..plan };
+        let lost: u64 = (0..20).map(|seed| World::new(seed, plan).run().lost).sum();
+        assert!(lost > 0, "no power loss came between a write and its sync");
+    }
 }
 
 /// Replicas compact independently under crashes, reassignments, deletions, retention and damage.
@@ -357,12 +358,26 @@ fn reassignments_complete_although_logs_are_cut() {
 }
 
 /// Two of five nodes may lack entries at a time, which can be a majority of a partition's voters.
-/// The two fixed seeds would destroy every copy of a record without `spare_last_copy`.
 #[test]
-fn the_last_copy_of_a_cached_record_survives_a_reassignment() {
+fn a_cached_record_is_lost_only_with_its_last_copy_and_a_report() {
     for seed in seeds(10).chain([4_199_772_285, 4_199_773_779]) {
-        let plan = Plan { write_caching: true, spare_last_copy: true, ..cutting_logs(seed) };
-        World::new(seed, plan).run();
+        losing_last_copies(seed).run();
+    }
+    // About one seed in a thousand loses a record. A change in timing may require another one.
+    assert!(losing_last_copies(608).run().lost > 0, "the seed lost nothing");
+}
+
+fn losing_last_copies(seed: u64) -> World {
+    World::new(seed, Plan { write_caching: true, may_lose_last_copy: true, ..cutting_logs(seed) })
+}
+
+/// One node at a time loses power, while slow syncs keep records cached across membership changes.
+#[test]
+fn cached_writes_survive_one_power_loss_during_a_reassignment() {
+    for seed in seeds(20) {
+        let plan = Plan { nodes: 4, reassign_interval_ms: 300, ..Plan::from_seed(seed) };
+        let plan = Plan { write_caching: true, sync_ms: 100, crash_interval_ms: 300, ..plan };
+        World::new(seed, Plan { damage_interval_ms: 0, ..plan }).run();
     }
 }
 

@@ -133,6 +133,10 @@ impl ShardOutput for Output {
                 inner.rt.spawn(repair::reopen(inner.clone(), group));
             }
             ShardEvent::Losses { group, ranges } => inner.losses.set_local(group, ranges),
+            ShardEvent::CacheLoss { partition, offset, .. } => {
+                tracing::error!(%partition, from_offset = offset, "cached records may be lost");
+                inner.metrics.cache_losses.inc();
+            }
             ShardEvent::StoreFailed { reason } => inner.health.require_restart(format!(
                 "a journal failed ({reason}); check the disk, then restart the node"
             )),

@@ -38,6 +38,8 @@ struct Waiter {
     end_offset: i64,
     bytes: usize,
     acks: Acks,
+    /// A coordinator writes a marker only until it is acknowledged, so it must not be just cached.
+    needs_sync: bool,
     appended: Appended,
     reply: AppendReply,
 }
@@ -93,6 +95,8 @@ pub(crate) struct Leader {
     queued: Vec<Bytes>,
     queued_waiters: Vec<Waiter>,
     waiters: VecDeque<Waiter>,
+    /// Markers that are cached but not committed. They do not delay later appends.
+    cached_markers: VecDeque<Waiter>,
     bytes: usize,
     confirmations: VecDeque<Confirmation>,
     /// Pending deletions with their log indexes.
@@ -107,6 +111,8 @@ pub(crate) struct Leader {
 pub(crate) struct AckProgress<'a> {
     /// The end of the committed records or, with write caching, of those written by a majority.
     pub committed: i64,
+    /// The end of the records that a majority has fsynced.
+    pub durable: i64,
     /// The end of the locally fsynced records or, with write caching, of those written locally.
     pub written: i64,
     /// The ISR size, including potential members just after an election.
@@ -135,6 +141,7 @@ impl Leader {
             queued: Vec::new(),
             queued_waiters: Vec::new(),
             waiters: VecDeque::new(),
+            cached_markers: VecDeque::new(),
             bytes: 0,
             confirmations: VecDeque::new(),
             deletions: VecDeque::new(),
@@ -179,6 +186,7 @@ impl Leader {
             log_start_offset: status.log_start,
             epoch: self.epoch,
         };
+        let (acks, needs_sync) = (options.acks, header.is_control() && !options.is_mirrored);
         match self.check_producer(&header, &batch, &options, status) {
             Ok(ProducerCheck::New) if options.must_be_duplicate => {
                 return drop(reply.send(Err(PartitionError::OutOfOrderSequence)));
@@ -189,7 +197,8 @@ impl Leader {
                 self.queued_waiters.push(Waiter {
                     end_offset,
                     bytes: 0,
-                    acks: options.acks,
+                    acks,
+                    needs_sync,
                     appended,
                     reply,
                 });
@@ -212,7 +221,7 @@ impl Leader {
         self.bytes += stamped.len();
         let (end_offset, bytes) = (self.next_offset, stamped.len());
         self.queued.push(stamped);
-        self.queued_waiters.push(Waiter { end_offset, bytes, acks: options.acks, appended, reply });
+        self.queued_waiters.push(Waiter { end_offset, bytes, acks, needs_sync, appended, reply });
     }
 
     /// Calls `respond` once it is known whether this replica was still the leader at this call.
@@ -429,6 +438,10 @@ impl Leader {
 
     /// Completes, in order, the appends that have satisfied their `acks`.
     pub fn acknowledge(&mut self, config: &PartitionConfig, progress: &AckProgress<'_>) {
+        while self.cached_markers.front().is_some_and(|m| m.end_offset <= progress.durable) {
+            let Some(marker) = self.cached_markers.pop_front() else { break };
+            let _ = marker.reply.send(Ok(marker.appended));
+        }
         while let Some(front) = self.waiters.front() {
             let response = match front.acks {
                 Acks::None => Ok(front.appended),
@@ -444,7 +457,12 @@ impl Leader {
             };
             let Some(waiter) = self.waiters.pop_front() else { return };
             self.bytes -= waiter.bytes;
-            let _ = waiter.reply.send(response);
+            match response {
+                Ok(_) if waiter.needs_sync && waiter.end_offset > progress.durable => {
+                    self.cached_markers.push_back(waiter);
+                }
+                _ => drop(waiter.reply.send(response)),
+            }
         }
     }
 
@@ -459,7 +477,8 @@ impl Leader {
 
     /// Returns the number of requests that await their response.
     fn waiting(&self) -> usize {
-        self.waiters.len() + self.queued_waiters.len() + self.confirmations.len()
+        let appends = self.waiters.len() + self.queued_waiters.len() + self.cached_markers.len();
+        appends + self.confirmations.len()
     }
 
     /// Returns whether no request is pending.
@@ -515,7 +534,9 @@ impl Leader {
         for (_, reply) in self.deletions {
             let _ = reply.send(Err(error.clone()));
         }
-        for waiter in self.waiters.into_iter().chain(self.queued_waiters) {
+        for waiter in
+            [self.cached_markers, self.waiters].into_iter().flatten().chain(self.queued_waiters)
+        {
             let _ = waiter.reply.send(Err(error.clone()));
         }
         for confirmation in self.confirmations {
@@ -592,7 +613,14 @@ mod tests {
     }
 
     fn progress(committed: i64, written: i64, in_sync: usize) -> AckProgress<'static> {
-        AckProgress { committed, written, in_sync, majority: 2, replicas_at: &|_| 2 }
+        AckProgress {
+            committed,
+            durable: committed,
+            written,
+            in_sync,
+            majority: 2,
+            replicas_at: &|_| 2,
+        }
     }
 
     #[test]

@@ -108,7 +108,10 @@ impl Shard {
                 return decision
             }
             ForElection::VoteFor(end) => Some(LostLog { end: Some(end) }),
-            ForElection::Resume => None,
+            ForElection::Resume => {
+                self.report_cache_loss_on_resume(group, others);
+                None
+            }
             ForElection::Salvage => {
                 if let Err(error) = self.force_single_member(group, initial_members, term) {
                     tracing::error!(group, %error, "cannot salvage the only voter");
@@ -121,6 +124,16 @@ impl Shard {
         let voting = catching_panics(|| self.allow_votes(group, term, lost_log));
         voting.unwrap_or_else(|reason| self.fence(group, reason));
         decision
+    }
+
+    /// A resumed log votes like a whole one, so the election cannot reveal that its damage may have
+    /// destroyed the last copy of a cached record.
+    fn report_cache_loss_on_resume(&mut self, group: ReplicaGroupId, others: &[LogPosition]) {
+        let replica = &self.replicas[&group];
+        let is_exposed = others.iter().any(|other| other.in_doubt == Some(true));
+        if is_exposed && replica.settings.config.write_caching && !self.boot.cache_lost {
+            self.events.push(replica.cache_loss());
+        }
     }
 
     /// A lost vote cannot be from after `term`, so the replica votes only in later terms.

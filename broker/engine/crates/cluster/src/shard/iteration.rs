@@ -27,7 +27,7 @@ struct Processed {
     has_more_work: bool,
     /// Corruption prevents a truncation, and no write is in progress.
     needs_refetch: bool,
-    event: Option<ShardEvent>,
+    events: [Option<ShardEvent>; 2],
     change: Option<(Change, Arc<str>)>,
 }
 
@@ -89,7 +89,7 @@ impl Shard {
         if let Some((change, partition)) = done.change {
             self.changes.add(change, partition);
         }
-        self.events.extend(done.event);
+        self.events.extend(done.events.into_iter().flatten());
         if done.needs_refetch {
             let refetch = || self.refetch_after_conflict(group, &"an earlier entry is unreadable");
             super::catching_panics(refetch).unwrap_or_else(|reason| self.fence(group, reason));
@@ -200,7 +200,7 @@ fn process(
         needs_refetch: is_blocked
             && replica.unsynced.is_empty()
             && !store.borrow().has_file_tasks(replica.group),
-        event,
+        events: [replica.raft.take_cache_loss().then(|| replica.cache_loss()), event],
         change: leadership_change(replica, was_leader, &status, node),
     })
 }

@@ -168,6 +168,9 @@ pub enum ShardEvent {
     Discarded { group: ReplicaGroupId },
     /// A replica's unacknowledged losses have changed.
     Losses { group: ReplicaGroupId, ranges: Vec<(i64, i64)> },
+    /// A replica has become the leader although it may lack records from `offset` onward that were
+    /// acknowledged from the page cache. New records take those offsets.
+    CacheLoss { group: ReplicaGroupId, partition: Arc<str>, offset: i64 },
     /// The disk failed: all replicas of the shard are out of service until a restart.
     StoreFailed { reason: String },
 }

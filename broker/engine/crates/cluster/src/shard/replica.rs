@@ -235,6 +235,12 @@ impl Replica {
         }
     }
 
+    /// Reports that acknowledged records after the end of this log may be lost.
+    pub fn cache_loss(&self) -> ShardEvent {
+        let (group, partition) = (self.group, self.name.clone());
+        ShardEvent::CacheLoss { group, partition, offset: self.log.end_offset() }
+    }
+
     /// Returns whether all entries are written, committed and applied.
     pub fn can_quiesce(&self) -> bool {
         let all_applied = self.app.borrow().index >= self.raft.status().last_index;
@@ -471,6 +477,7 @@ impl Replica {
         let voters = self.raft.members().voters.len();
         let progress = AckProgress {
             committed: log.end_offset_at(acknowledged),
+            durable: log.end_offset_at(status.commit),
             written: log.end_offset_at(written.min(last)),
             in_sync: self.in_sync.as_ref().map_or(1, IsrTracker::potential_size),
             majority: voters / 2 + 1,

@@ -81,22 +81,33 @@ impl Ballots {
             *self = Self { election, ..Self::default() };
         }
         self.held.insert(from, vote);
-        let Electorate { voters, candidate, deferral_ticks } = electorate;
+        let flagged = self.count(electorate, true);
+        let voters = electorate.voters.len();
+        if self.is_conclusive(election, electorate)
+            || self.count(electorate, false) + flagged == voters
+            || (flagged > voters / 2
+                && *self.deferred_ticks.get_or_insert(0) >= electorate.deferral_ticks)
+        {
+            return self.held.clone().into_iter().collect();
+        }
+        Vec::new()
+    }
+
+    /// Whether the unflagged votes prove that the candidate has every acknowledged entry.
+    fn is_conclusive(&self, election: (u64, bool), electorate: &Electorate) -> bool {
+        // A sole voter wins without recording a vote.
+        let ballots = if self.election == election { self } else { &Ballots::default() };
+        2 * ballots.count(electorate, false) >= electorate.voters.len()
+    }
+
+    /// Counts the flagged or the unflagged votes, including the candidate's own.
+    fn count(&self, Electorate { voters, candidate, .. }: &Electorate, flagged: bool) -> usize {
         let in_doubt = |peer: &PeerId| match self.held.get(peer) {
             _ if *peer == candidate.0 => Some(candidate.1),
             Some(RaftMessage { body: Body::VoteResponse { doubtful, .. }, .. }) => Some(*doubtful),
             _ => None,
         };
-        let count = |doubtful| voters.iter().filter(|p| in_doubt(p) == Some(doubtful)).count();
-        let majority = voters.len() / 2 + 1;
-        let (unflagged, flagged) = (count(false), count(true));
-        if unflagged > voters.len() - majority
-            || unflagged + flagged == voters.len()
-            || (flagged >= majority && *self.deferred_ticks.get_or_insert(0) >= *deferral_ticks)
-        {
-            return self.held.clone().into_iter().collect();
-        }
-        Vec::new()
+        voters.iter().filter(|peer| in_doubt(peer) == Some(flagged)).count()
     }
 }
 
@@ -128,7 +139,10 @@ impl RaftGroup {
     pub fn cached_commit(&self) -> u64 {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
-        if raft.state != StateRole::Leader {
+        // The votes of one membership can miss every surviving copy that the next one has cached,
+        // and vice versa. Only synced entries count until a majority has stored the change's commit.
+        let is_changing = raft.has_pending_conf() || committed < self.caches_from;
+        if raft.state != StateRole::Leader || is_changing {
             return committed;
         }
         let mut ends: Vec<u64> = self.peers().filter(|p| p.voter).map(|p| p.cached).collect();
@@ -192,12 +206,33 @@ impl RaftGroup {
         if (raft.state, vote.term) != (state, term) {
             return Vec::new();
         }
-        let voters = raft.prs().conf().voters().ids().iter().collect();
+        let electorate = self.electorate(pre);
+        self.ballots.record((term, pre), from, vote, &electorate)
+    }
+
+    fn electorate(&self, pre: bool) -> Electorate {
+        let voters = self.raw.raft.prs().conf().voters().ids().iter().collect();
         let candidate = (self.config.peer, self.in_doubt());
         let timeouts = if pre && self.in_doubt() { DEFERRAL_TIMEOUTS } else { 0 };
-        let deferral_ticks = timeouts * self.config.election_ticks;
-        let electorate = Electorate { voters, candidate, deferral_ticks };
-        self.ballots.record((term, pre), from, vote, &electorate)
+        Electorate { voters, candidate, deferral_ticks: timeouts * self.config.election_ticks }
+    }
+
+    /// Checks the votes with which this peer has just become the leader.
+    pub(crate) fn check_election(&mut self) {
+        let (election, electorate) = ((self.raw.raft.term, false), self.electorate(false));
+        // A crash can hide that a change was committed, and that other voters have cached entries.
+        let may_be_outdated = || {
+            self.ballots.count(&electorate, true) > 0
+                && self.uncommitted_changes().is_none_or(|changes| !changes.is_empty())
+        };
+        self.has_cache_loss |=
+            !self.ballots.is_conclusive(election, &electorate) || may_be_outdated();
+    }
+
+    /// Returns whether this peer was elected since the last call, although its log may lack entries
+    /// that were acknowledged from the page cache.
+    pub fn take_cache_loss(&mut self) -> bool {
+        std::mem::take(&mut self.has_cache_loss)
     }
 }
 

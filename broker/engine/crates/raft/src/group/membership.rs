@@ -46,7 +46,7 @@ impl RaftGroup {
     }
 
     /// Returns the stored changes after the commit index, or `None` if an entry is unreadable.
-    fn uncommitted_changes(&self) -> Option<Vec<(u64, Membership)>> {
+    pub(super) fn uncommitted_changes(&self) -> Option<Vec<(u64, Membership)>> {
         let (log, source) = (&self.raw.raft.raft_log, &self.raw.store().source);
         let (mut next, end) = (log.committed + 1, source.last_index() + 1);
         let mut changes = Vec::new();

@@ -177,11 +177,15 @@ pub struct RaftGroup {
     /// Set while recovering from a damaged log.
     pub(crate) lost: Option<LogRecovery>,
     pub(crate) cached: CachedIndexes,
+    /// The first index that was appended after the last membership change was applied.
+    caches_from: u64,
     in_doubt: bool,
     /// A leader's term and last index, which bounds everything that an earlier incarnation may have
     /// acknowledged. It is requested only after a loss.
     leader_end: Option<(u64, u64)>,
     pub(crate) ballots: Ballots,
+    /// See [`RaftGroup::take_cache_loss`].
+    has_cache_loss: bool,
     pub(crate) extension_messages: Vec<(PeerId, RaftMessage)>,
     pub(crate) pipelines: BTreeMap<PeerId, Pipeline>,
     /// Ticks since a snapshot was sent, by peer.
@@ -244,9 +248,11 @@ impl RaftGroup {
             is_membership_restored: false,
             lost,
             cached: CachedIndexes::default(),
+            caches_from: 0,
             in_doubt,
             leader_end: None,
             ballots: Ballots::default(),
+            has_cache_loss: false,
             extension_messages: Vec::new(),
             pipelines: BTreeMap::new(),
             snapshot_ticks: BTreeMap::new(),
@@ -486,11 +492,15 @@ impl RaftGroup {
         }
     }
 
-    /// Runs an operation that may start or abandon a campaign.
+    /// Runs an operation that may start, win or abandon a campaign.
     fn stepping<T>(&mut self, operation: impl FnOnce(&mut RawNode<Adapter>) -> T) -> T {
+        let was_leader = self.raw.raft.state == StateRole::Leader;
         self.raw.store().stepping.set(true);
         let result = operation(&mut self.raw);
         self.raw.store().stepping.set(false);
+        if !was_leader && self.raw.raft.state == StateRole::Leader {
+            self.check_election();
+        }
         result
     }
 
@@ -655,6 +665,7 @@ impl RaftGroup {
         assert_eq!(self.raw.store().source.last_index(), last_index, "the ready is not staged");
         self.raw.advance_append_async(ready);
         for change in changes {
+            self.caches_from = last_index + 1;
             match self.raw.apply_conf_change(&change.conf_change()) {
                 Ok(members) => self.raw.mut_store().members = ConfState::from_raft(&members),
                 Err(error) => {
@@ -701,7 +712,7 @@ impl RaftGroup {
         self.lost = self.lost.filter(|&lost| !self.is_recovered(lost));
         let log = &self.raw.raft.raft_log;
         let durable_commit = log.committed.min(log.persisted);
-        // `Ballots` guarantees that an elected leader has every acknowledged entry.
+        // A leader has every acknowledged entry, or its election has given up the others.
         let is_leader = self.raw.raft.state == StateRole::Leader;
         self.in_doubt &= !is_leader && self.leader_end.is_none_or(|(_, end)| durable_commit < end);
     }

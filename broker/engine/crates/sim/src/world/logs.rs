@@ -147,40 +147,13 @@ pub(super) fn tail_of(log: &headrace_log::Log) -> String {
     text
 }
 
-/// Returns whether a surviving record follows a lost one, and how many acknowledged records from
-/// `start` onward are lost.
-pub(super) fn missing(
-    client: &Client,
-    records: &BTreeMap<i64, String>,
-    start: i64,
-) -> (bool, usize) {
-    let mut present = Vec::new();
-    for (&sequence, &(base_offset, count)) in &client.acknowledged {
-        let is_present = |n: i32| {
-            let stored = records.get(&(base_offset + i64::from(n)));
-            stored.is_some_and(|text| *text == value(client.id(), sequence + n))
-        };
-        present.extend((0..count).map(|n| (base_offset + i64::from(n), is_present(n))));
-    }
-    present.retain(|&(offset, _)| offset >= start);
-    present.sort_unstable();
-    let first = present.iter().position(|(_, present)| !present).unwrap_or(present.len());
-    (
-        present[first..].iter().any(|&(_, present)| present),
-        present.iter().filter(|(_, present)| !present).count(),
-    )
-}
-
-/// Base producer ID of the clients started after a blackout.
-pub(super) const POST_BLACKOUT_ID: i64 = 2_000;
-
 pub(super) fn client_id(group: ReplicaGroupId) -> i64 {
     1000 + group as i64
 }
 
-pub(super) type Records = (BTreeMap<i64, String>, i64, i64);
+type Records = (BTreeMap<i64, String>, i64, i64);
 
-pub(super) fn read_log(shard: &Shard, group: ReplicaGroupId) -> Result<Records, String> {
+fn read_log(shard: &Shard, group: ReplicaGroupId) -> Result<Records, String> {
     let read = |log: &headrace_log::Log| -> Result<Records, String> {
         let (start, end) = (log.start_offset(), log.end_offset());
         let mut records = BTreeMap::new();

@@ -1,5 +1,6 @@
 //! Shards on simulated disks, stepped by hand so that a test decides when messages arrive.
 
+mod caching;
 mod lost_journal;
 mod partial_repair;
 mod quiescence;
@@ -9,7 +10,9 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_cluster::image::ReplicaGoal;
-use headrace_cluster::shard::{Frame, Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
+use headrace_cluster::shard::{
+    Frame, Input, NewReplica, ReplicaSettings, Shard, ShardConfig, ShardEvent,
+};
 use headrace_cluster::{
     Acks, AppendOptions, Appended, NodeId, Offsets, PartitionConfig, PartitionError, ReplicaGroupId,
 };
@@ -38,6 +41,8 @@ struct Shards {
     job_read_bytes: u64,
     /// If set, file jobs collect here instead of running.
     held_files: Option<Vec<FileJob>>,
+    /// The offsets from which cached records were reported as possibly lost.
+    cache_losses: Vec<i64>,
     /// Only quarantining may block the shard thread.
     expects_quarantine: bool,
 }
@@ -119,6 +124,7 @@ impl Shards {
             held: Vec::new(),
             job_read_bytes: 0,
             held_files: None,
+            cache_losses: Vec::new(),
             expects_quarantine: false,
         };
         shards.tick(&[0, 1, 2], 5);
@@ -196,6 +202,10 @@ impl Shards {
                 "the shard thread waited for a sync"
             );
         }
+        self.cache_losses.extend(output.events.iter().filter_map(|event| match event {
+            ShardEvent::CacheLoss { offset, .. } => Some(*offset),
+            _ => None,
+        }));
         let has_jobs =
             output.round.is_some() || output.catch_up.is_some() || output.files.is_some();
         let busy = output.has_more_work || has_jobs || !output.frames.is_empty();
@@ -602,7 +612,7 @@ fn a_majority_that_lost_power_lets_an_intact_replica_lead() {
         shards.holding = None;
         shards.tick(&[0, 1, 2], 100);
         let ends = [0, 1, 2].map(|node| shards.offsets(node).high_watermark);
-        assert_eq!(ends, [1; 3], "after {delay} ticks");
+        assert_eq!((ends, shards.cache_losses), ([1; 3], vec![1]), "after {delay} ticks");
     }
 }
 
@@ -611,6 +621,7 @@ fn a_majority_that_lost_power_does_not_wait_for_a_dead_replica() {
     let mut shards = after_majority_power_loss();
     shards.tick(&[1, 2], 160);
     assert!((1..3).any(|node| shards.offsets(node).is_leader));
+    assert_eq!(shards.cache_losses, [0]);
 }
 
 /// A state machine without any state.

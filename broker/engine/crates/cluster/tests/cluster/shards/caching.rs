@@ -1,0 +1,131 @@
+//! What write caching may acknowledge before a sync, and the reports of its losses.
+
+use headrace_cluster::ForElection;
+use headrace_raft::Membership;
+use headrace_wire::marker::Marker;
+
+use super::*;
+
+/// Runs one iteration of each of `nodes`, and returns the journal rounds that they have started.
+fn cache(shards: &mut Shards, nodes: &[usize]) -> Vec<(usize, headrace_log::Round)> {
+    let mut rounds = Vec::new();
+    for &node in nodes {
+        let output = shards.nodes[node].1.run_iteration();
+        rounds.extend(output.round.map(|round| (node, round)));
+        shards.send(node, output.frames);
+    }
+    rounds
+}
+
+/// Makes a power loss drop every unsynced write.
+#[derive(Debug)]
+struct Zero;
+
+impl headrace_env::Random for Zero {
+    fn next_u64(&self) -> u64 {
+        0
+    }
+}
+
+fn lose_power(shards: &mut Shards, node: usize, replica: fn(usize) -> NewReplica) {
+    let (sim, shard) = &mut shards.nodes[node];
+    sim.disk.crash(&Zero);
+    *shard = open(sim, node, replica);
+}
+
+/// A leader pipelines its appends only after the first acknowledgment.
+fn with_one_record(replica: fn(usize) -> NewReplica) -> Shards {
+    let mut shards = Shards::with(replica);
+    shards.append(0, batch("committed"));
+    shards.settle();
+    shards
+}
+
+#[test]
+fn a_marker_waits_for_the_sync_without_delaying_later_batches() {
+    let mut shards = Shards::new();
+    let marker = Marker {
+        producer_id: 7,
+        producer_epoch: 0,
+        commit: false,
+        coordinator_epoch: 0,
+        decided_ms: None,
+    };
+    let (mut marker, mut later) = (shards.append(0, marker.batch(0)), shards.append(0, batch("x")));
+    let rounds = cache(&mut shards, &[0, 1, 2, 0]);
+    assert_eq!(later.try_recv().expect("completed").expect("appended").base_offset, 1);
+    assert_eq!(marker.try_recv(), Err(TryRecvError::Empty));
+    for (node, round) in rounds {
+        let result = round.write_and_sync().map_err(|e| e.to_string());
+        shards.handle(node, Input::RoundDone { seq: round.seq(), result });
+    }
+    shards.settle();
+    assert_eq!(marker.try_recv().expect("completed").expect("appended").base_offset, 0);
+}
+
+/// Nodes 0 and 2 cache a record, but the voters of the next election are nodes 0 and 1.
+#[test]
+fn one_power_loss_during_a_membership_change_loses_no_acknowledged_record() {
+    let mut shards = with_one_record(replica);
+    shards.handle(0, Input::Membership { group: GROUP, change: Membership::Remove(3) });
+    shards.iterate(0);
+    shards.holding = Some(1);
+    let mut response = shards.append(0, batch("x"));
+    cache(&mut shards, &[0, 2, 0]);
+    let acknowledged = i64::from(matches!(response.try_recv(), Ok(Ok(_))));
+
+    while shards.iterate(1) {}
+    cache(&mut shards, &[0]);
+    let (term, commit) = shards.nodes[0].1.status(GROUP).map(|s| (s.term, s.commit)).expect("open");
+    shards.deliver(0, 1, RaftMessage { term, body: Body::Heartbeat { commit } });
+    shards.iterate(1);
+    assert_eq!(shards.nodes[1].1.members(GROUP).expect("open").voters, [1, 2]);
+    shards.holding = Some(2);
+    lose_power(&mut shards, 0, |node| NewReplica { campaign: false, ..replica(node) });
+    shards.tick(&[0, 1], 100);
+    let leader = [0, 1].map(|node| shards.offsets(node)).into_iter().find(|o| o.is_leader);
+    assert!(leader.expect("elected").high_watermark > acknowledged);
+    assert_eq!(shards.cache_losses, [0; 0]);
+}
+
+fn one_of_two(node: usize) -> NewReplica {
+    let replica = replica(node);
+    let mut settings = (*replica.settings).clone();
+    settings.goal = Some(ReplicaGoal { nodes: vec![0, 1], version: 0 });
+    let members = ConfState { voters: vec![1, 2], learners: Vec::new() };
+    NewReplica { settings: Arc::new(settings), members, ..replica }
+}
+
+#[test]
+fn a_damaged_log_that_resumes_after_a_power_loss_reports_its_end() {
+    let mut shards = with_one_record(one_of_two);
+    for value in ["kept", "lost"] {
+        let mut response = shards.append(0, batch(value));
+        while shards.iterate(0) {}
+        cache(&mut shards, &[1, 0]);
+        response.try_recv().expect("completed").expect("appended");
+    }
+    lose_power(&mut shards, 1, one_of_two);
+    let (sim, shard) = &mut shards.nodes[0];
+    sim.disk.kill();
+    sim.env.disk.remove_dir_all(Path::new("/data/shard-0/journal")).expect("exists");
+    let files = sim.disk.files(Path::new("/data/shard-0/groups"));
+    let segment = files.iter().rfind(|path| path.extension().is_some_and(|kind| kind == "log"));
+    let file = sim.env.disk.open(segment.expect("exists"), OpenMode::ReadWrite).expect("opens");
+    file.set_len(file.len().expect("known") - 1).expect("is cut");
+    *shard = open(sim, 0, one_of_two);
+    shards.tick(&[0, 1], 5);
+
+    let (reply, mut position) = oneshot::channel();
+    shards.handle(1, Input::LogPosition { group: GROUP, reply });
+    let others = vec![position.try_recv().expect("completed").expect("open")];
+    let ((reply, mut decision), initial_members) = (oneshot::channel(), one_of_two(0).members);
+    let salvage_end = None;
+    shards.handle(
+        0,
+        Input::CompareLogs { group: GROUP, initial_members, others, salvage_end, reply },
+    );
+    assert_eq!(decision.try_recv(), Ok(ForElection::Resume));
+    shards.tick(&[0, 1], 200);
+    assert_eq!((shards.offsets(0).high_watermark, shards.cache_losses), (2, vec![2]));
+}
