@@ -140,11 +140,11 @@ tests:
             value: 1
   - interval: 1m
     input_series:
-      # One report precedes the first scrape, and another follows much later.
+      # One report precedes the first scrape, and another follows much later. Then the node restarts.
       - series: headrace_cache_losses_total{job="headrace",host="a"}
-        values: 1x89 2x80
+        values: 1x89 2x80 0x20
       - series: process_start_time_seconds{job="headrace",host="a"}
-        values: 0x170
+        values: 0x170 10260x20
     promql_expr_test:
       - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
         eval_time: 2m
@@ -153,6 +153,9 @@ tests:
             value: 1
       - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
         eval_time: 80m
+        exp_samples: []
+      - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
+        eval_time: 175m
         exp_samples: []
       - expr: count(ALERTS{alertname="HeadraceCachedRecordsMayBeLost", alertstate="firing"})
         eval_time: 95m

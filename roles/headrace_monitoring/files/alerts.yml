@@ -270,8 +270,8 @@ groups:
         expr: >-
           sum by (cluster, namespace, kafka_cluster) (
             increase(headrace_cache_losses_total[1h]) > 0
-            or (max_over_time(headrace_cache_losses_total[1h]) > 0
-                and (time() - max_over_time(process_start_time_seconds[1h]) < 3600))
+            or max_over_time(
+              (headrace_cache_losses_total > 0 and time() - process_start_time_seconds < 600)[1h:1m])
           ) > 0
         labels:
           severity: critical

@@ -271,6 +271,8 @@ impl World {
             self.restart_due_nodes(false)?;
             self.step(true)?;
         }
+        // Convergence then proves that every group accepts writes again.
+        self.clients.iter_mut().for_each(|client| client.queue_batch(self.now_ms, &self.random));
         Ok(())
     }
 

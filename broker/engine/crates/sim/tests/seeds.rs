@@ -151,13 +151,16 @@ fn cached_writes_survive_minority_power_loss() {
 /// A cluster-wide power loss drops only the newest records, which the new leaders report.
 #[test]
 fn blackout_loses_only_the_newest_cached_writes() {
-    for seed in seeds(20) {
+    let mut lost = 0;
+    // One seed in ten loses records. A change in timing may require other fixed ones.
+    for seed in seeds(16).chain([25, 29, 37, 38]) {
         let base = Plan { damage_interval_ms: 0, compact: false, ..Plan::from_seed(seed) };
         let plan = Plan { retention_bytes: -1, delete_interval_ms: 0, sync_ms: 30, ..base };
         let plan = Plan { write_caching: true, blackout: true, kill_percent: 100, ..plan };
         let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
-        World::new(seed, if seed % 2 == 1 { reassigning } else { plan }).run();
+        lost += World::new(seed, if seed % 2 == 1 { reassigning } else { plan }).run().lost;
     }
+    assert!(lost > 0, "no blackout came between a write and its sync");
 }
 
 #[test]
@@ -363,7 +366,7 @@ fn a_cached_record_is_lost_only_with_its_last_copy_and_a_report() {
     for seed in seeds(10).chain([4_199_772_285, 4_199_773_779]) {
         losing_last_copies(seed).run();
     }
-    // About one seed in a thousand loses a record. A change in timing may require another one.
+    // About one seed in 750 loses a record. A change in timing may require another one.
     assert!(losing_last_copies(608).run().lost > 0, "the seed lost nothing");
 }
 

@@ -4,6 +4,7 @@
 //! pass retries any missed or failed step.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -30,6 +31,8 @@ use crate::shard::{Input, NewReplica, PartitionHandle, ReplicaSettings, Tiering}
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Once converged, unchanged metadata is rechecked only at this interval.
 const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
+/// How long replicas wait for the replay of the local metadata, which corruption can stall.
+const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of replicas opened concurrently.
 const MAX_CONCURRENT_OPENS: usize = 256;
 /// Small, because the controller state is small.
@@ -194,12 +197,16 @@ impl Converged {
 /// Reconciles until the node stops.
 pub(crate) async fn run(inner: Arc<Inner>) {
     let mut changes = inner.view.changes();
+    // Only a replica that opens with write caching knows that it may have lost cached records.
+    let stored = durable_version(&inner);
+    let _ = tokio::time::timeout(REPLAY_TIMEOUT, changes.wait_for(|&at| at >= stored)).await;
     let mut converged: Option<Converged> = None;
+    let mut caching = PendingCaching::new();
     loop {
         // Order matters: an image read after registration is up to date.
         let (registered, image) = (inner.lifecycle.is_registered(), inner.view.image());
         if !converged.as_ref().is_some_and(|last| last.is_current(&image, registered)) {
-            let unchanged = reconcile(&inner, &image, registered).await;
+            let unchanged = reconcile(&inner, &image, registered, &mut caching).await;
             let checked_at = Instant::now();
             converged =
                 unchanged.then(|| Converged { image: image.clone(), registered, checked_at });
@@ -223,10 +230,45 @@ pub(crate) async fn run(inner: Arc<Inner>) {
     }
 }
 
+/// Returns the metadata version with which this node would start after a power loss.
+fn durable_version(inner: &Inner) -> u64 {
+    let controller = inner.replicas.get(CONTROLLER_GROUP);
+    controller.map_or(0, |handle| handle.shared().durable_commit.load(Ordering::Relaxed))
+}
+
+/// The metadata version that must be durable before an open replica starts to cache.
+type PendingCaching = BTreeMap<ReplicaGroupId, u64>;
+
+/// Keeps write caching off until the replica would also have it after a power loss.
+fn postpone_caching(
+    inner: &Inner,
+    version: u64,
+    desired: &mut BTreeMap<ReplicaGroupId, DesiredReplica>,
+    earlier: &PendingCaching,
+) -> PendingCaching {
+    let (hosted, durable) = (inner.replicas.hosted(), durable_version(inner));
+    let mut pending = PendingCaching::new();
+    for (group, replica) in desired.iter_mut().filter(|(_, r)| r.settings.config.write_caching) {
+        let is_off = hosted.get(group).is_some_and(|open| !open.settings.config.write_caching);
+        let needed = earlier.get(group).copied().unwrap_or(version);
+        if is_off && durable < needed {
+            Arc::make_mut(&mut replica.settings).config.write_caching = false;
+            pending.insert(*group, needed);
+        }
+    }
+    pending
+}
+
 /// Runs one pass. Returns whether there was nothing to do.
-async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool {
+async fn reconcile(
+    inner: &Arc<Inner>,
+    image: &Image,
+    registered: bool,
+    caching: &mut PendingCaching,
+) -> bool {
     let Some(local_id) = inner.node_id() else { return false };
-    let desired = desired_replicas(image, local_id);
+    let mut desired = desired_replicas(image, local_id);
+    *caching = postpone_caching(inner, image.version(), &mut desired, caching);
     let (missing, changed, obsolete) = compare(inner, image, local_id, &desired, registered);
     let converged = missing.is_empty() && changed.is_empty() && obsolete.is_empty();
     for group in changed {
@@ -248,7 +290,7 @@ async fn reconcile(inner: &Arc<Inner>, image: &Image, registered: bool) -> bool 
     for (group, moved) in obsolete {
         remove(inner, group, moved).await;
     }
-    converged
+    converged && caching.is_empty()
 }
 
 /// Groups to open, to configure and to remove. The flag means reassigned rather than deleted.

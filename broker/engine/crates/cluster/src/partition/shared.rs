@@ -47,6 +47,8 @@ pub struct PartitionShared {
     pub tombstone_holds: AtomicUsize,
     /// The offset after the last applied record.
     pub applied_end: AtomicI64,
+    /// The commit index that would survive a power loss. Updated only for the controller.
+    pub durable_commit: AtomicU64,
     /// Local retention has released the uploaded records below this offset.
     pub evictable_before: AtomicI64,
     pub is_backlogged: AtomicBool,
@@ -81,6 +83,7 @@ impl PartitionShared {
             appended_records: AtomicU64::new(0),
             tombstone_holds: AtomicUsize::new(0),
             applied_end: AtomicI64::new(0),
+            durable_commit: AtomicU64::new(0),
             evictable_before: AtomicI64::new(0),
             is_backlogged: AtomicBool::new(false),
             uploaded: ArcSwapOption::empty(),

@@ -2,6 +2,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 use std::sync::Arc;
 
 use headrace_log::Store;
@@ -10,7 +11,7 @@ use headrace_raft::{GroupReady, PeerId, RaftMessage, Status};
 use super::leadership::Change;
 use super::replica::{Replica, Timing, Unsynced};
 use super::{IterationOutput, Outbox, Shard, ShardEvent};
-use crate::image::{NodeId, ReplicaGroupId};
+use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::in_sync::{node_of, peer_of};
 
 /// Maximum Raft readies per group and iteration.
@@ -119,6 +120,8 @@ impl Shard {
             }
         }
         self.in_flight = Some(groups);
+        let controller = self.replicas.get(&CONTROLLER_GROUP);
+        self.controller_commit = controller.map_or(0, |replica| replica.positions.saved_commit);
         self.account_round_start();
         self.update_backlog_gauge();
         Some(round)
@@ -138,6 +141,9 @@ impl Shard {
         }
         let Some(groups) = groups else { return };
         self.store.borrow_mut().round_done(seq);
+        if let Some(controller) = self.replicas.get(&CONTROLLER_GROUP) {
+            controller.shared.durable_commit.fetch_max(self.controller_commit, Ordering::Relaxed);
+        }
         self.metrics.rounds.inc();
         self.account_round_end();
         self.update_backlog_gauge();

@@ -228,6 +228,8 @@ pub struct Shard {
     producer_limit: producer_limit::ProducerLimit,
     /// The groups that wait for the round that is being synced, if there is one.
     in_flight: Option<Vec<ReplicaGroupId>>,
+    /// The controller's commit index that the round in flight makes durable.
+    controller_commit: u64,
     draining: BTreeSet<NodeId>,
     free_space: FreeSpace,
     poisoned: Option<String>,

@@ -81,6 +81,7 @@ impl Shard {
             unreadable_since_ms: BTreeMap::new(),
             producer_limit: Default::default(),
             in_flight: None,
+            controller_commit: 0,
             draining: BTreeSet::new(),
             free_space: super::FreeSpace::default(),
             poisoned: None,
@@ -156,7 +157,8 @@ impl Shard {
         let meta = LogMeta { topic_id: new.topic_id, partition: new.partition };
         let group = new.group;
         // Stale metadata still names deleted partitions, whose saved state would pass for damage.
-        if new.provisional && self.store.borrow().log(group).is_none() {
+        let is_new = self.store.borrow().log(group).is_none();
+        if new.provisional && is_new {
             return Err("it has no log; waiting for the current metadata".into());
         }
         self.store
@@ -176,7 +178,9 @@ impl Shard {
         let hard = self.store.borrow().hard_state(group);
         let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let source = LogSource { log: log.clone(), app: app.clone() };
-        let config = self.raft_config(group, &new.name, &new.settings, lost_log);
+        let mut config = self.raft_config(group, &new.name, &new.settings, lost_log);
+        // A log caches nothing before its creation is durable.
+        config.in_doubt &= !is_new || lost_log.is_some();
         let mut raft = self.open_raft(config, source, state.members.clone(), applied)?;
         if state.members.voters == [peer_of(self.config.node)] {
             // The only voter need not wait for an election timeout.
@@ -184,6 +188,7 @@ impl Shard {
         }
         let shared = Arc::new(PartitionShared::new(group, new.name.clone(), log.clone(), aborted));
         shared.publish_uploaded(app.borrow().tier.uploaded.clone());
+        shared.durable_commit.store(raft.status().commit, Ordering::Relaxed);
         let eager = new.campaign && hard == HardState::default() && log.last_index() == 0;
         let saved_state = self.saved.get(&group).map_or(0, |saved| saved.index.min(state.index));
         let positions =

@@ -14,3 +14,4 @@ mod shards;
 mod tls;
 mod two_voters;
 mod verify;
+mod write_caching;

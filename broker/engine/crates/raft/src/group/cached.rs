@@ -139,8 +139,8 @@ impl RaftGroup {
     pub fn cached_commit(&self) -> u64 {
         let raft = &self.raw.raft;
         let committed = raft.raft_log.committed;
-        // The votes of one membership can miss every surviving copy that the next one has cached,
-        // and vice versa. Only synced entries count until a majority has stored the change's commit.
+        // The votes of one membership can miss every copy of the entries that the next one caches,
+        // and vice versa. So they count only once a majority has stored the change's commit.
         let is_changing = raft.has_pending_conf() || committed < self.caches_from;
         if raft.state != StateRole::Leader || is_changing {
             return committed;

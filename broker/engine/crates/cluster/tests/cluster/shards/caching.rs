@@ -63,6 +63,25 @@ fn a_marker_waits_for_the_sync_without_delaying_later_batches() {
     assert_eq!(marker.try_recv().expect("completed").expect("appended").base_offset, 0);
 }
 
+#[test]
+fn only_a_log_that_existed_before_the_power_loss_is_reported() {
+    let mut shards = with_one_record(replica);
+    let alone = |group| {
+        let members = ConfState { voters: vec![1], learners: Vec::new() };
+        let replica = Box::new(NewReplica { group, members, ..replica(0) });
+        Input::Open { replica, on_open: Box::new(drop) }
+    };
+    shards.handle(0, alone(2));
+    shards.settle();
+    lose_power(&mut shards, 0, replica);
+    for group in [2, 3] {
+        shards.handle(0, alone(group));
+        shards.settle();
+        assert!(shards.nodes[0].1.status(group).expect("open").established);
+        assert_eq!(shards.cache_losses, [0]);
+    }
+}
+
 /// Nodes 0 and 2 cache a record, but the voters of the next election are nodes 0 and 1.
 #[test]
 fn one_power_loss_during_a_membership_change_loses_no_acknowledged_record() {
