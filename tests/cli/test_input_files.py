@@ -109,6 +109,7 @@ IN_POD = {f"kube {command}:password_file" for command in ("prepare", "apply", "s
 NOT_READ = re.compile(
     r"config init:config|tune:(report|output_script)|cluster backup:file|debug bundle:output"
     r"|dev \w+:directory|link failback:save|connect prepare:directory"
+    r"|connect check-plugins:\w+"
 )
 
 

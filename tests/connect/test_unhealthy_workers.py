@@ -1,31 +1,12 @@
 """`connect apply` against doubles, because a real worker cannot be held in these states."""
 
 import json
-import threading
-from contextlib import contextmanager
-from http.server import BaseHTTPRequestHandler, HTTPServer
 
 import pytest
+from fakeworker import worker
 from forkedcli import run_cli
 
 CONFIG = {"name": "x", "connector.class": "a.Sink"}
-
-
-@contextmanager
-def worker(respond):
-    class Handler(BaseHTTPRequestHandler):
-        def do_GET(self):
-            status, body = respond(self.path)
-            self.send_response_only(status)
-            self.end_headers()
-            self.wfile.write(json.dumps(body).encode())
-
-    with HTTPServer(("127.0.0.1", 0), Handler) as server:
-        threading.Thread(target=server.serve_forever).start()
-        try:
-            yield f"http://127.0.0.1:{server.server_port}"
-        finally:
-            server.shutdown()
 
 
 @pytest.mark.parametrize(

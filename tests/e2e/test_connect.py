@@ -161,7 +161,9 @@ def test_mistakes_leave_the_running_connectors_alone():
 def test_changes_that_would_break_workers_are_refused():
     before, file = pids(), INVENTORY / "private/connect.password"
     result = deploy(headrace_connect_plugins=["debezium-postgres"]).must_fail()
-    assert "a connector needs JdbcSinkConnector" in result.one_line
+    assert "connector warehouse needs JdbcSinkConnector" in result.one_line
+    result = deploy("connect.yml", headrace_connect_properties={"plugin.path": "/usr/share/java"})
+    assert "instead of setting plugin.path" in result.must_fail().one_line
     password = file.read_text()
     for text, cause in (("\ufeff\n", "connect.password is empty"), ("r0tated", "no --limit")):
         file.write_text(text)
@@ -229,11 +231,14 @@ def test_a_plugin_is_removed_only_after_its_connectors():
     plugins = {"headrace_connect_plugins": ["debezium-postgres"]}
     absent = {"headrace_connectors": {"warehouse": {"state": "absent"}}}
     result = deploy(**plugins, **absent).must_fail()
-    assert "a connector needs JdbcSinkConnector" in result.one_line
+    assert "connector warehouse needs JdbcSinkConnector" in result.one_line
     # Now only the other worker knows of the connector.
     run(WORKERS[0], "systemctl stop headrace-connect; ls -d /opt/headrace-connect/debezium-jdbc*")
     result = deploy("connect.yml", f"--limit={WORKERS[0]}", **plugins, headrace_connectors={})
-    assert "a connector needs JdbcSinkConnector" in result.must_fail().one_line
+    assert "connector warehouse needs JdbcSinkConnector" in result.must_fail().one_line
+    run(WORKERS[1], "systemctl stop headrace-connect")
+    result = deploy("connect.yml", **plugins, headrace_connectors={}).must_fail()
+    assert "cannot tell whether a connector needs debezium-jdbc" in result.one_line
     deploy(**absent).must_pass()
     deploy(**plugins, **absent).must_pass()
     assert not [host for host in WORKERS if "jdbc" in run(host, "ls /opt/headrace-connect")]

@@ -66,10 +66,14 @@ class Connect:
         await self._http.aclose()
 
     async def connectors(self) -> list[Connector]:
-        listed = await self._request("GET", "/connectors?expand=status&expand=info")
+        # A combined request omits the connectors that have no status yet.
+        listed = await self._request("GET", "/connectors?expand=info")
+        states = await self._request("GET", "/connectors?expand=status")
         try:
             return [
-                parse_connector(name, entry["status"], entry["info"]["config"])
+                parse_connector(
+                    name, states.get(name, {}).get("status", {}), entry["info"]["config"]
+                )
                 for name, entry in sorted(listed.items())
             ]
         except (AttributeError, KeyError, TypeError):

@@ -9,6 +9,7 @@ headrace_connect_username: headrace-connect
 headrace_connect_password: ""
 headrace_connect_rest_password: ""
 headrace_connect_renew_key: false
+headrace_connect_force_plugin_removal: false
 headrace_connect_java_package: >-
   {{ 'default-jre-headless' if ansible_facts.get('pkg_mgr') == 'apt' else 'java-21-openjdk-headless' }}
 headrace_connect_java_options: -XX:MaxRAMPercentage=50

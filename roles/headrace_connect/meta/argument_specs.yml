@@ -51,6 +51,10 @@ argument_specs:
         type: bool
         default: false
         description: Replace the key and the certificate of the REST port.
+      headrace_connect_force_plugin_removal:
+        type: bool
+        default: false
+        description: Remove plugins even if a connector may need them.
       headrace_connect_java_package:
         type: str
         default: >-

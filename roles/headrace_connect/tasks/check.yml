@@ -17,6 +17,12 @@
     quiet: true
   run_once: true
 
+- name: Require the role's own plugin path
+  ansible.builtin.assert:
+    that: "'plugin.path' not in headrace_connect_properties"
+    fail_msg: list plugins in headrace_connect_plugins instead of setting plugin.path
+    quiet: true
+
 - name: Download and verify the runtime and the plugins on the control node
   ansible.builtin.command:
     argv: ["{{ ansible_playbook_python }}", "{{ role_path }}/files/artifacts.py"]

@@ -32,45 +32,27 @@
     - name: Store the secrets of the connectors
       ansible.builtin.import_tasks: secrets.yml
 
-    - name: List the connectors that the workers have
-      # The second command also asks the other workers. If all are down, they must remain repairable.
-      ansible.builtin.shell:
-        cmd: |
-          HEADRACE_CONNECT_CONFIG={{ __headrace_connect_active }}/connect.yaml \
-            headrace connect list --format json || headrace connect list --format json
-      register: __headrace_connect_registered
-      # The error of a failed task may quote a record.
-      no_log: true
+    - name: Refuse to remove a plugin that a connector needs
+      # The second file lists all workers, but may not have the login of the running one.
+      ansible.builtin.command:
+        cmd: >-
+          headrace connect check-plugins {{ __headrace_connect_active }}/worker.properties
+          {{ __headrace_connect_active }}/connect.yaml /etc/headrace/connect.yaml
+        stdin: >-
+          {{ {'directories': __headrace_connect_directories, 'worker': headrace_connect_properties,
+              'connectors': __headrace_connect_plan.connectors} | to_json(ensure_ascii=false) }}
+      register: __headrace_connect_needed
       changed_when: false
       failed_when: false
       check_mode: false
+      # Any property may be a secret.
+      no_log: true
+      when: not headrace_connect_force_plugin_removal | bool
 
-    - name: Refuse to remove a plugin that a connector needs
-      # A JAR lists the names of its files uncompressed.
-      ansible.builtin.shell:
-        cmd: |
-          has() { LC_ALL=C grep -rqsE "/${class##*.}(Connector)?[.]class" "$@"; }
-          for class in $classes; do
-            has {{ __headrace_connect_directories | map('quote') | join(' ') }}
-            # Status 2 means that check mode has not installed a new plugin.
-            if [ $? = 1 ] && has /opt/headrace-connect; then
-              echo "a connector needs $class; keep its plugin in headrace_connect_plugins," \
-                "or delete the connector in an earlier run (see 'headrace connect list')" >&2
-              exit 1
-            fi
-          done
-      vars:
-        __headrace_connect_listed: >-
-          {{ __headrace_connect_plan.connectors | map(attribute='config') | map('dict2items') | flatten
-             | selectattr('key', 'eq', 'connector.class') | map(attribute='value') }}
-        # Connectors outlive their entries, and are changed or deleted only after the restart.
-        __headrace_connect_running: >-
-          {{ __headrace_connect_registered.stdout | default('[]', true) | from_json
-             | map(attribute='plugin') }}
-      environment:
-        classes: "{{ (__headrace_connect_listed + __headrace_connect_running) | unique | join(' ') }}"
-      changed_when: false
-      check_mode: false
+    - name: Report the needed plugin
+      ansible.builtin.fail:
+        msg: "{{ __headrace_connect_needed.stderr }}"
+      when: __headrace_connect_needed.rc | default(0) != 0
 
     - name: Stage the certificate
       ansible.builtin.include_tasks: certificate.yml

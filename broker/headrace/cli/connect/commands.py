@@ -302,3 +302,14 @@ def prepare(
     from headrace.cli.connect import prepare
 
     emit(Format.JSON, prepare.prepare(Path("-"), directory, prune=prune, dry_run=dry_run), "")
+
+
+@app.command("check-plugins", hidden=True)
+def check_plugins(
+    properties: Annotated[Path, typer.Argument(help="The running worker's properties.")],
+    connection_files: Annotated[list[Path], typer.Argument(help="Tried in order.")],
+) -> None:
+    """Fail if a needed plugin is not among those on standard input, for the same role."""
+    from headrace.cli.connect import check_plugins
+
+    check_plugins.check(Path("-"), properties, connection_files)
