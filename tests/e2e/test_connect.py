@@ -230,12 +230,14 @@ def test_no_secret_is_in_a_topic_or_a_log():
 def test_a_plugin_is_removed_only_after_its_connectors():
     plugins = {"headrace_connect_plugins": ["debezium-postgres"]}
     absent = {"headrace_connectors": {"warehouse": {"state": "absent"}}}
+    # The workers have the full name of the class.
+    cause = "connector warehouse needs io.debezium.connector.jdbc.JdbcSinkConnector"
     result = deploy(**plugins, **absent).must_fail()
-    assert "connector warehouse needs JdbcSinkConnector" in result.one_line
+    assert cause in result.one_line
     # Now only the other worker knows of the connector.
     run(WORKERS[0], "systemctl stop headrace-connect; ls -d /opt/headrace-connect/debezium-jdbc*")
     result = deploy("connect.yml", f"--limit={WORKERS[0]}", **plugins, headrace_connectors={})
-    assert "connector warehouse needs JdbcSinkConnector" in result.must_fail().one_line
+    assert cause in result.must_fail().one_line
     run(WORKERS[1], "systemctl stop headrace-connect")
     result = deploy("connect.yml", **plugins, headrace_connectors={}).must_fail()
     assert "cannot tell whether a connector needs debezium-jdbc" in result.one_line
