@@ -30,6 +30,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     tiering.map(|task| world.response(task)).transpose()?;
     let evidence = storage.zip(commands).map(|(storage, all)| storage.audit(world, all));
     let evidence = evidence.transpose()?;
+    world.deliver_delayed_writes()?;
     world.wait("the partitions did not settle", World::unsettled_partition)?;
     // A replica can be wrong only in memory, or only on disk.
     world.audit()?;

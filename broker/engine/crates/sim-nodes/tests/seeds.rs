@@ -106,6 +106,12 @@ fn a_flush_finishes_after_a_coordinators_clock_moves_back() {
 }
 
 #[test]
+fn the_audit_waits_for_a_write_that_the_network_still_holds() {
+    let summary = simulate(&[], 4_268_215_632);
+    assert!(summary.contains("CutClient"), "{summary}");
+}
+
+#[test]
 fn a_follower_that_cannot_read_past_a_deleted_entry_catches_up() {
     let summary = simulate(&[], 4_078_724_858);
     assert!(summary.contains("LoseRack") && summary.contains("fetch_snapshot"), "{summary}");
