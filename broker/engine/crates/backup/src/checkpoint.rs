@@ -15,7 +15,7 @@ use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::{NodeId, ReplicaGroupId};
 use headrace_tier::{Backup, Coverage, ObjectId};
 use tokio::sync::Mutex;
-use tokio::time::{sleep, timeout};
+use tokio::time::{sleep, timeout, Instant};
 use uuid::Uuid;
 
 use crate::catalog::{Catalog, SAVE_INTERVAL, VANISHED};
@@ -30,6 +30,11 @@ use crate::tracking::is_uploaded;
 const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const FLUSH_WAIT: Duration = Duration::from_secs(3);
 const COORDINATOR_CHANGED: &str = "a transaction coordinator has changed";
+const UNSETTLED: &str =
+    "committed transactions are still writing their markers, or the nodes' clocks disagree";
+/// How far apart the coordinators' clocks and the unsettled decisions may be. A coordinator keeps
+/// its clock until that is up to 40 s from the cluster's median, in either direction.
+const MAX_SPREAD_MS: i64 = 90_000;
 
 type Horizons = BTreeMap<ReplicaGroupId, CoordinatorHorizon>;
 type Ends = BTreeMap<ReplicaGroupId, i64>;
@@ -134,10 +139,11 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     let decided_ms = before.values().map(|horizon| horizon.now_ms).max().filter(|_| is_flush);
     let mut polls = 0;
     while before.values().any(|horizon| Some(horizon.unsettled_ms.0) <= decided_ms) {
-        wait_for(service, "committed transactions are still writing their markers".to_owned());
+        wait_for(service, UNSETTLED.to_owned());
         sleep(Duration::from_millis(2 << polls.min(8))).await;
         (before, polls) = (later_horizons(service, &before).await?, polls + 1);
     }
+    let reading = Instant::now();
     let image = service.current_image().await?;
     // Offsets are read first. A group then never skips input whose output the checkpoint lacks.
     let (first, _) = high_watermarks(service, &image).await?;
@@ -150,9 +156,17 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     }
     let from_ms = before.values().map(|horizon| horizon.unsettled_ms.0).min();
     let to_ms = before.values().chain(after.values()).map(|horizon| horizon.unsettled_ms.1).max();
+    let (unsettled_ms, reading_ms) = (from_ms.zip(to_ms), reading.elapsed().as_millis() as i64);
+    if let Some(range_ms) = unsettled_ms {
+        let catalog = catalog.lock().await;
+        // Deleted and paused topics keep their old ranges.
+        let is_covered = |id| image.topic_by_id(id).is_some_and(|topic| is_uploaded(topic));
+        let covered = catalog.saved.topics.iter().filter(|topic| is_covered(topic.id));
+        check_range(range_ms, reading_ms, covered.filter_map(|t| t.coverage.unsettled_ms))?;
+    }
     let coverage = |topic: &Arc<Topic>| {
         let ends = topic.partitions.iter().map(|partition| ends[&partition.group]).collect();
-        (topic.id, Coverage { ends, unsettled_ms: from_ms.zip(to_ms) })
+        (topic.id, Coverage { ends, unsettled_ms })
     };
     let mut coverages = image.topics().filter(|t| is_uploaded(t)).map(coverage).collect();
     let vanished = catalog.lock().await.vanished;
@@ -174,6 +188,24 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     catalog.save(service, amend).await?;
     catalog.vanished = None;
     Ok(started_ms)
+}
+
+/// A restore aborts every commit in the range, even one that an earlier checkpoint covered. So the
+/// range must be narrow, and must not return to times that have just been settled.
+fn check_range(
+    (from_ms, to_ms): (i64, i64),
+    reading_ms: i64,
+    mut previous: impl Iterator<Item = (i64, i64)>,
+) -> Result<()> {
+    if to_ms - from_ms > reading_ms + MAX_SPREAD_MS {
+        return Err(unavailable(UNSETTLED));
+    }
+    // After a longer step, waiting could stop the checkpoints for as long as the clocks were ahead.
+    let is_just_ahead = |(ms, _): (i64, i64)| (1..=2 * MAX_SPREAD_MS).contains(&(ms - from_ms));
+    match previous.any(is_just_ahead) {
+        true => Err(unavailable("a transaction coordinator's clock is behind the last checkpoint")),
+        false => Ok(()),
+    }
 }
 
 /// Returns the horizon of every transaction coordinator.
@@ -320,4 +352,39 @@ pub(crate) async fn await_flush(
     let waiting_for =
         state.waiting_for.clone().or(state.error.clone()).filter(|_| !is_done(&state));
     Ok(FlushProgress { is_done: is_done(&state), ticket, waiting_for })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW_MS: i64 = 1_800_000_000_000;
+    const HOUR_MS: i64 = 3_600_000;
+
+    /// The times are relative to the start of the previous checkpoint's range.
+    fn is_accepted(from_ms: i64, to_ms: i64, reading_ms: i64) -> bool {
+        let previous = std::iter::once((NOW_MS, NOW_MS + 5));
+        check_range((NOW_MS + from_ms, NOW_MS + to_ms), reading_ms, previous).is_ok()
+    }
+
+    #[test]
+    fn a_range_may_advance_or_stay_however_long_its_reading_takes() {
+        assert!(is_accepted(1_000, 1_005, 5));
+        assert!(is_accepted(0, 80_000, 5));
+        assert!(is_accepted(1_000, 201_000, 200_000));
+    }
+
+    #[test]
+    fn clocks_that_disagree_do_not_make_a_range() {
+        assert!(!is_accepted(-HOUR_MS, 1_000, 5));
+        assert!(!is_accepted(1_000, HOUR_MS, 5));
+        assert!(!is_accepted(-2 * HOUR_MS, -HOUR_MS, 5));
+    }
+
+    #[test]
+    fn a_checkpoint_waits_after_a_short_step_back_but_not_after_a_long_one() {
+        assert!(!is_accepted(-1, 1_000, 5));
+        assert!(!is_accepted(-5_000, -4_995, 5));
+        assert!(is_accepted(-HOUR_MS, 5 - HOUR_MS, 5));
+    }
 }

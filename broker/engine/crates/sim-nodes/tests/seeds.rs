@@ -106,6 +106,12 @@ fn a_flush_finishes_after_a_coordinators_clock_moves_back() {
 }
 
 #[test]
+fn coordinators_whose_clocks_disagree_do_not_undo_a_flush() {
+    let summary = simulate(&[], 4_268_216_231);
+    assert!(summary.contains("ClockJump") && summary.contains("after a disaster"), "{summary}");
+}
+
+#[test]
 fn the_audit_waits_for_a_write_that_the_network_still_holds() {
     let summary = simulate(&[], 4_268_215_632);
     assert!(summary.contains("CutClient"), "{summary}");
