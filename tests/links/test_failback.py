@@ -9,6 +9,7 @@ import subprocess
 import sys
 from base64 import b64decode, b64encode
 from random import Random
+from unittest import mock
 
 import httpx
 import pytest
@@ -16,6 +17,8 @@ from confluent_kafka import Producer
 from devcluster import headrace
 from linking import Link, Side, run
 from records import WAIT_SECONDS, eventually
+
+from headrace.cli.link import commands
 
 # A transaction timeout that outlasts restarts on a busy machine.
 LONG_MS = 600_000
@@ -202,6 +205,52 @@ def test_failback_restores_deletions_whose_tombstones_expired(link, back, tmp_pa
     assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0
     live = {key: value for key, value in state(link.target, topic).items() if value}
     assert live == {b"kept": b"old", b"changed": b"new", b"rewritten": b"new"}
+
+
+def test_failback_infers_no_tombstone_that_it_has_saved(link, back, tmp_path):
+    topic = link.topic(cleanup_policy="compact")
+    write(link.source, topic, kept="old", deleted="old", recreated="old")
+    link.create("--standby")
+    link.wait_for_end(topic, 3)
+    link.run("pause")
+    write(link.source, topic, deleted=None, recreated=None)
+    write(link.source, topic, recreated="new")
+    link.run("failover", "--yes")
+
+    file = tmp_path / "saved.jsonl"
+    back.run("failback", "--from", link.target.bootstrap, "--save", file, "--yes", "--intact")
+    saved = [json.loads(line) for line in file.read_text().splitlines()]
+    assert [(line["offset"], "inferred" in line) for line in saved] == [
+        (offset, False) for offset in (3, 4, 5)
+    ]
+
+
+def test_failback_infers_the_deletion_of_a_value_that_it_has_saved(link, back, tmp_path):
+    topic = link.topic(cleanup_policy="compact")
+    write(link.source, topic, key="old")
+    link.create("--standby")
+    link.wait_for_end(topic, 1)
+    link.run("failover", "--yes")
+    for value in (None, "recreated"):
+        write(link.source, topic, key=value)
+
+    def is_compacted_away():
+        write(link.source, topic, other="new")
+        return b"key" not in state(link.source, topic)
+
+    def delete_before_confirming(_question):
+        write(link.source, topic, key=None)
+        quickly = {"segment.ms": "100", "delete.retention.ms": "100"}
+        link.source.alter(topic, quickly | {"min.cleanable.dirty.ratio": "0"})
+        eventually(is_compacted_away, "the source has removed the tombstone")
+
+    file = tmp_path / "saved.jsonl"
+    with mock.patch.multiple(
+        commands, _require_terminal=mock.DEFAULT, _confirm=delete_before_confirming
+    ):
+        back.run("failback", "--from", link.target.bootstrap, "--save", file, "--intact")
+    assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0
+    assert state(link.target, topic) == {b"key": None, b"other": b"new"}
 
 
 def test_failback_finds_offsets_that_the_primary_has_lost_and_reused(

@@ -130,8 +130,9 @@ class LinkRecordsQuery(LinkDivergence, _Request):
     offset: Offset = Field(default=0, description="`next_offset` of the previous page.")
     deletions: StrictBool = Field(
         default=False,
-        description="Instead, get tombstones for the keys of a diverged, compacted topic that this "
-        "cluster has deleted and compacted away. Reads the partition in both clusters.",
+        description="Instead, get tombstones for the keys of a diverged, compacted topic that only "
+        "this cluster has deleted, even if it still has their own tombstones. Reads the partition "
+        "in both clusters.",
     )
 
 

@@ -3,6 +3,7 @@
 import json
 import os
 from base64 import b64decode
+from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -26,6 +27,8 @@ class RecordFile:
             raise CliError(f"{path} {reason}", USAGE)
         self._api, self._url, self.path = api, url, path
         self._next: dict[tuple[str, int], int] = {}
+        # By partition, the keys whose last saved record is a tombstone.
+        self._deleted: defaultdict[tuple[str, int], set[str | None]] = defaultdict(set)
         self.count = 0
 
     def save(self, partitions: list[dict[str, Any]]) -> bool:
@@ -74,16 +77,23 @@ class RecordFile:
                 # A transaction is still open.
                 return
             yield page["records"]
+            for record in page["records"]:
+                if record["value"] is None:
+                    self._deleted[key].add(record["key"])
+                else:
+                    self._deleted[key].discard(record["key"])
             self._next[key] = page["next_offset"]
 
     def _deletions(self, partition: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
+        saved = self._deleted[partition["topic"], partition["partition"]]
         previous, offset = -1, 0
         while previous < offset:
             page = self._api.post(self._url, {**partition, "offset": offset, "deletions": True})
-            if count := len(page["records"]):
+            records = [record for record in page["records"] if record["key"] not in saved]
+            if count := len(records):
                 name = f"{partition['topic']}-{partition['partition']}"
                 note(f"{name}: inferred {counted(count, 'tombstone')} for keys deleted only here")
-            yield [record | {"inferred": True} for record in page["records"]]
+            yield [record | {"inferred": True} for record in records]
             previous, offset = offset, page["next_offset"]
 
 

@@ -1,7 +1,10 @@
-//! Finds the keys that an old primary has deleted, but whose tombstones it can no longer save.
+//! Finds the keys that only an old primary has deleted.
 //!
 //! Compaction removes a tombstone after `delete.retention.ms`. If the promoted cluster never got
 //! it, the only trace of the deletion is a value that exists there and is missing here.
+//!
+//! A tombstone that is still here does not prove that the caller has saved it: the replica that
+//! served the unmirrored records may have removed its copy. So only the caller can skip those keys.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -51,8 +54,7 @@ pub(crate) async fn read(
         }
         let upto = other.as_ref().map_or(i64::MAX, |record| record.offset + 1);
         while let Some(own) = ours.next_below(upto.min(missing.limit())).await? {
-            // Unless it is saved, a tombstone here does not account for a value there.
-            if own.value.is_some() || own.offset >= end {
+            if own.value.is_some() {
                 missing.remove(&own);
             }
         }

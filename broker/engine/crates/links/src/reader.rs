@@ -77,8 +77,10 @@ impl<'a> Reader<'a> {
             if self.next <= from {
                 stalls += 1;
                 if stalls > MAX_STALLS {
+                    let side =
+                        if matches!(self.log, Log::Local(..)) { "this" } else { "the other" };
                     return Err(LinkError::NotSent(format!(
-                        "a transaction is open at offset {from}"
+                        "a transaction is open at offset {from} in {side} cluster"
                     )));
                 }
                 tokio::time::sleep(STALL_INTERVAL).await;

@@ -138,6 +138,12 @@ fn a_failback_follows_a_leader_change_in_the_promoted_cluster() {
 }
 
 #[test]
+fn a_failback_saves_a_deletion_whose_tombstone_only_some_replicas_keep() {
+    let summary = simulate(&["link"], 4_268_215_452);
+    assert!(is_counted(&summary, " deletions"), "{summary}");
+}
+
+#[test]
 fn a_seed_replays_identically() {
     for (scenario, seed) in [(&[][..], 0), (&[], 1), (&["link"], 0)] {
         assert_eq!(simulate(scenario, seed), simulate(scenario, seed));

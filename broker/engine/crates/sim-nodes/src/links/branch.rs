@@ -134,13 +134,17 @@ impl Branch {
         for (key, (offset, is_tombstone)) in last {
             let is_mirrored_value = offset < self.fork.end && !is_tombstone;
             let (mut may_be_deleted, mut is_deleted) = (false, false);
+            // An inferred tombstone is replayed last, so it also deletes the saved values.
+            let saved = self.saved.iter().copied().filter_map(keyed);
+            let values = saved.filter(|(saved, (_, tombstone))| *saved == key && !tombstone);
+            let latest = values.map(|(_, (at, _))| at).fold(offset, i64::max);
             for (op, record) in produced.values().filter(|(_, r)| r.tombstone) {
                 if record.key.as_ref() == Some(key)
                     && is_mirrored_value
                     && op.outcome != Outcome::Rejected
                     && record.transaction.is_none_or(may_be_committed)
                 {
-                    may_be_deleted |= record.offset.is_none_or(|later| later > offset);
+                    may_be_deleted |= record.offset.is_none_or(|later| later > latest);
                     is_deleted |=
                         record.offset > Some(offset) && record.transaction.is_none_or(is_committed);
                 }
