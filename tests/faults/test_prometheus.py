@@ -306,7 +306,7 @@ def test_dashboard_agrees_with_the_health_overview(prometheus, cluster):
     assert prometheus.values(queries["Offline partitions"]) == [offline] == [1]
     assert prometheus.values(queries["Nodes down"]) == [1]
     assert prometheus.values("sum(headrace_leaders)") == [partitions - offline]
-    assert prometheus.seen(queries["Offline partitions"], "roll") == {0}
+    assert prometheus.seen(queries["Offline partitions"], "roll", "reassignment") == {0}
     assert prometheus.seen(queries["Link lag (records)"]) == {0}
     lines = prometheus.series(queries["Consumer lag (records)"])
     assert [line["metric"]["group"] for line in lines].count("stalled") == 1
