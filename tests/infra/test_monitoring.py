@@ -71,6 +71,35 @@ def test_every_alert_fires_separately_for_each_cluster(tmp_path, label):
     subprocess.run([PROMTOOL, "test", "rules", tmp_path / "suite.yml"], check=True)
 
 
+@pytest.mark.integration
+@pytest.mark.parametrize(
+    ("interval", "nodes", "offline"),
+    [
+        pytest.param("15s", [("0x11 3", 1)], 0, id="leadership-transfer"),
+        pytest.param("15s", [("0x9 3x2", 1)], 3, id="outage"),
+        pytest.param("15s", [("0x12", 1), ("50x12", 0)], 0, id="starting-node"),
+        pytest.param("15s", [("3x12", 0)], 3, id="no-ready-node"),
+        pytest.param("70s", [("3x2", 1)], 3, id="outage-with-rare-scrapes"),
+        pytest.param("70s", [("0x2", 1), ("50x2", 0)], 0, id="starting-node-with-rare-scrapes"),
+    ],
+)
+def test_the_offline_partitions_panel(tmp_path, interval, nodes, offline):
+    (query,) = [text for text in expressions() if "headrace_leaderless_partitions" in text]
+    series = [
+        {"series": f'headrace_{metric}{{node="{node}"}}', "values": values}
+        for node, (counts, ready) in enumerate(nodes)
+        for metric, values in (("leaderless_partitions", counts), ("ready", f"{ready}x12"))
+    ]
+    check = {
+        "expr": re.sub(r"\$\w+", "", query),
+        "eval_time": "181s",
+        "exp_samples": [{"labels": "{}", "value": offline}],
+    }
+    suite = {"tests": [{"interval": interval, "input_series": series, "promql_expr_test": [check]}]}
+    (tmp_path / "suite.yml").write_text(yaml.safe_dump(suite))
+    subprocess.run([PROMTOOL, "test", "rules", tmp_path / "suite.yml"], check=True)
+
+
 def test_every_panel_shows_one_cluster():
     variables = json.loads((FILES / "dashboard.json").read_text())["templating"]["list"]
     assert [variable["name"] for variable in variables] == ["source", *CLUSTER_LABELS]
