@@ -416,6 +416,24 @@ def test_an_abandoned_failback_keeps_its_fork(link, back, tmp_path):
     assert saved_values(tmp_path / "f") == [b"promoted"]
 
 
+def test_a_failback_resumes_once_its_abandoned_topic_has_failed_back(link, back, tmp_path):
+    abandoned, other = link.topic("abandoned"), link.topic("other")
+    link.create("--standby")
+    link.run("failover", "--yes")
+    for topic in (abandoned, other):
+        write(link.source, topic, a="primary")
+        write(link.target, topic, b="promoted")
+    body = {"servers": [link.target.bootstrap]}
+    httpx.post(f"http://{back.admin}/v1/links/{back.name}/failback", json=body, timeout=60)
+    back.run("failover", "--topic", abandoned, "--yes")
+    options = ("--from", link.target.bootstrap, "--save", tmp_path / "other", "--yes")
+    assert "has taken it over since" in back.refusal("failback", *options)
+    link.run("failback", "--from", link.source.bootstrap, "--save", tmp_path / "abandoned", "--yes")
+    back.run("failback", *options)
+    assert saved_values(tmp_path / "abandoned") == [b"promoted"]
+    assert saved_values(tmp_path / "other") == [b"primary"]
+
+
 def test_failback_names_the_records_that_it_cannot_save(link, back):
     topic = link.topic()
     link.create("--standby")

@@ -31,7 +31,8 @@ REQUEST_TIMEOUT_S, REJOIN_TIMEOUT_S, POLL_S = 10.0, 30.0, 0.1
 SETTINGS = ("include", "exclude", "sync_acls", "sync_quotas")
 REVIEW = (
     "the first saved records could not be compared, so review them: they may have been mirrored, "
-    "and be older than the promoted cluster's values"
+    "and be older than the promoted cluster's values. Keys whose tombstones have expired can "
+    "stay alive"
 )
 
 

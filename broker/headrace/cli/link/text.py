@@ -144,7 +144,8 @@ def _divergence(result: Json) -> list[str]:
 
 
 def failback_question(result: Json) -> str:
-    question = f"Make {topics(result['topics'])} read-only mirrors"
+    mirrors = "a read-only mirror" if len(result["topics"]) == 1 else "read-only mirrors"
+    question = f"Make {topics(result['topics'])} {mirrors}"
     if result["recopied"]:
         question += f", and DELETE {topics(result['recopied'])} here to copy anew"
     return "\n".join([*_divergence(result), *warnings(result), f"{question}?"])
