@@ -14,6 +14,7 @@ use prometheus_client::metrics::histogram::{exponential_buckets, Histogram};
 use prometheus_client::registry::{Registry, Unit};
 use uuid::Uuid;
 
+use crate::image::ReplicaGroupId;
 use crate::policy::DAMAGE_ACTIONS;
 
 /// Longer work on a shard thread is a stall.
@@ -189,7 +190,8 @@ impl Metrics {
         }
     }
 
-    pub(crate) fn record_damage_action(&self, action: &'static str) {
+    pub(crate) fn record_damage_action(&self, group: ReplicaGroupId, action: &'static str) {
+        tracing::debug!(name: "damage_decided", target: "decisions", { group, action }, "handling damage");
         self.damage_actions.get_or_create(&[("action", action)]).inc();
     }
 

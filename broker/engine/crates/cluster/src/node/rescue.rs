@@ -80,7 +80,7 @@ pub(super) async fn for_repair(
             return None;
         }
     }
-    count(inner, Rescued::ForRepair);
+    count(inner, group, Rescued::ForRepair);
     Some(rescued.into_values().collect())
 }
 
@@ -101,7 +101,7 @@ pub(super) async fn for_salvage(
         if entries.is_empty() {
             break;
         }
-        count(inner, Rescued::ForSalvage);
+        count(inner, group, Rescued::ForSalvage);
         let stored = inner.shards.call(group, |reply| Input::Rescued { group, entries, reply });
         stored.await.and_then(|stored| stored).map_err(|e| e.to_string())?;
     }
@@ -146,6 +146,6 @@ pub(super) async fn quarantine_unrepaired(
     done.await.and_then(|done| done).map_err(|e| e.to_string())
 }
 
-fn count(inner: &Inner, rescued: Rescued) {
-    rescued.action().inspect(|action| inner.metrics.record_damage_action(action));
+fn count(inner: &Inner, group: ReplicaGroupId, rescued: Rescued) {
+    rescued.action().inspect(|action| inner.metrics.record_damage_action(group, action));
 }

@@ -29,7 +29,7 @@ impl Shard {
     ) -> bool {
         let entries = self.continuation(group, entries, committed).unwrap_or_default();
         let Some(&LogEntry { index, term, .. }) = entries.last() else { return false };
-        self.count(Backfill);
+        self.count(group, Backfill);
         let appended = catching_panics(|| {
             let replica = self.replicas.get_mut(&group).expect("it has a continuation");
             tracing::warn!(partition = &*replica.name, index, "copied entries without a leader");

@@ -88,14 +88,15 @@ impl Shard {
     ) -> ForElection {
         let Some(own) = self.idle_position(group) else { return ForElection::Wait };
         let term = others.iter().map(|other| other.term).fold(own.term, u64::max);
-        let decision = self.count(match (policy::for_election(&own, others), salvage_end) {
+        let decision = match (policy::for_election(&own, others), salvage_end) {
             (ForElection::Rescue { .. }, Some(end)) => {
                 policy::for_election(&LogPosition { end, ..own.clone() }, others)
             }
             // The valid prefix may have corruption that only the other replicas can repair.
             (ForElection::Salvage, None) => ForElection::Rescue { source: None },
             (decision, _) => decision,
-        });
+        };
+        self.count(group, decision);
         tracing::debug!(group, ?decision, ?own, ?others, "compared the logs");
         let is_rescue_short = decision.is_rescue() && salvage_end.is_some();
         if let Some(index) = policy::proven_end(&own, others).filter(|_| is_rescue_short) {

@@ -103,6 +103,22 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
     }
 }
 
+fn log_proposal(group: ReplicaGroupId, change: Membership, goal: u64) {
+    let node = node_of(change.peer());
+    let change = match change {
+        _ if goal != NO_GOAL => "finalize",
+        Membership::AddLearner(_) => "add_learner",
+        Membership::AddVoter(_) => "add_voter",
+        Membership::Remove(_) => "remove",
+    };
+    tracing::debug!(
+        name: "membership_proposed",
+        target: "decisions",
+        { group, change, node },
+        "proposed a membership change"
+    );
+}
+
 impl Shard {
     /// Takes the next step of every reassignment whose group this node leads.
     pub(super) fn change_members(&mut self, now_ms: i64) {
@@ -155,7 +171,9 @@ impl Shard {
             if let Some(leader) = &mut replica.leader {
                 if leader.propose(&mut replica.raft).is_ok() {
                     // Fails during another change or after a step-down. The caller retries.
-                    let _ = replica.raft.propose_membership(change, goal);
+                    if replica.raft.propose_membership(change, goal).is_ok() {
+                        log_proposal(group, change, goal);
+                    }
                 }
             }
             Ok(())

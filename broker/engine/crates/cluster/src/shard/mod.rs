@@ -330,7 +330,7 @@ impl Shard {
             Input::Quarantine { group, index, reply } => drop(reply.send(self.cut(group, index))),
             Input::InspectLog { group, reply } => drop(reply.send(self.inspect(group))),
             Input::ForceSingleMember { group, initial_members, above_term, reply } => {
-                self.count(crate::policy::ForcedRecovery);
+                self.count(group, crate::policy::ForcedRecovery);
                 let _ = reply.send(self.force_single_member(group, &initial_members, above_term));
             }
             Input::StatesSaved(indices) => self.states_saved(indices),

@@ -67,7 +67,7 @@ impl Shard {
             offset = replica.log.end_offset_at(index.saturating_sub(1)),
             "committed entries differ from the leader's; quarantining the log and copying it again"
         );
-        self.count(policy::at_open(Peers::Some, LogHealth::Damaged, true));
+        self.count(group, policy::at_open(Peers::Some, LogHealth::Damaged, true));
         let quarantined = self.store.borrow_mut().quarantine_from(group, 0);
         match quarantined {
             Ok(()) => self.discard(group),

@@ -53,8 +53,8 @@ impl Shard {
     }
 
     /// Counts a decision of the damage policy, and returns it.
-    pub(super) fn count<D: Decision>(&self, decision: D) -> D {
-        decision.action().inspect(|action| self.metrics.record_damage_action(action));
+    pub(super) fn count<D: Decision>(&self, group: ReplicaGroupId, decision: D) -> D {
+        decision.action().inspect(|action| self.metrics.record_damage_action(group, action));
         decision
     }
 
@@ -84,7 +84,7 @@ impl Shard {
         // Entries that nothing needs any more are not worth fetching.
         for Gap { indexes, offsets } in gaps.iter().rev() {
             if self.decide_prefix(group, indexes.end, offsets.end, false) == ForPrefix::Trim {
-                self.count(ForPrefix::Trim);
+                self.count(group, ForPrefix::Trim);
                 self.trim_log(group, indexes.end - 1, offsets.end)?;
                 break;
             }
@@ -101,7 +101,7 @@ impl Shard {
         let peers = replica.map_or(Peers::Unknown, |replica| self.peers_of(replica));
         let cause = if is_io_error { Cause::IoError } else { Cause::Corruption };
         let has_machine = replica.is_some_and(|replica| replica.machine.is_some());
-        match self.count(policy::for_gaps(peers, cause, has_machine)) {
+        match self.count(group, policy::for_gaps(peers, cause, has_machine)) {
             ForGaps::GiveUp => {
                 job.give_up(replica.map(|r| r.app.borrow().abort_markers()).unwrap_or_default());
                 self.repair = Some(*job);
@@ -190,7 +190,7 @@ impl Shard {
                 self.pending_repair = Some(pending);
                 return;
             }
-            let outcome = match self.count(decision) {
+            let outcome = match self.count(group, decision) {
                 ForPrefix::Trim => self.trim_log(group, index - 1, offset),
                 ForPrefix::Refetch => {
                     let refetching = catching_panics(|| self.refetch_unapplied(group));
@@ -234,7 +234,7 @@ impl Shard {
         let Some(index) = replica.raft.conflict_index() else { return Ok(()) };
         let partition = replica.name.clone();
         tracing::error!(%partition, %error, "cannot truncate the log; refetching from the leader");
-        self.count(policy::at_open(Peers::Some, LogHealth::Damaged, true));
+        self.count(group, policy::at_open(Peers::Some, LogHealth::Damaged, true));
         let quarantined = self.store.borrow_mut().quarantine_from(group, index - 1);
         quarantined.map_err(|e| e.to_string())?;
         self.refetch_quarantined(group)

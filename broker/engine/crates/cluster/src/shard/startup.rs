@@ -68,7 +68,7 @@ impl Shard {
         let decision = policy::at_open(peers, log, has_state);
         // A replica that joins its group is not damaged.
         if !(is_lost && has_state) {
-            self.count(decision);
+            self.count(group, decision);
         }
         match decision {
             AtOpen::Serve if has_state => Ok(None),
@@ -102,7 +102,7 @@ impl Shard {
         if new.sole_member && new.members.voters == [peer_of(self.config.node)] {
             return Ok(());
         }
-        self.count(policy::at_open(Peers::Some, LogHealth::Damaged, false));
+        self.count(new.group, policy::at_open(Peers::Some, LogHealth::Damaged, false));
         tracing::warn!(partition = &*new.name, "the snapshot is lost; copying the log again");
         let mut store = self.store.borrow_mut();
         store.quarantine_from(new.group, 0)?;
