@@ -1,12 +1,11 @@
 //! Damage to the files of a data directory.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use headrace_cluster::ReplicaGroupId;
 use headrace_env::sim::SimDisk;
-use headrace_env::{Disk, OpenMode};
-use headrace_sim_runtime::system::{between, one_in, pick};
+use headrace_env::{Disk, OpenMode, Random};
+use headrace_sim_runtime::system::{between, hash, one_in, pick, random, Stream};
 
 pub const DATA_DIR: &str = "/data";
 
@@ -28,10 +27,20 @@ impl Damage {
 
 const SECTOR_BYTES: usize = 512;
 
-/// Damages a random file.
-pub fn inflict(damage: Damage, disk: &SimDisk) {
-    if let Some(path) = pick_file(disk) {
-        inflict_on(damage, disk, &path);
+/// Damage to a random file. Its own stream picks the same file and position whenever it happens.
+pub struct PendingDamage(Damage, Stream);
+
+/// Returns the damage to one or more files.
+pub fn draw(kinds: &[Damage]) -> Vec<PendingDamage> {
+    (0..pick(&[1, 1, 2, 8])).map(|_| PendingDamage(pick(kinds), Stream::fork())).collect()
+}
+
+impl PendingDamage {
+    pub fn inflict(self, disk: &SimDisk) {
+        let _stream = self.1.enter();
+        if let Some(path) = pick_file(disk) {
+            inflict_on(self.0, disk, &path);
+        }
     }
 }
 
@@ -44,7 +53,8 @@ pub fn inflict_on(damage: Damage, disk: &SimDisk, path: &Path) {
     let used = contents.iter().rposition(|&byte| byte != 0).unwrap_or(0) as u64;
     let first = if one_in(3) { used.saturating_sub(300) } else { 0 };
     let (position, bit) = (between(first, used) as usize, 1 << between(0, 7));
-    tracing::warn!(?damage, path = %path.display(), position, used, "damaging a file");
+    let (group, file) = (group_of(path), path.file_name().unwrap_or_default().display());
+    tracing::warn!(group, "{damage:?} {file} at byte {position} of {used}");
     match damage {
         Damage::FlipBit => disk.tamper(path, |bytes| {
             bytes.get_mut(position).into_iter().for_each(|byte| *byte ^= bit);
@@ -59,19 +69,31 @@ pub fn inflict_on(damage: Damage, disk: &SimDisk, path: &Path) {
     }
 }
 
-/// Picks a segment half of the time. Otherwise, every kind of file is equally likely.
+/// Picks a segment half of the time. Otherwise, every kind of file is equally likely. Other files
+/// affect the choice as little as possible, so that it survives the shrinking of a plan.
 pub fn pick_file(disk: &SimDisk) -> Option<PathBuf> {
-    let mut kinds: BTreeMap<String, Vec<PathBuf>> = BTreeMap::new();
+    let (seed, prefers_segment) = (random().next_u64(), one_in(2));
+    let rank = |path: &PathBuf| {
+        let kind = path.extension().or(path.file_name()).unwrap_or_default().to_string_lossy();
+        let kind = kind.replace(char::is_numeric, "");
+        let directory = path.parent().and_then(Path::file_name).unwrap_or_default();
+        (
+            prefers_segment && kind == "log",
+            hash(seed, &kind),
+            hash(seed, &directory.to_string_lossy()),
+        )
+    };
+    let mut files = disk.files(Path::new(DATA_DIR));
     // A node that has lost both identity files must be replaced, which is not simulated.
-    for path in
-        disk.files(Path::new(DATA_DIR)).into_iter().filter(|p| !p.ends_with("identity.json.copy"))
-    {
-        let kind = path.extension().or(path.file_name())?.to_string_lossy();
-        kinds.entry(kind.replace(char::is_numeric, "")).or_default().push(path);
-    }
-    let segments = kinds.get("log").filter(|_| one_in(2));
-    let others: Vec<_> = kinds.values().collect();
-    segments.or_else(|| (!others.is_empty()).then(|| pick(&others))).map(|files| pick(files))
+    files.retain(|path| !path.ends_with("identity.json.copy"));
+    let best = files.iter().map(rank).max()?;
+    files.retain(|path| rank(path) == best);
+    Some(pick(&files))
+}
+
+/// Returns the group whose log has this file.
+fn group_of(path: &Path) -> Option<ReplicaGroupId> {
+    u64::from_str_radix(path.parent()?.file_name()?.to_str()?, 16).ok()
 }
 
 pub struct ClosedSegment {
@@ -86,8 +108,7 @@ impl ClosedSegment {
         let mut segments = disk.files(Path::new(DATA_DIR));
         segments.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
         let closed = |pair: &[PathBuf]| {
-            let dir = pair[0].parent().filter(|&dir| Some(dir) == pair[1].parent())?;
-            let group = u64::from_str_radix(dir.file_name()?.to_str()?, 16).ok()?;
+            let group = group_of(&pair[0]).filter(|_| pair[0].parent() == pair[1].parent())?;
             let offset = |path: &Path| path.file_stem()?.to_str()?.split_once('-')?.0.parse().ok();
             let (base_offset, end_offset) = (offset(&pair[0])?, offset(&pair[1])?);
             Some(ClosedSegment { path: pair[0].clone(), group, base_offset, end_offset })

@@ -1,6 +1,6 @@
 //! A host that runs one node and, like systemd, restarts it when it exits.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -8,27 +8,29 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_cluster::{
-    ControllerCommand, HostPort, Listener, Node, NodeConfig, ReplicaGroupId, VerificationStatus,
-    DAMAGE_ACTIONS,
+    ControllerCommand, HostPort, Image, Listener, Node, NodeConfig, ReplicaGroupId,
+    VerificationStatus,
 };
 use headrace_env::sim::{SimBuckets, SimEnv};
 use headrace_env::{Disk, Env, Random, Threads};
 use headrace_server::{Links, ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
 use headrace_sim_runtime::network::{ip, Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
-use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_between};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_between, Stream};
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
 use crate::bucket::{BucketAccess, Endpoint};
-use crate::damage::{self, Damage, DATA_DIR};
+use crate::damage::{PendingDamage, DATA_DIR};
+use crate::plan::{Event, Plan};
+use crate::timeline;
+use crate::triggers::{self, WatchedDisk};
 
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
 const RESTART_DELAY_MS: u64 = 1_000;
 /// Far longer than it takes to rewrite a segment on a disk of normal speed.
 const REWRITE_LIMIT_MS: u64 = 4_000;
-pub const NORMAL_DISK_LATENCY_MS: u64 = 2;
 pub const DISK_RESERVE_BYTES: u64 = 256 << 10;
 
 /// Short timeouts and small topics, so that rare events happen within a run.
@@ -76,8 +78,13 @@ pub struct Machine {
     pub sim: SimEnv,
     pub bucket: BucketAccess,
     pub endpoint: Endpoint,
-    /// The longest time that a disk operation takes.
-    pub disk_latency_ms: Arc<AtomicU64>,
+    /// The longest time that a job takes on the healthy disk.
+    disk_latency_ms: u64,
+    /// The same while the disk is slow, and otherwise 0.
+    pub slow_disk_ms: Arc<AtomicU64>,
+    /// Every jump that the clock has made and later undone.
+    pub clock_jumps_ms: Vec<i64>,
+    stream: Stream,
     running: Option<Running>,
     /// Why the last start failed, if it did.
     start_error: Option<String>,
@@ -89,28 +96,33 @@ pub struct Machine {
     pub loses_journal: bool,
     /// Empties the data directory before the next start.
     pub loses_everything: bool,
-    /// What the damage policy has decided on this machine.
-    damage_actions: BTreeSet<&'static str>,
     /// Inflicted before the next start.
-    pub pending_damage: Vec<Damage>,
+    pub pending_damage: Vec<PendingDamage>,
     /// Some partitions may have no other replica.
-    pub has_only_replicas: bool,
+    has_only_replicas: bool,
     /// The power has failed since the node last started, so unsynced segments are incomplete.
     lost_page_cache: bool,
+    /// Its journal was deleted, and no start has synced the segments of its only replicas since.
+    needs_page_cache: bool,
+    /// The metadata with which its last process ended.
+    last_image: Arc<Image>,
 }
 
 impl Machine {
     /// The cluster's seeds are the three hosts from `first_seed`.
     pub fn new(
-        host: Host,
-        first_seed: Host,
+        plan: &Plan,
+        (host, first_seed): (Host, Host),
         network: &SimNetwork,
         buckets: &SimBuckets,
     ) -> Machine {
         let address = |host: Host| HostPort { host: ip(host).to_string(), port: RPC_PORT };
         let kafka = Listener { name: "kafka".into(), host: ip(host).to_string(), port: KAFKA_PORT };
         let properties = CLUSTER_PROPERTIES.iter().map(|&(key, value)| (key.into(), value.into()));
+        let planned = plan.properties.iter().map(|(key, value)| (key.clone(), value.to_string()));
+        let settings = &plan.nodes[usize::from(host)];
         let config = NodeConfig {
+            rack: settings.rack.map(|rack| rack.to_string()),
             node_id: Some(host.into()),
             data_dir: DATA_DIR.into(),
             rpc_listen: address(host),
@@ -118,27 +130,31 @@ impl Machine {
             kafka_advertised: vec![kafka],
             seeds: (first_seed..first_seed + 3).map(address).collect(),
             empty_seed_starts_cluster: false,
-            cluster_properties: properties.collect(),
-            shards: pick(&[1, 1, 2]),
+            cluster_properties: properties.chain(planned).collect(),
+            shards: settings.shards,
+            storage_cache_bytes: settings.storage_cache_bytes,
             journal_bytes: 1 << 20,
-            write_once_bytes: pick(&[1, 200, u64::MAX]),
-            tail_cache_bytes: pick(&[4 << 10, 1 << 20]),
-            rpc_data_connections: pick(&[1, 4]),
-            replication_buffer_bytes: pick(&[32 << 10, 128 << 20]),
-            background_min_bytes_per_second: pick(&[256 << 10, 32 << 20]),
+            write_once_bytes: settings.write_once_bytes,
+            tail_cache_bytes: settings.tail_cache_bytes,
+            rpc_data_connections: settings.rpc_data_connections,
+            replication_buffer_bytes: settings.replication_buffer_bytes,
+            background_min_bytes_per_second: settings.background_min_bytes_per_second,
             disk_reserve_bytes: Some(DISK_RESERVE_BYTES),
-            states_interval_ms: pick(&[1_000, 1_000, 10_000]),
+            states_interval_ms: settings.states_interval_ms,
             ..NodeConfig::default()
         };
         Machine {
             host,
             config,
-            rack: host.into(),
+            rack: settings.rack.unwrap_or(host.into()),
             network: network.clone(),
             sim: SimEnv::new(random().next_u64()),
             bucket: BucketAccess::new(buckets),
             endpoint: Endpoint::default(),
-            disk_latency_ms: Arc::new(AtomicU64::new(NORMAL_DISK_LATENCY_MS)),
+            disk_latency_ms: settings.disk_latency_ms,
+            slow_disk_ms: Arc::default(),
+            clock_jumps_ms: Vec::new(),
+            stream: Stream::fork(),
             running: None,
             start_error: None,
             stopped_until_ms: 0,
@@ -146,23 +162,12 @@ impl Machine {
             unreadable_from_ms: None,
             loses_journal: false,
             loses_everything: false,
-            damage_actions: BTreeSet::new(),
             pending_damage: Vec::new(),
-            has_only_replicas: false,
+            has_only_replicas: plan.has_only_replicas(host),
             lost_page_cache: false,
+            needs_page_cache: false,
+            last_image: Arc::default(),
         }
-    }
-
-    pub fn set_rack(&mut self, rack: usize) {
-        (self.rack, self.config.rack) = (rack, Some(rack.to_string()));
-    }
-
-    pub fn set_property(&mut self, key: &str, value: u64) {
-        self.config.cluster_properties.insert(key.to_owned(), value.to_string());
-    }
-
-    pub fn set_storage_cache_bytes(&mut self, bytes: usize) {
-        self.config.storage_cache_bytes = bytes;
     }
 
     /// Makes this new machine a cluster of its own, in the middle of a run.
@@ -176,18 +181,27 @@ impl Machine {
         self.running.as_ref().map(|running| &running.node)
     }
 
-    pub fn links(&self) -> Option<Links> {
-        self.running.as_ref().map(|running| running.links.clone())
+    /// Returns the node's metadata, even if it has stopped.
+    pub fn image(&self) -> Arc<Image> {
+        self.node().map_or_else(|| self.last_image.clone(), Node::image)
     }
 
-    /// Returns what the damage policy has decided in all of this machine's processes.
-    pub fn damage_actions(&self) -> BTreeSet<&'static str> {
-        let metrics = self.node().map(Node::metrics_text).unwrap_or_default();
-        let is_counted = |action: &&str| {
-            let count = metrics.split_once(&format!("{{action=\"{action}\"}} "));
-            count.is_some_and(|(_, count)| !count.starts_with('0'))
-        };
-        DAMAGE_ACTIONS.into_iter().filter(is_counted).chain(self.damage_actions.clone()).collect()
+    /// Returns whether the node has durable records of a group beyond `offset`, and will keep them.
+    /// A node that was down may still host a replica that it is about to delete.
+    pub fn keeps_records(&self, group: ReplicaGroupId, offset: i64, all: &[Machine]) -> bool {
+        let Some(node) = self.node() else { return false };
+        let newest = all.iter().map(Machine::image).max_by_key(|image| image.version());
+        let is_assigned = newest.zip(node.node_id()).is_some_and(|(image, id)| {
+            image
+                .group(group)
+                .is_some_and(|(.., p)| p.replicas.contains(&id) && !p.removing.contains(&id))
+        });
+        // Only durable records are stable on a follower.
+        is_assigned && node.partition(group).is_some_and(|r| r.offsets().last_stable > offset)
+    }
+
+    pub fn links(&self) -> Option<Links> {
+        self.running.as_ref().map(|running| running.links.clone())
     }
 
     /// Starts a task in the node's process, if that is running.
@@ -234,7 +248,7 @@ impl Machine {
     /// Fails if background work has left a partial copy behind, which takes up disk space.
     pub fn check_temporary_files(&mut self) -> Result<(), String> {
         let Some(running) = &mut self.running else { return Ok(()) };
-        let is_slow = self.disk_latency_ms.load(Ordering::Relaxed) > NORMAL_DISK_LATENCY_MS;
+        let is_slow = self.slow_disk_ms.load(Ordering::Relaxed) > 0;
         let seen = std::mem::take(&mut running.temporary_files);
         if is_slow || now_ms() < self.paused_until_ms {
             return Ok(());
@@ -252,7 +266,11 @@ impl Machine {
     }
 
     pub fn step(&mut self, elapsed_ms: u32) {
-        let _span = tracing::error_span!("node", id = self.host).entered();
+        let _stream = self.stream.enter();
+        timeline::on_host(self.host, || self.advance(elapsed_ms));
+    }
+
+    fn advance(&mut self, elapsed_ms: u32) {
         self.sim.clock.advance_ms(elapsed_ms);
         if self.unreadable_from_ms.take_if(|from_ms| now_ms() >= *from_ms).is_some() {
             self.sim.disk.set_unreadable(Some(Path::new(DATA_DIR)));
@@ -261,26 +279,35 @@ impl Machine {
             return;
         }
         match &self.running {
-            Some(_) if self.sim.disk.power_is_off() => self.stop(Stop::PowerLoss),
+            _ if self.sim.disk.power_is_off() => self.stop(Stop::PowerLoss),
             Some(running) if running.main.is_finished() => self.stop(Stop::Kill),
             Some(running) => running.process.step(),
             None if now_ms() >= self.stopped_until_ms => {
                 self.start_error = self.start().err();
                 if let Some(error) = &self.start_error {
                     tracing::warn!(error, "the node did not start");
-                    let has_power = !self.sim.disk.power_is_off();
-                    self.stop(if has_power { Stop::Kill } else { Stop::PowerLoss });
+                    // Otherwise the fault that has cut the power decides how the process ends.
+                    if !self.sim.disk.power_is_off() {
+                        self.stop(Stop::Kill);
+                    }
                 }
             }
             None => {}
         }
     }
 
+    pub fn stop_until(&mut self, stop: Stop, until_ms: u64) {
+        self.stopped_until_ms = until_ms;
+        self.stop(stop);
+    }
+
     pub fn stop(&mut self, stop: Stop) {
         if stop == Stop::Graceful {
             return self.running.iter().for_each(|running| running.terminate.notify_one());
         }
-        self.damage_actions = self.damage_actions();
+        // An only replica cannot survive the loss of both, in either order.
+        let stop = if self.needs_page_cache { Stop::Kill } else { stop };
+        self.last_image = self.image();
         // Destructors must not reach the disk, and must reach the network only after a kill.
         self.sim.disk.cut_power_after(0);
         if stop == Stop::PowerLoss {
@@ -303,22 +330,26 @@ impl Machine {
             let journal =
                 format!("{DATA_DIR}/shard-{}/journal", random().below(self.config.shards as u64));
             let deleted = self.sim.disk.remove_dir_all(Path::new(&journal));
-            tracing::info!(journal, ?deleted, "deleting a journal");
+            tracing::warn!(journal, ?deleted, "deleting a journal");
+            self.needs_page_cache = self.has_only_replicas;
         }
         if self.loses_everything {
             let disk = &self.sim.disk;
             let emptied = disk.remove_dir_all(Path::new(DATA_DIR));
-            tracing::info!(?emptied, "emptying the data directory");
+            tracing::warn!(?emptied, "emptying the data directory");
             disk.sync_dir(Path::new("/")).map_err(|error| error.to_string())?;
             self.loses_everything = disk.exists(Path::new(DATA_DIR));
         }
         for damage in std::mem::take(&mut self.pending_damage) {
-            damage::inflict(damage, &self.sim.disk);
+            damage.inflict(&self.sim.disk);
         }
         self.network.set_power(self.host, true);
-        let latency_ms = self.disk_latency_ms.clone();
-        let latency = move || Duration::from_millis(between(0, latency_ms.load(Ordering::Relaxed)));
+        triggers::notify(Event::NodeStarted, self.host);
+        let (healthy_ms, slow_ms) = (self.disk_latency_ms, self.slow_disk_ms.clone());
+        let limit_ms = move || healthy_ms.max(slow_ms.load(Ordering::Relaxed));
+        let latency = move || Duration::from_millis(between(0, limit_ms()));
         let env = Env {
+            disk: Arc::new(WatchedDisk(self.sim.disk.clone(), self.host)),
             network: self.network.interface(self.host),
             buckets: Arc::new(self.bucket.clone()),
             threads: Threads::Simulated(Arc::new(latency)),
@@ -339,7 +370,7 @@ impl Machine {
         let links = server.links();
         self.endpoint.set(Some((server.backups(), handle.clone())));
         let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
-        self.lost_page_cache = false;
+        (self.lost_page_cache, self.needs_page_cache) = (false, false);
         let temporary_files = BTreeMap::new();
         self.running = Some(Running { node, links, main, terminate, process, temporary_files });
         Ok(())

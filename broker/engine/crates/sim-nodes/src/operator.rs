@@ -1,7 +1,9 @@
-//! Forces the recovery of groups with two damaged replicas, as docs/operate/recovery.md advises.
+//! Forces the recovery of offline groups after faults on several nodes, as docs/operate/recovery.md
+//! advises.
 //!
-//! Such a group may be unable to prove that a log has every committed record. The steps are those
-//! of `headrace.cluster.recovery`, and the history must show no loss afterward.
+//! A group with two damaged replicas may be unable to prove that a log has every committed record.
+//! So may a new voter that restarted before it had joined, if the replica that it replaces is gone.
+//! The steps are those of `headrace.cluster.recovery`, and the history must show no loss afterward.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -33,10 +35,11 @@ async fn recover_if_offline(node: &Node, group: ReplicaGroupId, deadline_ms: u64
         }
         let replicas = replicas(node, group);
         let Some(logs) = inspect(node, group, &replicas).await else { continue };
-        // One damaged or replaced replica must never need an operator.
+        let is_moving = node.image().group(group).is_some_and(|(.., p)| !p.adding.is_empty());
+        let is_replacing = is_moving && replicas.iter().any(|id| !node.is_alive(*id));
         let is_harmed =
             |id: &&NodeId| !node.is_alive(**id) || logs.get(id).is_some_and(|log| log.is_damaged);
-        if replicas.iter().filter(is_harmed).count() >= 2 {
+        if replicas.iter().filter(is_harmed).count() >= 2 || is_replacing {
             return recover(node, group, logs).await;
         }
     }

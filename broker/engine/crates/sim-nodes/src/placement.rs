@@ -1,25 +1,9 @@
-//! Chooses a run's racks and healing settings, and observes their effect.
+//! Observes the effect of racks and healing.
 
 use headrace_cluster::controller::quorum_risks;
 use headrace_cluster::image::NodeId;
-use headrace_sim_runtime::system::{between, one_in, pick, sample};
 
 use crate::machine::Machine;
-
-/// Most runs have three racks, without regard to the seeds, and heal within a long fault.
-pub fn configure(machines: &mut [Machine]) {
-    let count = machines.len() as u64;
-    let racks = (0..count).map(|host| if host < 3 { host } else { between(0, 2) });
-    let (racks, has_racks) = (sample(racks.collect(), count), !one_in(3));
-    let (delay_ms, percent) = (pick(&[1_000, 1_000, 8_000, 900_000]), pick(&[25, 100]));
-    for (machine, rack) in machines.iter_mut().zip(racks) {
-        if has_racks {
-            machine.set_rack(rack as usize);
-        }
-        machine.set_property("partition.healing.delay.ms", delay_ms);
-        machine.set_property("partition.healing.max.down.percent", percent);
-    }
-}
 
 /// Describes a rack or node that the controller depends on, if any node sees one.
 pub fn voter_risk(machines: &[Machine]) -> Option<String> {

@@ -15,7 +15,6 @@ pub struct ScatteredDamage(BTreeMap<(usize, ReplicaGroupId), Vec<ClosedSegment>>
 impl ScatteredDamage {
     /// Damages some of the node's segments whose records are intact on another node.
     pub fn inflict(&mut self, machines: &[Machine], node: usize) {
-        let _span = tracing::error_span!("node", id = node).entered();
         let machine = &machines[node];
         let mut segments = ClosedSegment::all(&machine.sim.disk);
         segments.retain(|segment| {
@@ -34,8 +33,7 @@ impl ScatteredDamage {
         let overlaps = |damaged: &ClosedSegment| {
             damaged.base_offset <= segment.end_offset && segment.base_offset <= damaged.end_offset
         };
-        let replica = machines[node].node().and_then(|node| node.partition(segment.group));
-        replica.is_some_and(|replica| replica.offsets().last_stable > segment.end_offset)
+        machines[node].keeps_records(segment.group, segment.end_offset, machines)
             && !self.0.get(&(node, segment.group)).into_iter().flatten().any(overlaps)
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{Node, NodeId};
-use headrace_sim_runtime::system::{one_in, pick, sample};
+use headrace_sim_runtime::system::{one_in, pick, sample, Stream};
 
 use crate::damage::{self, ClosedSegment, Damage};
 use crate::machine::{Machine, Stop};
@@ -18,11 +18,19 @@ pub struct SecondNode {
     pub is_damaged: bool,
     /// Set once a third node has all committed records of the stopped node.
     is_redundant: Option<Arc<AtomicBool>>,
+    /// Decides what that node then loses.
+    stream: Stream,
 }
 
 impl SecondNode {
     pub fn after(first: usize, nodes: usize) -> SecondNode {
-        SecondNode { first, index: (first + 1) % nodes, is_damaged: false, is_redundant: None }
+        SecondNode {
+            first,
+            index: (first + 1) % nodes,
+            is_damaged: false,
+            is_redundant: None,
+            stream: Stream::new(0),
+        }
     }
 
     /// Returns the machines whose files are never damaged.
@@ -36,12 +44,9 @@ impl SecondNode {
         let machine = &machines[self.index];
         let mut segments = ClosedSegment::all(&machine.sim.disk);
         segments.retain(|segment| {
-            let nodes = self.others(machines).filter_map(Machine::node);
-            let mut replicas = nodes.filter_map(|node| node.partition(segment.group));
-            // Only durable records are stable on a follower.
-            replicas.any(|replica| replica.offsets().last_stable > segment.end_offset)
+            self.others(machines)
+                .any(|m| m.keeps_records(segment.group, segment.end_offset, machines))
         });
-        let _span = tracing::error_span!("node", id = self.index).entered();
         let kinds = if machine.node().is_some() { Damage::WHILE_RUNNING } else { Damage::ANY };
         for segment in sample(segments, pick(&[1, 2, 8])) {
             damage::inflict_on(pick(kinds), &machine.sim.disk, &segment.path);
@@ -51,8 +56,8 @@ impl SecondNode {
 
     /// Stops the node. If a third node catches up before it restarts, any of its files can be lost.
     pub fn stop(&mut self, machines: &mut [Machine], until_ms: u64) {
-        machines[self.index].stopped_until_ms = until_ms;
-        machines[self.index].stop(pick(&[Stop::Kill, Stop::PowerLoss]));
+        self.stream = Stream::fork();
+        machines[self.index].stop_until(pick(&[Stop::Kill, Stop::PowerLoss]), until_ms);
         let is_redundant = self.is_redundant.insert(Arc::default()).clone();
         let damaged = [self.first, self.index].map(|node| node as NodeId);
         self.others(machines).next().expect("a third node").spawn(|node| async move {
@@ -67,7 +72,8 @@ impl SecondNode {
         if machine.node().is_some() {
             self.is_redundant = None;
         } else if self.is_redundant.take_if(|flag| flag.load(Ordering::Relaxed)).is_some() {
-            machine.pending_damage.extend((0..pick(&[1, 2, 8])).map(|_| pick(Damage::ANY)));
+            let _stream = self.stream.enter();
+            machine.pending_damage.extend(damage::draw(Damage::ANY));
             machine.loses_journal |= one_in(3);
             self.is_damaged = true;
         }

@@ -1,32 +1,40 @@
 //! A run of one cluster: starts it, injects faults, lets it recover and reads everything.
 
-use std::collections::BTreeSet;
-
 use headrace_sim_runtime::network::Host;
-use headrace_sim_runtime::system::{one_in, pick};
+use headrace_sim_runtime::system::{now_ms, one_in, pick, Stream};
 
+use crate::clients::{self, admin, probe};
 use crate::faults::Faults;
 use crate::machine::Machine;
+use crate::plan::{PROBE, VALIDATED};
 use crate::storage::Storage;
-use crate::world::{World, FAULT_PHASE_MS};
-use crate::{clients, placement};
+use crate::world::World;
+use crate::{placement, retention, timeline};
+
+const HEALED: &str = "a healed node";
+const EXPIRED: &str = "expired records";
+const CACHED: &str = "write caching";
+pub const GOALS: [&str; 3] = [HEALED, EXPIRED, CACHED];
+/// No run may reach this decision, because an intact copy of each record exists.
+pub const FORBIDDEN_ACTION: &str = "write_fillers";
+
+/// The longest that a partition may be unavailable while at most one node or rack is unhealthy.
+const OUTAGE_LIMIT_MS: u64 = 15_000;
 
 /// Returns a description of the run, or the reason why it could not finish.
 pub fn run(world: &mut World) -> Result<String, String> {
-    placement::configure(&mut world.machines);
-    let storage = (!one_in(4)).then(|| Storage::configure(&mut world.machines));
+    let plan = world.plan.clone();
+    let storage = plan.bucket_at_ms.map(|_| Storage::new(&plan, &world.machines));
     world.wait("the cluster did not start", World::unhealthy_node)?;
     world.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
-    let hosts = 0..world.machines.len() as Host;
-    let setup = world.spawn("setup", hosts.clone(), clients::admin::create_topics);
-    let features = world.spawn("setup", hosts.clone(), clients::admin::prepare_features);
-    world.wait_for_clients(&[setup, features])?;
+    let setup = world.request("setup", |client| admin::set_up(client, plan.clone()));
+    world.response(setup)?;
 
-    let tiering = storage
-        .as_ref()
-        .map(|storage| storage.enable(world, hosts.clone(), pick(&[0, 0, FAULT_PHASE_MS * 2 / 3])));
+    let hosts = 0..world.machines.len() as Host;
+    let tiering = storage.as_ref().zip(plan.bucket_at_ms);
+    let tiering = tiering.map(|(storage, at_ms)| storage.enable(world, hosts, at_ms));
     let commands = storage.as_ref().map(|storage| storage.start_commands(world));
-    let faults = world.run_workload(storage.is_some())?;
+    let faults = run_workload(world)?;
     tiering.map(|task| world.response(task)).transpose()?;
     let evidence = storage.zip(commands).map(|(storage, all)| storage.audit(world, all));
     let evidence = evidence.transpose()?;
@@ -35,7 +43,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     // A replica can be wrong only in memory, or only on disk.
     world.audit()?;
     faults.kill_all(&mut world.machines);
-    world.recover_offline_groups(&faults.second_node)?;
+    world.recover_offline_groups(&faults)?;
     world.wait("the cluster did not restart", World::unhealthy_node)?;
     world.audit()?;
     for group in world.groups() {
@@ -43,9 +51,83 @@ pub fn run(world: &mut World) -> Result<String, String> {
         world.wait_for_clients(&[("verify", verification)])?;
     }
     world.wait("the cluster did not recover", World::unhealthy_node)?;
-    let actions: BTreeSet<_> = world.machines.iter().flat_map(Machine::damage_actions).collect();
-    let (nodes, Faults { injected, enabled, .. }) = (world.machines.len(), faults);
-    let mut text = format!("{nodes} nodes, {injected} faults of {enabled:?}, actions {actions:?}");
-    text += if world.has_healed { ", healed" } else { "" };
-    Ok(text + &evidence.map_or(Ok(String::new()), |evidence| evidence.check(world))?)
+    check_retention(world)?;
+    if timeline::coverage().1.contains(FORBIDDEN_ACTION) {
+        return Err("a replica gave up records that another one has".to_owned());
+    }
+    if plan.has_write_caching() {
+        timeline::reach(CACHED);
+    }
+    evidence.map_or(Ok(()), |evidence| evidence.check(world))?;
+    Ok(format!("{} nodes, {} clients, ", plan.nodes.len(), plan.clients.len()))
+}
+
+/// Runs the clients and the faults, and waits until the cluster has settled.
+fn run_workload(world: &mut World) -> Result<Faults, String> {
+    let (plan, hosts) = (world.plan.clone(), 0..world.machines.len() as Host);
+    let workload = clients::of(&plan)?.into_iter();
+    let mut running =
+        Vec::from_iter(workload.map(|(name, run)| world.spawn(name, hosts.clone(), run)));
+    let mut faults = Faults::new(&plan, world.client_hosts.clone());
+    // The probes and the operator start later than `faults`, which therefore never cuts them off.
+    let count = plan.partitions(PROBE);
+    for host in hosts.clone().filter(|_| count > 0) {
+        world.spawn("probe", host..host + 1, |client| probe::run(client, count));
+    }
+    for operation in plan.operations.clone() {
+        let label = format!("operator at {}", operation.at_ms());
+        let perform = |client| admin::perform(client, operation);
+        running.push(world.spawn_as(("operator", &label), hosts.clone(), perform));
+    }
+    inject_faults(world, &mut faults)?;
+    world.recover_offline_groups(&faults)?;
+    tracing::warn!("the faults have ended");
+    world.recorder.end_faults();
+    world.wait("the cluster did not recover", World::unhealthy_node)?;
+    running.push(world.spawn("last-writes", hosts, clients::write_everywhere));
+    world.wait_for_clients(&running)?;
+    world.wait("the partitions did not settle", World::unsettled_partition)?;
+    world.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
+    Ok(faults)
+}
+
+/// Runs until all faults are over. Fails if a healthy majority makes no progress.
+fn inject_faults(world: &mut World, faults: &mut Faults) -> Result<(), String> {
+    let _stream = Stream::fork().enter();
+    let (mut next_check_ms, mut is_rack_safe) = (0, true);
+    while faults.step(&mut world.machines, &world.network) {
+        world.step();
+        if now_ms() < next_check_ms {
+            continue;
+        }
+        next_check_ms = now_ms() + 500;
+        world.machines.iter_mut().try_for_each(Machine::check_temporary_files)?;
+        let groups = world.groups();
+        if world.plan.verifies && one_in(4) && !groups.is_empty() {
+            pick(&Vec::from_iter(&world.machines)).verify(pick(&groups), false);
+        }
+        if placement::has_healed(&world.machines) {
+            timeline::reach(HEALED);
+        }
+        is_rack_safe &= placement::is_untouched(&world.machines, PROBE);
+        let healthy_since_ms = faults.majority_healthy_since_ms(&world.machines, is_rack_safe);
+        for partition in 0..world.plan.partitions(PROBE) {
+            let since_ms = world.recorder.probed_ms(partition).max(healthy_since_ms);
+            if now_ms().saturating_sub(since_ms) > OUTAGE_LIMIT_MS {
+                return Err(format!("{PROBE}-{partition} is unavailable since {since_ms} ms"));
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_retention(world: &mut World) -> Result<(), String> {
+    // The audits have checked the records that remain, so their expiry stays out of the history.
+    let Some(retention_ms) = world.retention_ms.take() else { return Ok(()) };
+    if retention::check(&world.machines, &world.recorder, retention_ms)? {
+        timeline::reach(EXPIRED);
+    }
+    world.wait(&format!("retention did not empty {VALIDATED}"), |world| {
+        retention::remaining_record(&world.machines, &world.recorder)
+    })
 }

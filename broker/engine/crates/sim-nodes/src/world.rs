@@ -1,5 +1,6 @@
 //! The machines and clients of a run, and the phases in which time passes.
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::ops::Range;
 use std::sync::mpsc;
@@ -10,23 +11,20 @@ use headrace_env::sim::SimBuckets;
 use headrace_env::Random;
 use headrace_sim_runtime::network::{Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
-use headrace_sim_runtime::system::{advance_ms, now_ms, one_in, pick, random};
+use headrace_sim_runtime::system::{advance_ms, hash, now_ms, random, Stream};
 use tokio::task::JoinHandle;
 
-use crate::clients::admin::Reduction;
-use crate::clients::{self, probe, Client};
-use crate::faults::{Fault, Faults};
+use crate::clients::{self, Client};
+use crate::faults::Faults;
 use crate::machine::Machine;
+use crate::plan::{Plan, VALIDATED};
 use crate::recorder::Recorder;
-use crate::second_node::SecondNode;
 use crate::witness::Witness;
-use crate::{operator, placement, replicas};
+use crate::{operator, replicas, retention, timeline};
 
-pub const FAULT_PHASE_MS: u64 = 45_000;
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
 pub const RECOVERY_LIMIT_MS: u64 = 120_000;
-/// The longest that a partition may be unavailable while at most one node or rack is unhealthy.
-const OUTAGE_LIMIT_MS: u64 = 15_000;
+const OBSERVATION_INTERVAL_MS: u64 = 200;
 const SHUTDOWN_LIMIT_MS: u64 = 12_000;
 const FIRST_CLIENT_HOST: Host = 100;
 
@@ -34,6 +32,7 @@ const FIRST_CLIENT_HOST: Host = 100;
 pub struct Request<T>((&'static str, JoinHandle<()>), mpsc::Receiver<T>);
 
 pub struct World {
+    pub plan: Plan,
     pub network: SimNetwork,
     pub buckets: SimBuckets,
     pub machines: Vec<Machine>,
@@ -41,114 +40,41 @@ pub struct World {
     pub recorder: Recorder,
     pub witnesses: Vec<Witness>,
     clients: Process,
-    step_ms: u32,
-    /// Whether a node that was down has lost all of its replicas to others.
-    pub has_healed: bool,
+    /// With a client's label, it seeds that client's stream.
+    client_seed: u64,
+    /// How many clients have had each label.
+    labels: BTreeMap<String, u64>,
+    /// The time limit of the validated topic, while its deletions are recorded.
+    pub retention_ms: Option<u64>,
+    next_observation_ms: u64,
 }
 
 impl World {
     /// `clusters` lists the hosts of each cluster, consecutively from 0.
-    pub fn new(recorder: Recorder, clusters: &[Range<Host>]) -> World {
+    pub fn new(plan: &Plan, recorder: Recorder, clusters: &[Range<Host>]) -> World {
         let (network, buckets) = (SimNetwork::default(), SimBuckets::new(random().next_u64()));
         let hosts = clusters.iter().flat_map(|hosts| hosts.clone().map(|host| (host, hosts.start)));
         World {
+            plan: plan.clone(),
             machines: hosts
-                .map(|(host, first)| Machine::new(host, first, &network, &buckets))
+                .map(|(host, first)| Machine::new(plan, (host, first), &network, &buckets))
                 .collect(),
             network,
             buckets,
             clients: Process::start(),
+            client_seed: random().next_u64(),
+            labels: BTreeMap::new(),
             client_hosts: Vec::new(),
             recorder,
             witnesses: Vec::new(),
-            step_ms: pick(&[2, 3, 5]),
-            has_healed: false,
+            retention_ms: plan.setting(VALIDATED, "retention.ms"),
+            next_observation_ms: 0,
         }
     }
 
-    /// Runs the clients and the faults, and waits until the cluster has settled.
-    pub fn run_workload(&mut self, has_bucket: bool) -> Result<Faults, String> {
-        let hosts = 0..self.machines.len() as Host;
-        let workload = clients::workload().into_iter();
-        let running: Vec<_> =
-            workload.map(|(name, run)| self.spawn(name, hosts.clone(), run)).collect();
-        let mut faults = Faults::new(self.machines.len(), self.client_hosts.clone());
-        if has_bucket {
-            faults.include_bucket();
-        }
-        // The probes start later than `faults`, which therefore never cuts them off.
-        hosts.clone().for_each(|host| drop(self.spawn("probe", host..host + 1, probe::run)));
-        let end_ms = now_ms() + FAULT_PHASE_MS;
-        let [only_node, two_nodes] =
-            [Reduction::ToNode, Reduction::ToTwo].map(|to| to(faults.unlucky_node.into()));
-        let reduction = match faults.focuses_on_second_node() {
-            true => Reduction::None,
-            false => pick(&[Reduction::None, Reduction::None, two_nodes, only_node]),
-        };
-        self.machines[usize::from(faults.unlucky_node)].has_only_replicas = reduction == only_node;
-        faults.keeps_three_replicas = reduction == Reduction::None;
-        if reduction == two_nodes {
-            // With two voters, a damaged log can be the longest one.
-            faults.often_add(Fault::LoseJournal);
-        }
-        let middle_ms = end_ms - FAULT_PHASE_MS / 2;
-        let period_ms = match reduction {
-            Reduction::None => 0..pick(&[0, end_ms]),
-            _ => pick(&[0..middle_ms, middle_ms..end_ms, 0..end_ms]),
-        };
-        let (_, operator) = self.spawn("operator", hosts, |client| {
-            clients::admin::run_reassignments(client, reduction, period_ms)
-        });
-        self.inject_faults(&mut faults, end_ms)?;
-        self.recover_offline_groups(&faults.second_node)?;
-        self.recorder.end_faults();
-        self.wait("the cluster did not recover", World::unhealthy_node)?;
-        self.wait_for_clients(&running)?;
-        let unsettled = |world: &World| match operator.is_finished() {
-            true => world.unsettled_partition(),
-            false => Some("the operator is still running".to_owned()),
-        };
-        self.wait("the partitions did not settle", unsettled)?;
-        self.wait("the voters did not spread", |world| placement::voter_risk(&world.machines))?;
-        Ok(faults)
-    }
-
-    /// Runs until all faults are over. Fails if a healthy majority makes no progress.
-    fn inject_faults(&mut self, faults: &mut Faults, end_ms: u64) -> Result<(), String> {
-        // A verification holds back tombstones, so most runs do without.
-        let (mut next_check_ms, verifies) = (0, one_in(4));
-        let mut is_rack_safe = true;
-        while now_ms() < end_ms || !faults.are_over() {
-            if now_ms() < end_ms {
-                faults.inject(&mut self.machines, &self.network);
-            }
-            faults.repair(&mut self.machines, &self.network);
-            self.step();
-            if now_ms() < next_check_ms {
-                continue;
-            }
-            next_check_ms = now_ms() + 500;
-            self.machines.iter_mut().try_for_each(Machine::check_temporary_files)?;
-            let groups = self.groups();
-            if verifies && one_in(4) && !groups.is_empty() {
-                pick(&Vec::from_iter(&self.machines)).verify(pick(&groups), false);
-            }
-            is_rack_safe &= placement::is_untouched(&self.machines, probe::TOPIC);
-            let healthy_since_ms = faults.majority_healthy_since_ms(&self.machines, is_rack_safe);
-            self.has_healed |= placement::has_healed(&self.machines);
-            for partition in 0..probe::PARTITIONS {
-                let since_ms = self.recorder.probed_ms(partition).max(healthy_since_ms);
-                if now_ms().saturating_sub(since_ms) > OUTAGE_LIMIT_MS {
-                    return Err(format!("probe-{partition} is unavailable since {since_ms} ms"));
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Calls the operator if two nodes have lost data.
-    pub fn recover_offline_groups(&mut self, second_node: &SecondNode) -> Result<(), String> {
-        if !second_node.is_damaged {
+    /// Calls the operator, unless the cluster must recover alone.
+    pub fn recover_offline_groups(&mut self, faults: &Faults) -> Result<(), String> {
+        if !faults.may_need_operator() {
             return Ok(());
         }
         // A node may still be stopping, or be about to notice a failed disk.
@@ -157,8 +83,10 @@ impl World {
             let stopped = world.machines.iter().find(|machine| machine.node().is_none());
             stopped.and_then(Machine::problem).or((now_ms() < until_ms).then(String::new))
         })?;
-        let task =
-            second_node.others(&self.machines).find_map(|machine| machine.spawn(operator::run));
+        let task = faults
+            .second_node
+            .others(&self.machines)
+            .find_map(|machine| machine.spawn(operator::run));
         self.wait_for_clients(&[("forced recovery", task.expect("all nodes are running"))])
     }
 
@@ -169,11 +97,14 @@ impl World {
     }
 
     pub fn audit(&mut self) -> Result<(), String> {
-        let read = clients::consumer::read_all_replicas;
-        let audit = self.spawn("audit", 0..self.machines.len() as Host, read);
-        let offsets =
-            self.spawn("audit-offsets", 0..self.machines.len() as Host, clients::offsets::audit);
-        self.wait_for_clients(&[audit, offsets])?;
+        let (hosts, is_limited_by_time) =
+            (0..self.machines.len() as Host, self.retention_ms.is_some());
+        let read = |client| clients::consumer::audit(client, is_limited_by_time);
+        let mut audits = vec![self.spawn("audit", hosts.clone(), read)];
+        if self.plan.clients.iter().any(|name| name == "standalone") {
+            audits.push(self.spawn("audit-offsets", hosts, clients::offsets::audit));
+        }
+        self.wait_for_clients(&audits)?;
         // Followers apply the last entries later than their leader.
         let deadline_ms = now_ms() + RECOVERY_LIMIT_MS;
         loop {
@@ -199,6 +130,23 @@ impl World {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.spawn_as((name, name), nodes, run)
+    }
+
+    /// The client's random stream depends on its label, and not on the other clients.
+    pub fn spawn_as<F>(
+        &mut self,
+        (name, label): (&'static str, &str),
+        nodes: Range<Host>,
+        run: impl FnOnce(Client) -> F,
+    ) -> (&'static str, JoinHandle<()>)
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let count = self.labels.entry(label.to_owned()).or_default();
+        *count += 1;
+        let stream = Stream::new(hash(self.client_seed, &format!("{label} {count}")));
+        let _stream = stream.enter();
         let host = FIRST_CLIENT_HOST + self.client_hosts.len() as Host;
         self.client_hosts.push(host);
         let client = Client::new(
@@ -207,7 +155,7 @@ impl World {
             nodes.start.into()..nodes.end.into(),
             self.recorder.clone(),
         );
-        (name, self.clients.handle().spawn(run(client)))
+        (name, self.clients.handle().spawn(stream.attach(run(client))))
     }
 
     /// Starts a client of the only cluster, for [`World::response`].
@@ -262,15 +210,28 @@ impl World {
     }
 
     pub fn step(&mut self) {
-        advance_ms(self.step_ms.into());
+        advance_ms(self.plan.step_ms.into());
         self.network.step();
         for (host, machine) in (0..).zip(&mut self.machines) {
-            machine.step(self.step_ms);
+            machine.step(self.plan.step_ms);
             let new_id = machine.node().and_then(Node::node_id).filter(|id| *id != i32::from(host));
             new_id.inspect(|&id| self.recorder.set_node_id(host, id));
         }
         self.witnesses.iter_mut().for_each(|witness| witness.step(&self.machines));
         self.clients.step();
+        if now_ms() >= self.next_observation_ms {
+            self.next_observation_ms = now_ms() + OBSERVATION_INTERVAL_MS;
+            self.observe();
+        }
+    }
+
+    fn observe(&self) {
+        for (host, machine) in (0..).zip(&self.machines) {
+            machine.node().inspect(|node| timeline::learn_names(host, &node.image()));
+        }
+        if self.retention_ms.is_some() {
+            retention::follow(&self.machines, &self.recorder);
+        }
     }
 
     /// Runs until `obstacle` returns `None`.
@@ -290,11 +251,12 @@ impl World {
     }
 
     pub fn wait_for_clients(&mut self, clients: &[(&str, JoinHandle<()>)]) -> Result<(), String> {
-        self.wait("clients made no progress", |_| {
+        let waited = self.wait("clients made no progress", |_| {
             let running = clients.iter().filter(|(_, task)| !task.is_finished());
             Some(running.map(|(name, _)| *name).collect::<Vec<_>>().join(", "))
                 .filter(|names| !names.is_empty())
-        })
+        });
+        waited.map_err(|why| format!("{why}\n{}", self.unsettled_partition().unwrap_or_default()))
     }
 
     /// Returns `None` if every node sees every partition with a full ISR and no reassignment.

@@ -1,151 +1,192 @@
-//! Runs each seed in its own process, because the simulation replaces the process's clock.
+//! Runs the simulator as a developer would. Its output is not captured, so that a long search
+//! reports each failure at once.
 
-use std::io::Write;
-use std::process::Command;
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::Mutex;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Output};
 
-use headrace_cluster::DAMAGE_ACTIONS;
+use serde_json::{json, Value};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_sim-nodes");
-const DEFAULT_SEEDS: u64 = 24;
-/// A run of this length must reach every decision of the damage policy, and every kind of restore.
-const LONG_RUN_SEEDS: usize = 2_000;
+const DEFAULT_SEEDS: u64 = 100;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
 }
 
-/// Returns the run's summary, which includes a checksum of its history.
-fn try_simulate(scenario: &[&str], seed: u64) -> Result<String, String> {
-    let output = Command::new(PROGRAM).args(scenario).arg(seed.to_string()).output().unwrap();
-    let text = String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned();
-    if output.status.success() {
-        return Ok(text);
-    }
-    let (status, scenario) = (output.status, scenario.join(" "));
-    Err(format!("{text}{status}; replay it with: RUST_LOG=info {PROGRAM} {scenario} {seed}"))
+fn first_seed() -> String {
+    variable("PROPTEST_RNG_SEED").unwrap_or(0).to_string()
 }
 
-fn simulate(scenario: &[&str], seed: u64) -> String {
-    try_simulate(scenario, seed).unwrap_or_else(|failure| panic!("{failure}"))
+fn directory(name: &str) -> PathBuf {
+    let path = Path::new(env!("CARGO_TARGET_TMPDIR")).join("sim-nodes").join(name);
+    drop(std::fs::remove_dir_all(&path));
+    std::fs::create_dir_all(&path).unwrap();
+    path
 }
 
-/// Runs one in `divisor` of the requested number of seeds, and returns their summaries.
-fn simulate_seeds(scenario: &[&str], divisor: u64) -> Vec<String> {
-    let first = variable("PROPTEST_RNG_SEED").unwrap_or(0);
-    let count = variable("HEADRACE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS).div_ceil(divisor);
-    let (next, summaries) = (AtomicU64::new(first), Mutex::new(Vec::new()));
-    std::thread::scope(|scope| {
-        for _ in 0..std::thread::available_parallelism().unwrap().get() {
-            let seeds = std::iter::repeat_with(|| next.fetch_add(1, Ordering::Relaxed));
-            let seeds = seeds.take_while(move |seed| *seed < first + count);
-            let finished = seeds.map(|seed| {
-                // Unlike `eprintln!`, this is not held back until a run of an hour ends.
-                let report = |failure: &String| drop(writeln!(std::io::stderr(), "{failure}"));
-                try_simulate(scenario, seed).inspect_err(report).map_err(|_| seed)
-            });
-            scope.spawn(|| finished.for_each(|summary| summaries.lock().unwrap().push(summary)));
-        }
+fn assert_passes(name: &str, arguments: &[&str]) {
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments).args(["--first-seed", &first_seed(), "--out"]).arg(directory(name));
+    assert!(command.status().unwrap().success(), "see the output of {command:?} above");
+}
+
+/// Returns the exit code and the output. The seeds of these tests are not varied.
+fn execute(arguments: &[&str], log: &str) -> (i32, String) {
+    let mut command = Command::new(PROGRAM);
+    command.args(arguments).env("RUST_LOG", log).env_remove("HEADRACE_SIM_FAULTS");
+    let Output { status, stdout, stderr } = command.output().unwrap();
+    let text = if status.code() == Some(2) { stderr } else { stdout };
+    (status.code().expect("no signal"), String::from_utf8(text).unwrap())
+}
+
+fn plan(arguments: &[&str]) -> Value {
+    serde_json::from_str(&execute(&[&["plan"], arguments].concat(), "off").1).unwrap()
+}
+
+fn save(directory: &Path, plan: &Value) -> String {
+    let path = directory.join("plan.json");
+    std::fs::write(&path, plan.to_string()).unwrap();
+    path.to_str().unwrap().to_owned()
+}
+
+/// Three nodes with slow syncs, a producer, and nothing else.
+fn quiet_plan() -> Value {
+    let mut plan = plan(&["1"]);
+    let mut node = plan["nodes"][0].clone();
+    (node["rack"], node["disk_latency_ms"]) = (Value::Null, json!(50));
+    let parts = json!({
+        "nodes": [node, node, node], "unlucky_node": 0, "duration_ms": 20_000, "bucket_at_ms": null,
+        "topics": {"events": 1, "table": 1}, "clients": ["idempotent"], "operations": [], "faults": []
     });
-    let summaries = summaries.into_inner().unwrap();
-    let failed: Vec<_> = summaries.iter().filter_map(|summary| summary.as_ref().err()).collect();
-    assert!(failed.is_empty(), "these seeds failed: {failed:?}");
-    summaries.into_iter().flatten().collect()
+    plan.as_object_mut().unwrap().extend(parts.as_object().unwrap().clone());
+    plan
 }
 
-/// Returns whether a summary has a number other than 0 before `unit`.
-fn is_counted(summary: &str, unit: &str) -> bool {
-    summary.match_indices(unit).any(|(at, _)| !summary[..at].ends_with(" 0"))
+fn fault(at_ms: u64, kind: &str, node: u64) -> Value {
+    json!({"at_ms": at_ms, "kind": kind, "node": node, "duration_ms": 500, "seed": at_ms})
 }
 
 #[test]
 fn random_faults_violate_no_guarantee() {
-    let summaries = simulate_seeds(&[], 1);
-    let has_healed = summaries.iter().any(|text| text.contains(", healed"));
-    assert!(has_healed || summaries.len() < LONG_RUN_SEEDS, "no seed healed a node");
-    for goal in [" evicted records", " records of a topic", " commits aborted"] {
-        let has_reached = summaries.iter().any(|text| is_counted(text, goal));
-        assert!(has_reached || summaries.len() < LONG_RUN_SEEDS, "no seed reports any{goal}");
-    }
-    for goal in ["restored after a disaster", "restored after a flush"] {
-        let has_reached = summaries.iter().any(|text| text.contains(goal));
-        assert!(has_reached || summaries.len() < LONG_RUN_SEEDS, "no seed {goal}");
-    }
-    for action in DAMAGE_ACTIONS {
-        let count = summaries.iter().filter(|text| text.contains(&format!("{action:?}"))).count();
-        match action {
-            // An intact copy of each record exists.
-            "write_fillers" => assert_eq!(count, 0),
-            _ => assert!(count > 0 || summaries.len() < LONG_RUN_SEEDS, "no seed reached {action}"),
-        }
-    }
+    let runs = variable("HEADRACE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS);
+    assert_passes("search", &["search", "--runs", &runs.to_string()]);
 }
 
 #[test]
 fn linked_clusters_violate_no_guarantee() {
-    simulate_seeds(&["link"], 2);
+    let runs = variable("HEADRACE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS).div_ceil(10);
+    assert_passes("links", &["search", "link", "--runs", &runs.to_string()]);
 }
 
 #[test]
-fn a_salvaged_tiered_partition_reports_the_epochs_that_consumers_read() {
-    let summary = simulate(&[], 4_199_772_366);
-    assert!(summary.contains("salvage") && is_counted(&summary, " evicted records"), "{summary}");
+fn saved_plans_violate_no_guarantee() {
+    assert_passes("saved", &["replay", "plans", "--runs", "1"]);
 }
 
 #[test]
-fn a_corrupt_download_does_not_undo_a_flush() {
-    let summary = simulate(&[], 4_199_772_458);
-    assert!(summary.contains("BadBucket") && summary.contains("after a disaster"), "{summary}");
-}
-
-#[test]
-fn a_flush_finishes_after_a_coordinators_clock_moves_back() {
-    let summary = simulate(&[], 4_199_773_217);
-    assert!(summary.contains("ClockJump") && summary.contains("after a disaster"), "{summary}");
-}
-
-#[test]
-fn coordinators_whose_clocks_disagree_do_not_undo_a_flush() {
-    let summary = simulate(&[], 4_268_216_231);
-    assert!(summary.contains("ClockJump") && summary.contains("after a disaster"), "{summary}");
-}
-
-#[test]
-fn the_audit_waits_for_a_write_that_the_network_still_holds() {
-    let summary = simulate(&[], 4_268_215_632);
-    assert!(summary.contains("CutClient"), "{summary}");
-}
-
-#[test]
-fn a_follower_that_cannot_read_past_a_deleted_entry_catches_up() {
-    let summary = simulate(&[], 4_078_724_858);
-    assert!(summary.contains("LoseRack") && summary.contains("fetch_snapshot"), "{summary}");
-}
-
-#[test]
-fn a_leader_repairs_a_partly_deleted_gap_while_a_follower_waits_for_it() {
-    let summary = simulate(&[], 4_078_726_333);
-    assert!(summary.contains("DamageEverywhere") && summary.contains("trim_prefix"), "{summary}");
-}
-
-#[test]
-fn a_failback_follows_a_leader_change_in_the_promoted_cluster() {
-    for seed in [4_078_724_463, 4_078_724_597] {
-        let summary = simulate(&["link"], seed);
-        assert!(summary.contains("and failback"), "{summary}");
+fn a_seed_and_its_plan_replay_identically_with_any_logging() {
+    let directory = directory("identical");
+    for seed in [&["0"][..], &["1"], &["link", "0"]] {
+        let (expected, path) = (execute(seed, "off"), save(&directory, &plan(seed)));
+        assert!(expected.1.contains("; history "), "{expected:?}");
+        assert_eq!(execute(&[&path], "info,sim_nodes=debug"), expected);
     }
 }
 
 #[test]
-fn a_failback_saves_a_deletion_whose_tombstone_only_some_replicas_keep() {
-    let summary = simulate(&["link"], 4_268_215_452);
-    assert!(is_counted(&summary, " deletions"), "{summary}");
+fn a_fault_can_wait_for_each_event() {
+    let mut plan = quiet_plan();
+    let events = ["LeaderElected", "MembershipProposed", "DamageDecided", "NodeStarted"];
+    let events = [&events[..], &["MarkerWritten", "SegmentRemoved"]].concat();
+    let waiting = |event: &&str| {
+        let mut fault = fault(0, "Pause", 0);
+        fault["on"] = json!([event, 1]);
+        fault
+    };
+    plan["faults"] = events.iter().map(waiting).chain([fault(9_000, "LoseJournal", 0)]).collect();
+    plan["operations"] = json!([
+        {"kind": "Reassign", "at_ms": 2_000, "topic": "events", "partition": 0, "replicas": [1, 2]}
+    ]);
+    let (code, text) = execute(&[&save(&directory("events"), &plan)], "off");
+    assert!(code == 0 && text.contains(" 7 faults;"), "{text}");
+    events
+        .iter()
+        .for_each(|event| assert!(text.contains(&format!("a fault on {event}")), "{text}"));
+
+    // Without a reassignment, its fault never fires and does not count.
+    plan["operations"] = json!([]);
+    let (code, text) = execute(&[&save(&directory("events"), &plan)], "off");
+    assert!(code == 0 && !text.contains("MembershipProposed"), "{text}");
+}
+
+/// No cluster survives the loss of an only replica's disk.
+#[test]
+fn a_failure_is_reported_and_shrunk_to_its_cause() {
+    let (mut plan, directory) = (quiet_plan(), directory("shrink"));
+    let noise =
+        (1..12).map(|n| fault(n * 1_500, ["Pause", "CutPair", "Kill"][n as usize % 3], n % 2));
+    plan["faults"] = noise.chain([fault(10_000, "ReplaceDisk", 0)]).collect();
+    plan["operations"] = json!([
+        {"kind": "Reassign", "at_ms": 0, "topic": "events", "partition": 0, "replicas": [0]},
+        {"kind": "Configure", "at_ms": 0, "topic": "table", "key": "segment.ms", "value": "2000"}
+    ]);
+    let (path, out) = (save(&directory, &plan), directory.join("out"));
+    let (code, text) = execute(&["replay", &path, "--out", out.to_str().unwrap()], "off");
+    assert!(code == 1 && text.starts_with("FAILED plan: "), "{text}");
+    assert!(text.contains("> node 0 ReplaceDisk for 500 ms"), "{text}");
+
+    let path = out.join("plan-shrunk.json");
+    let shrunk: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    assert_eq!(shrunk["faults"], json!([fault(10_000, "ReplaceDisk", 0)]), "{text}");
+    assert_eq!(shrunk["operations"], json!([plan["operations"][0]]), "{text}");
+    assert_eq!(execute(&[path.to_str().unwrap()], "off").0, 1);
+}
+
+/// The generator spares a majority's page caches. This shows that its runs do have cached records.
+#[test]
+fn a_blackout_loses_records_only_with_write_caching() {
+    let (mut plan, directory) = (quiet_plan(), directory("caching"));
+    let blackout =
+        |n| [fault(n * 6_000 - 400, "SlowDisk", 0), fault(n * 6_000, "PowerLossEverywhere", 0)];
+    plan["faults"] = (1..4).flat_map(blackout).collect();
+    plan["clients"] = json!(["plain", "idempotent"]);
+    let replay = |plan: &Value| {
+        let (path, out) = (save(&directory, plan), directory.to_str().unwrap());
+        execute(&["replay", &path, "--runs", "6", "--shrink-seconds", "0", "--out", out], "off")
+    };
+    let (code, text) = replay(&plan);
+    assert_eq!(code, 0, "{text}");
+    plan["operations"] = json!([
+        {"kind": "Configure", "at_ms": 0, "topic": "events", "key": "write.caching", "value": "true"}
+    ]);
+    let (code, text) = replay(&plan);
+    assert!(
+        code == 1 && (text.contains("LostRecord") || text.contains("ConflictingOffset")),
+        "{text}"
+    );
 }
 
 #[test]
-fn a_seed_replays_identically() {
-    for (scenario, seed) in [(&[][..], 0), (&[], 1), (&["link"], 0)] {
-        assert_eq!(simulate(scenario, seed), simulate(scenario, seed));
+fn mistakes_in_a_plan_or_a_command_are_named() {
+    let directory = directory("mistakes");
+    for (key, value, expected) in [
+        ("clients", json!(["idempotnet"]), "unknown client idempotnet"),
+        ("faults", json!([fault(0, "Kil", 0)]), "unknown variant `Kil`"),
+        ("faults", json!([fault(0, "Kill", 3)]), "a node that the plan lacks"),
+        ("fault", json!([]), "unknown field `fault`"),
+    ] {
+        let mut plan = quiet_plan();
+        plan[key] = value;
+        let (code, text) = execute(&[&save(&directory, &plan)], "off");
+        assert!(code == 2 && text.contains(expected), "{text}");
+    }
+    for (arguments, expected) in [
+        (&["search", "--second", "5"][..], "unknown option --second"),
+        (&["search", "--seconds", "5m"], "\"5m\" is not"),
+        (&["replay", "tests"], "has no .json file"),
+        (&["serach"], "usage: "),
+    ] {
+        let (code, text) = execute(arguments, "off");
+        assert!(code == 2 && text.contains(expected), "{text}");
     }
 }

@@ -17,7 +17,7 @@ use bytes::{Buf, BytesMut};
 use headrace_env::{Connecting, Connection, DiskFile, Listener, Network, OnClose, Socket};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-use crate::system::{between, now_ms, one_in};
+use crate::system::{between, now_ms, one_in, Entered, Stream};
 
 /// The last byte of an IP address. A node's host has the same number as the node.
 pub type Host = u8;
@@ -50,6 +50,8 @@ enum Segment {
 #[derive(Default)]
 struct End {
     host: Host,
+    /// Decides about the latency and size of what this end sends.
+    random: Option<Stream>,
     /// Segments on their way to the other end, with their arrival times.
     outgoing: VecDeque<(u64, Segment)>,
     /// Bytes written that the other end has not read.
@@ -74,6 +76,14 @@ struct End {
 }
 
 impl End {
+    fn new(host: Host, is_closed: bool) -> End {
+        End { host, is_closed, random: Some(Stream::fork()), ..End::default() }
+    }
+
+    fn enter_stream(&self) -> Option<Entered> {
+        self.random.map(Stream::enter)
+    }
+
     fn due_bytes(&self) -> usize {
         let is_due = |due_ms: u64| now_ms() >= self.stalled_until_ms.max(due_ms);
         let due = self.outgoing.iter().take_while(|(due_ms, _)| is_due(*due_ms));
@@ -133,6 +143,7 @@ impl State {
     }
 
     fn send(&mut self, id: u64, segment: Segment) {
+        let _stream = self.end(id).enter_stream();
         let latency_ms = if one_in(500) { between(10, 300) } else { between(0, 2) };
         self.end(id).outgoing.push_back((now_ms() + latency_ms, segment));
         self.sending.insert(id);
@@ -383,8 +394,8 @@ impl Network for Interface {
                 let mut state = self.network.state();
                 let id = state.next_id;
                 state.next_id += 2;
-                state.ends.insert(id, End { host: self.host, ..End::default() });
-                state.ends.insert(id ^ 1, End { host: peer, is_closed: true, ..End::default() });
+                state.ends.insert(id, End::new(self.host, false));
+                state.ends.insert(id ^ 1, End::new(peer, true));
                 state.send(id, Segment::Connect { port });
                 id
             };
@@ -526,7 +537,7 @@ impl AsyncWrite for SimSocket {
             end.writer = Some(cx.waker().clone());
             return Poll::Pending;
         }
-        let mut data = Vec::new();
+        let (_stream, mut data) = (end.enter_stream(), Vec::new());
         for part in parts {
             let room = WINDOW_BYTES - end.unread_bytes - data.len();
             data.extend_from_slice(&part[..part.len().min(room)]);

@@ -4,6 +4,8 @@
 //! includes timers, hash map order and the branch order of `select!`, so production code needs no
 //! hooks for them. Until [`start`] is called, the kernel provides both.
 
+use std::cell::Cell;
+use std::future::{poll_fn, Future};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::OnceLock;
 use std::time::Duration;
@@ -19,12 +21,61 @@ const START_MS: u64 = 1_767_225_600_000;
 const REAL_TIME_LIMIT_S: u32 = 600;
 
 static ELAPSED_MS: AtomicU64 = AtomicU64::new(0);
-static RANDOM: OnceLock<SimRandom> = OnceLock::new();
+static RANDOM: OnceLock<Stream> = OnceLock::new();
+
+thread_local! {
+    static ENTERED: Cell<Option<Stream>> = const { Cell::new(None) };
+}
+
+/// The random numbers of one part of a run, such as a node, a connection or a client. However many
+/// of them it draws, the other parts get the same ones.
+#[derive(Clone, Copy)]
+pub struct Stream(&'static SimRandom);
+
+/// Restores the previous stream when it is dropped.
+#[must_use]
+pub struct Entered(Option<Stream>);
+
+impl Stream {
+    pub fn new(seed: u64) -> Stream {
+        // Mix the seed, because the sequences of nearby states would overlap.
+        Stream(Box::leak(Box::new(SimRandom::new(SimRandom::new(seed).next_u64()))))
+    }
+
+    /// Returns a stream that is seeded from the current one.
+    pub fn fork() -> Stream {
+        Stream::new(random().next_u64())
+    }
+
+    /// Makes this the source of all randomness, including the C library's.
+    pub fn enter(self) -> Entered {
+        Entered(ENTERED.replace(Some(self)))
+    }
+
+    /// Enters this stream whenever `future` is polled.
+    pub fn attach<F: Future>(self, future: F) -> impl Future<Output = F::Output> {
+        let mut future = Box::pin(future);
+        poll_fn(move |cx| {
+            let _stream = self.enter();
+            future.as_mut().poll(cx)
+        })
+    }
+}
+
+impl Drop for Entered {
+    fn drop(&mut self) {
+        ENTERED.set(self.0);
+    }
+}
+
+/// Returns a random number that depends only on the arguments.
+pub fn hash(seed: u64, name: &str) -> u64 {
+    name.bytes().fold(seed, |hash, byte| SimRandom::new(hash ^ u64::from(byte)).next_u64())
+}
 
 /// Starts the simulation. Must be called before this thread uses entropy.
 pub fn start(seed: u64) {
-    // Mix the seed, because the sequences of nearby states would overlap.
-    RANDOM.set(SimRandom::new(SimRandom::new(seed).next_u64())).expect("seeded once");
+    assert!(RANDOM.set(Stream::new(seed)).is_ok(), "a process runs one simulation");
     // SAFETY: `alarm` has no preconditions.
     unsafe { libc::alarm(REAL_TIME_LIMIT_S) };
     fail_on_panic();
@@ -48,8 +99,9 @@ pub fn log_layer() -> impl Layer<Registry> + Send + Sync {
     log.with_filter(filter)
 }
 
+/// Returns the stream that was entered last, or else that of the whole run.
 pub fn random() -> &'static SimRandom {
-    RANDOM.get().expect("seeded at startup")
+    ENTERED.get().or_else(|| RANDOM.get().copied()).expect("seeded at startup").0
 }
 
 /// Returns a random number from `low` to `high`, both inclusive.
@@ -116,4 +168,25 @@ unsafe extern "C" fn getrandom(buffer: *mut u8, len: usize, flags: libc::c_uint)
         unsafe { buffer.add(index).write(random().next_u64() as u8) };
     }
     len as isize
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_stream_is_unaffected_by_the_draws_of_another() {
+        let draws = |others: usize| {
+            let (_own, other) = (Stream::new(1).enter(), Stream::new(2));
+            let first = between(0, 1 << 60);
+            let mut task = std::pin::pin!(other.attach(async move { sample(vec![0; others], 0) }));
+            assert!(task
+                .as_mut()
+                .poll(&mut std::task::Context::from_waker(std::task::Waker::noop()))
+                .is_ready());
+            [first, between(0, 1 << 60)]
+        };
+        assert_eq!(draws(0), draws(9));
+        assert_ne!(draws(0)[0], draws(0)[1]);
+    }
 }

@@ -1,11 +1,10 @@
 //! Creates the topics, reassigns their partitions and deletes old records.
 
-use std::ops::Range;
 use std::time::Duration;
 
 use headrace_history::Action;
 use headrace_sim_runtime::network::Host;
-use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sample, sleep_between};
+use headrace_sim_runtime::system::{between, pick, sleep_between};
 use headrace_wire::messages::alter_partition_reassignments::{
     ReassignablePartition, ReassignableTopic,
 };
@@ -20,10 +19,8 @@ use headrace_wire::messages::{
 use headrace_wire::ErrorCode;
 
 use super::connection::{error_code, Coordinator};
-use super::{
-    consumer, probe, share_group, Client, TopicPartition, EVENTS, RETENTION_BYTES, TABLE, TOPICS,
-    VALIDATED,
-};
+use super::{consumer, share_group, topics, Client, TopicPartition};
+use crate::plan::{Operation, Plan, PROBE, TABLE, VALIDATED};
 
 const TOPIC_RESOURCE: i8 = 2;
 const GROUP_RESOURCE: i8 = 32;
@@ -52,7 +49,7 @@ pub(super) async fn create_topic(
         let response = client.call(client.any_node(), 7, &request).await;
         match response.map(|response| error_code(response.topics[0].error_code)) {
             Some(ErrorCode::None | ErrorCode::TopicAlreadyExists) => return,
-            code => tracing::warn!(name, ?code, "topic not created"),
+            code => tracing::info!(name, ?code, "topic not created"),
         }
         client.backoff().await;
     }
@@ -75,17 +72,20 @@ async fn configure(
     }
 }
 
-/// Prepares what only the scenario with one cluster uses.
-pub async fn prepare_features(mut client: Client) {
-    create_topic(&mut client, probe::TOPIC, probe::PARTITIONS, &[]).await;
+/// Prepares the scenario with one cluster.
+pub async fn set_up(mut client: Client, plan: Plan) {
+    if plan.partitions(PROBE) > 0 {
+        create_topic(&mut client, PROBE, plan.partitions(PROBE), &[]).await;
+    }
     for setting in [("share.auto.offset.reset", "earliest"), ("share.delivery.count.limit", "10")] {
         configure(&mut client, (GROUP_RESOURCE, share_group::GROUP), setting).await;
     }
+    create_topics(client, super::uses_coordinators(&plan)).await;
 }
 
 /// Gives the uncompacted topics so little local retention that most reads need the bucket.
 pub async fn enable_tiering(client: &mut Client) {
-    for name in [EVENTS, VALIDATED] {
+    for &(name, _) in topics().iter().filter(|(name, _)| *name != TABLE) {
         let (ms, bytes) = ("local.retention.ms", "local.retention.bytes");
         let limit = pick(&[(ms, "1"), (ms, "5000"), (bytes, "1"), (bytes, "4000")]);
         for setting in [limit, ("remote.storage.enable", "true")] {
@@ -107,14 +107,8 @@ pub async fn delete_topic(client: &mut Client, name: &str) {
     }
 }
 
-/// Limits the size of a topic.
-pub async fn run_retention(mut client: Client) {
-    let limit = RETENTION_BYTES.to_string();
-    configure(&mut client, (TOPIC_RESOURCE, VALIDATED), ("retention.bytes", &limit)).await;
-}
-
-pub async fn create_topics(mut client: Client) {
-    for (name, num_partitions) in TOPICS {
+pub async fn create_topics(mut client: Client, has_internal_topics: bool) {
+    for &(name, num_partitions) in topics() {
         let configs: &[(&str, &str)] = match name {
             TABLE => &[("cleanup.policy", "compact"), ("segment.ms", "1000")],
             VALIDATED => &[("confluent.value.schema.validation", "true")],
@@ -124,51 +118,31 @@ pub async fn create_topics(mut client: Client) {
     }
     let partition = format!("{TABLE}-0");
     client.recorder.observe(client.name, client.recorder.now(), Action::Compacted { partition });
-    // These create the internal topics.
-    client.coordinator(Coordinator::Group("any")).await;
-    client.coordinator(Coordinator::Transaction("any")).await;
+    if has_internal_topics {
+        client.coordinator(Coordinator::Group("any")).await;
+        client.coordinator(Coordinator::Transaction("any")).await;
+    }
 }
 
-/// How far the operator reduces the replication factor of some partitions.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Reduction {
-    None,
-    /// This node is often the preferred leader.
-    ToTwo(i32),
-    ToNode(i32),
-}
-
-/// Moves partitions, including those of coordinators, during a period.
-pub async fn run_reassignments(mut client: Client, reduction: Reduction, period_ms: Range<u64>) {
-    tokio::time::sleep(Duration::from_millis(period_ms.start.saturating_sub(now_ms()))).await;
-    while now_ms() < period_ms.end {
-        sleep_between(0, 4_000).await;
-        let topic = pick(&client.metadata().await.topics);
-        if topic.partitions.is_empty() {
-            continue;
+/// Waits for an operation's time, and then performs it.
+pub async fn perform(mut client: Client, operation: Operation) {
+    tokio::time::sleep(Duration::from_millis(operation.at_ms())).await;
+    match operation {
+        Operation::Configure { topic, key, value, .. } => {
+            tracing::warn!("setting {key}={value} on {topic}");
+            configure(&mut client, (TOPIC_RESOURCE, &topic), (&key, &value)).await;
         }
-        let needs_majority = topic.is_internal || topic.name.as_deref() == Some(probe::TOPIC);
-        let nodes = client.nodes.clone().map(|host| client.recorder.node_id(host as Host));
-        let replicas = match if needs_majority || one_in(4) { Reduction::None } else { reduction } {
-            Reduction::ToNode(node) => Some(vec![node]),
-            Reduction::ToTwo(node) if one_in(2) => {
-                Some(vec![node, pick(&Vec::from_iter(nodes.filter(|&other| other != node)))])
-            }
-            Reduction::ToTwo(_) => Some(sample(nodes.collect(), 2)),
-            // Without replicas, the request cancels the partition's reassignment.
-            Reduction::None => (!one_in(8)).then(|| sample(nodes.collect(), 3)),
-        };
-        let partition_index = pick(&topic.partitions).partition_index;
-        let name = topic.name.unwrap_or_default();
-        tracing::warn!(%name, partition_index, ?replicas, "reassigning a partition");
-        let request = AlterPartitionReassignmentsRequest {
-            topics: vec![ReassignableTopic {
-                name,
-                partitions: vec![ReassignablePartition { partition_index, replicas }],
-            }],
-            ..Default::default()
-        };
-        client.call(client.any_node(), 1, &request).await;
+        Operation::Reassign { topic, partition: partition_index, replicas, .. } => {
+            let ids =
+                |hosts: Vec<Host>| hosts.iter().map(|&h| client.recorder.node_id(h)).collect();
+            let replicas: Option<Vec<i32>> = replicas.map(ids);
+            let partition = format!("{topic}-{partition_index}");
+            tracing::warn!(partition, "reassigning to {replicas:?}");
+            let partitions = vec![ReassignablePartition { partition_index, replicas }];
+            let topics = vec![ReassignableTopic { name: topic.into(), partitions }];
+            let request = AlterPartitionReassignmentsRequest { topics, ..Default::default() };
+            client.call(client.any_node(), 1, &request).await;
+        }
     }
 }
 
@@ -176,7 +150,7 @@ pub async fn run_reassignments(mut client: Client, reduction: Reduction, period_
 pub async fn run_deletions(mut client: Client) {
     while !client.recorder.faults_ended() {
         sleep_between(0, 4_000).await;
-        let partition = TopicPartition::events(between(0, TOPICS[0].1 as u64 - 1) as i32);
+        let partition = TopicPartition::events(between(0, topics()[0].1 as u64 - 1) as i32);
         let Some(end) = consumer::high_watermark(&mut client, partition).await else { continue };
         // The newest records remain, so that the audit has something to find.
         let offset = end - between(20, 200) as i64;

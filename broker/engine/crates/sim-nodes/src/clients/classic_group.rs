@@ -10,7 +10,7 @@ use headrace_wire::ErrorCode;
 
 use super::connection::{error_code, Coordinator};
 use super::offsets::Member;
-use super::{Client, TOPICS};
+use super::{topics, Client};
 
 const GROUP: &str = "classic";
 const COORDINATOR: Coordinator = Coordinator::Group(GROUP);
@@ -68,7 +68,7 @@ async fn join(client: &mut Client, member: &mut Member) -> Result<(), ErrorCode>
         return Err(ErrorCode::MemberIdRequired);
     }
     // Only the leader receives the members.
-    let partitions = sample((0..TOPICS[0].1 as u8).collect(), TOPICS[0].1 as u64);
+    let partitions = sample((0..topics()[0].1 as u8).collect(), topics()[0].1 as u64);
     let assignments =
         joined.members.iter().enumerate().map(|(index, other)| SyncGroupRequestAssignment {
             member_id: other.member_id.clone(),

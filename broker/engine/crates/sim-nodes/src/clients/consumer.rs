@@ -61,15 +61,24 @@ pub(super) async fn read(
 }
 
 /// Reads every replica from the start, since each of them could become the leader.
-pub async fn read_all_replicas(mut client: Client) {
+pub async fn read_all_replicas(client: Client) {
+    audit(client, false).await;
+}
+
+/// Unless the validated topic `is_limited_by_time`, only its size limit may have trimmed it.
+pub async fn audit(mut client: Client, is_limited_by_time: bool) {
     for partition in TopicPartition::all() {
-        while read_replicas(&mut client, partition).await.is_none() {
+        while read_replicas(&mut client, partition, is_limited_by_time).await.is_none() {
             client.backoff().await;
         }
     }
 }
 
-async fn read_replicas(client: &mut Client, partition: TopicPartition) -> Option<()> {
+async fn read_replicas(
+    client: &mut Client,
+    partition: TopicPartition,
+    is_limited_by_time: bool,
+) -> Option<()> {
     let (leader, replicas) = client.placement(partition).await;
     let from = client.recorder.first_kept(&partition.to_string());
     let empty = Read {
@@ -90,7 +99,7 @@ async fn read_replicas(client: &mut Client, partition: TopicPartition) -> Option
             bytes += data.records.unwrap_or_default().into_bytes().len();
         }
         // Retention also counts headers and Raft's own entries, which no fetch returns.
-        let is_trimmed = partition.topic == VALIDATED && from > 0;
+        let is_trimmed = partition.topic == VALIDATED && from > 0 && !is_limited_by_time;
         assert!(!is_trimmed || bytes >= RETENTION_BYTES / 2, "retention kept {bytes} bytes");
         client.recorder.observe(
             &format!("{} of node {node}", client.name),

@@ -12,7 +12,7 @@ use headrace_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
 use headrace_wire::{ErrorCode, Str};
 
 use super::connection::{error_code, Coordinator};
-use super::{consumer, Client, TopicPartition, EVENTS, TOPICS, VALIDATED};
+use super::{consumer, topics, Client, TopicPartition, EVENTS};
 
 const STANDALONE: &str = "standalone";
 
@@ -109,7 +109,7 @@ impl Member {
 
 /// Consumes without joining the group, as with `assign()`. Its offsets can therefore expire.
 pub async fn run_standalone(mut client: Client) {
-    let member = Member { partitions: (0..TOPICS[0].1).collect(), ..Member::none(STANDALONE) };
+    let member = Member { partitions: (0..topics()[0].1).collect(), ..Member::none(STANDALONE) };
     loop {
         let is_last_round = client.recorder.faults_ended();
         if member.consume(&mut client).await && is_last_round {
@@ -132,7 +132,7 @@ pub async fn audit(mut client: Client) {
 pub(super) fn fetch_request(group: &str) -> OffsetFetchRequest {
     let topic = OffsetFetchRequestTopic {
         name: EVENTS.into(),
-        partition_indexes: (0..TOPICS[0].1).collect(),
+        partition_indexes: (0..topics()[0].1).collect(),
     };
     OffsetFetchRequest {
         group_id: group.into(),
@@ -154,7 +154,8 @@ pub async fn of_standalone(mut client: Client) -> BTreeMap<i32, i64> {
 pub async fn fetch(client: &mut Client, member: &Member) -> Option<BTreeMap<i32, i64>> {
     let node = client.coordinator(Coordinator::Group(member.group)).await;
     // A successful write proves that the coordinator was not deposed before `start`.
-    let (start, unrelated) = (client.recorder.now(), TopicPartition { topic: VALIDATED, index: 0 });
+    let (start, (topic, _)) = (client.recorder.now(), topics()[topics().len() - 1]);
+    let unrelated = TopicPartition { topic, index: 0 };
     if member.send_commit(client, node, unrelated, (0, String::new())).await != Outcome::Ok {
         return None;
     }

@@ -9,7 +9,7 @@ use uuid::Uuid;
 
 use super::{admin, producer, Client};
 
-const TOPIC: &str = "scratch";
+pub const TOPIC: &str = "scratch";
 const TIERED: &[(&str, &str)] =
     &[("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.ms", "100")];
 

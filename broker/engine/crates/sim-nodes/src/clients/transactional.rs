@@ -17,7 +17,7 @@ use headrace_wire::ErrorCode;
 use super::connection::Coordinator;
 use super::offsets::{self, Member};
 use super::producer::{any_leader, request, Identity};
-use super::{Client, TopicPartition};
+use super::{topics, Client, TopicPartition};
 
 /// V2 (KIP-890) adds partitions implicitly and bumps the epoch after each transaction.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -130,7 +130,8 @@ impl<'a> Producer<'a> {
             sleep_between(0, if one_in(100) { 6_000 } else { 150 }).await;
         }
         if one_in(2) || self.client.recorder.faults_ended() {
-            let offset = (TopicPartition::events(pick(&[0, 1])), transaction as i64);
+            let index = pick(&[0, 1]) % topics()[0].1;
+            let offset = (TopicPartition::events(index), transaction as i64);
             self.commit_offset(transaction, offset).await?;
         }
         if one_in(50) {

@@ -7,8 +7,9 @@ use headrace_cluster::controller::links::{Fork, Takeover};
 use headrace_history::{Action, Operation, Outcome, Read, Record};
 use headrace_sim_runtime::system::sleep_between;
 
-use super::operator::SOURCE;
-use crate::clients::{self, TABLE};
+use super::operator::{uses_source, SOURCE};
+use crate::clients;
+use crate::plan::TABLE;
 use crate::world::World;
 
 /// What the failback has saved of one partition.
@@ -26,7 +27,7 @@ pub struct Branch {
 }
 
 fn is_primary(op: &Operation) -> bool {
-    op.client.starts_with("source-")
+    uses_source(&op.client)
 }
 
 impl Branch {

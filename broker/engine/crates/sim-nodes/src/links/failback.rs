@@ -13,24 +13,27 @@ use headrace_cluster::controller::ownership::access;
 use headrace_cluster::controller::ownership::topics::is_unsettled;
 use headrace_history::{Action, Operation};
 use headrace_sim_runtime::network::Host;
-use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sleep_between};
+use headrace_sim_runtime::system::{now_ms, one_in, sleep_between};
 
 use super::branch::Branch;
 use super::operator::{self, Operator, LINK, SOURCE, TARGET};
-use crate::clients::{self, offsets, EVENTS, TABLE, TOPICS};
+use crate::clients::{self, offsets, topics};
 use crate::faults::Faults;
-use crate::world::{World, FAULT_PHASE_MS};
+use crate::plan::{EVENTS, TABLE};
+use crate::world::World;
 
 const GROUP_ACL: &str = r#"acl:[3,"standalone",3,"User:app","*",3,3]"#;
 
-pub fn run(world: &mut World) -> Result<String, String> {
+/// When the standby takes over, and when the clusters cannot reach each other.
+type Times = (u64, Range<u64>);
+
+pub fn run(world: &mut World, action: Transition, times: Times) -> Result<String, String> {
     let (standby, primary) = (Operator::new(TARGET, SOURCE), Operator::new(SOURCE, TARGET));
     standby.create_link(world, LinkMode::Standby)?;
     let copied = vec![GROUP_ACL.to_owned()];
     standby.submit(world, LinkCommand::SetCopied { name: LINK.to_owned(), copied });
     world.idle(500);
-    let action = pick(&[Transition::Failover, Transition::Failover, Transition::Switch]);
-    let faults = fork(world, &standby, action)?;
+    let faults = fork(world, &standby, action, times)?;
     let takeovers = finish_takeover(world, &standby)?;
     let promoted = check_offsets(world, &standby, action)?;
     check_forks(world, &primary, &takeovers)?;
@@ -71,42 +74,41 @@ pub fn run(world: &mut World) -> Result<String, String> {
             branch.check_replay(history).map(|()| branch.split_off(history, now))
         })?;
     }
-    let Faults { injected, enabled, .. } = faults;
     let saved = format!("saved {saved} records and {deleted} deletions");
-    Ok(format!("{action:?} and failback, {injected} faults of {enabled:?}, {saved}"))
+    Ok(format!("{action:?} and failback, {saved}, "))
 }
 
 /// Runs clients and faults. The standby takes over at some point, and then gets clients too.
-fn fork(world: &mut World, standby: &Operator, action: Transition) -> Result<Faults, String> {
-    let writers = clients::direct_writers().into_iter();
-    let mut running: Vec<_> = writers.map(|(name, run)| world.spawn(name, SOURCE, run)).collect();
-    running.push(world.spawn("source-group", SOURCE, offsets::run_standalone));
-    let mut faults = Faults::new(world.machines.len(), world.client_hosts.clone());
-    if world.recorder.has_tiering() {
-        faults.include_bucket();
-    }
-    let (end_ms, cut_ms) = (now_ms() + FAULT_PHASE_MS, now_ms() + between(2_000, 25_000));
-    let mut routes =
-        Vec::from_iter(SOURCE.flat_map(|a| TARGET.flat_map(move |b| [(a, b), (b, a)])));
-    routes.truncate(pick(&[0, routes.len(), routes.len()]));
-    let (outage, mut is_cut) = (cut_ms..cut_ms + between(0, 15_000), false);
-    let (mut next_ms, mut promoted) = (cut_ms + between(0, 15_000), clients::promoted());
-    while now_ms() < end_ms || !faults.are_over() || !promoted.is_empty() {
-        if now_ms() < end_ms {
-            faults.inject(&mut world.machines, &world.network);
-        }
+fn fork(
+    world: &mut World,
+    standby: &Operator,
+    action: Transition,
+    (takeover_at_ms, outage_ms): Times,
+) -> Result<Faults, String> {
+    let (writers, mut promoted): (Vec<_>, Vec<_>) =
+        clients::of(&world.plan)?.into_iter().partition(|(name, _)| operator::uses_source(name));
+    let mut running =
+        Vec::from_iter(writers.into_iter().map(|(n, run)| world.spawn(n, SOURCE, run)));
+    let mut faults = Faults::new(&world.plan, world.client_hosts.clone());
+    let (start_ms, end_ms) = (faults.start_ms, faults.end_ms);
+    let routes = Vec::from_iter(SOURCE.flat_map(|a| TARGET.flat_map(move |b| [(a, b), (b, a)])));
+    let (outage, mut is_cut) = (start_ms + outage_ms.start..start_ms + outage_ms.end, false);
+    let (mut next_ms, mut has_taken_over) = (start_ms + takeover_at_ms, false);
+    while faults.step(&mut world.machines, &world.network) || !has_taken_over || is_cut {
         if is_cut != outage.contains(&now_ms()) {
             is_cut = !is_cut;
             let network = &world.network;
             routes.iter().for_each(|&r| if is_cut { network.cut(r) } else { network.restore(r) });
         }
-        if now_ms() >= next_ms && !promoted.is_empty() {
+        if now_ms() >= next_ms && !has_taken_over {
             next_ms = now_ms() + 500;
             if action == Transition::Switch {
                 standby.repair(world);
             }
             match standby.take_over(world, action) {
                 None => {
+                    tracing::warn!("the standby has taken over by a {action:?}");
+                    has_taken_over = true;
                     running.extend(promoted.drain(..).map(|(n, run)| world.spawn(n, TARGET, run)))
                 }
                 Some(why) if now_ms() > end_ms + 180_000 => {
@@ -115,7 +117,6 @@ fn fork(world: &mut World, standby: &Operator, action: Transition) -> Result<Fau
                 Some(_) => {}
             }
         }
-        faults.repair(&mut world.machines, &world.network);
         world.step();
     }
     world.recorder.end_faults();
@@ -134,7 +135,7 @@ fn finish_takeover(world: &mut World, owner: &Operator) -> Result<Vec<Takeover>,
     })?;
     check_access(world, owner, true)?;
     let of = |(name, _)| Takeover::of(&*operator::topic(world, &owner.local, name)?);
-    Ok(TOPICS.into_iter().filter_map(of).collect())
+    Ok(topics().iter().copied().filter_map(of).collect())
 }
 
 /// The primary has lost no committed record, so comparing the logs must confirm each fork. Only

@@ -10,14 +10,15 @@ use std::sync::Arc;
 use headrace_cluster::controller::links::{LinkMode, Mirror, MirrorState, Transition};
 use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
 use headrace_history::{Action, Operation, Outcome};
-use headrace_sim_runtime::system::{between, now_ms, one_in, pick};
+use headrace_sim_runtime::system::{between, now_ms, pick};
 
-use super::operator::{high_watermarks, Operator, SOURCE, TARGET};
+use super::operator::{high_watermarks, uses_source, Operator, SOURCE, TARGET};
 use crate::clients::moving_group::{self, LinkView};
-use crate::clients::{self, EVENTS, MAX_BATCH_RECORDS, TOPICS};
+use crate::clients::{self, topics, MAX_BATCH_RECORDS};
 use crate::faults::Faults;
+use crate::plan::EVENTS;
 use crate::witness::Witness;
-use crate::world::{World, FAULT_PHASE_MS};
+use crate::world::World;
 
 const SOURCE_AUDIT: &str = "source audit";
 
@@ -25,32 +26,24 @@ pub fn run(world: &mut World) -> Result<String, String> {
     let operator = Operator::new(TARGET, SOURCE);
     operator.create_link(world, LinkMode::Migration)?;
 
-    let (has_direct_writers, view) = (one_in(3), Arc::<LinkView>::default());
-    let direct = clients::direct_writers().into_iter().filter(|_| has_direct_writers);
-    let mut running: Vec<_> = direct.map(|(name, run)| world.spawn(name, SOURCE, run)).collect();
-    running
-        .extend(clients::migrated().into_iter().map(|(name, run)| world.spawn(name, TARGET, run)));
+    let (workload, view) = (clients::of(&world.plan)?, Arc::<LinkView>::default());
+    let has_direct_writers = workload.iter().any(|(name, _)| uses_source(name));
+    let spawn =
+        |(name, run)| world.spawn(name, if uses_source(name) { SOURCE } else { TARGET }, run);
+    let mut running = Vec::from_iter(workload.into_iter().map(spawn));
     let moving = |client| moving_group::run(client, [SOURCE, TARGET], Arc::clone(&view));
     running.push(world.spawn("moving", SOURCE, moving));
-    let mut faults = Faults::new(world.machines.len(), world.client_hosts.clone());
-    if world.recorder.has_tiering() {
-        faults.include_bucket();
-    }
-    let (end_ms, mut next_action_ms) = (now_ms() + FAULT_PHASE_MS, 0);
-    let mut version = 0;
-    while now_ms() < end_ms || !faults.are_over() {
-        if now_ms() < end_ms {
-            faults.inject(&mut world.machines, &world.network);
-        }
+    let mut faults = Faults::new(&world.plan, world.client_hosts.clone());
+    let (end_ms, mut next_action_ms, mut version) = (faults.end_ms, 0, 0);
+    while faults.step(&mut world.machines, &world.network) {
         if now_ms() >= next_action_ms {
             next_action_ms = now_ms() + between(0, 1_500);
             operator.repair(world);
             if !has_direct_writers && now_ms() < end_ms {
                 let action = pick(&[Transition::Switch, Transition::SwitchBack]);
-                operator.transition(world, pick(&TOPICS).0, action);
+                operator.transition(world, pick(topics()).0, action);
             }
         }
-        faults.repair(&mut world.machines, &world.network);
         world.step();
         // Restarted nodes show older metadata for a while.
         if let Some(mirror) = operator.mirror(world, EVENTS).filter(|m| m.version >= version) {
@@ -77,8 +70,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     audit(world, &operator)?;
     let clients = if has_direct_writers { "direct writers" } else { "switches" };
     let repaired = if operator.has_repaired.get() { ", resynced" } else { "" };
-    let Faults { injected, enabled, .. } = faults;
-    Ok(format!("{clients}, {injected} faults of {enabled:?}, stopped {stopped:?}{repaired}"))
+    Ok(format!("{clients}, stopped {stopped:?}{repaired}, "))
 }
 
 /// Reads all replicas of both clusters, and returns the topics that the source no longer follows.
@@ -88,7 +80,7 @@ fn audit(world: &mut World, operator: &Operator) -> Result<Vec<&'static str>, St
             .obstacle(world, |topic, m| m.error.is_some() || operator.has_equal_ends(world, topic))
     })?;
     let mut stopped = Vec::new();
-    for (topic, _) in TOPICS {
+    for &(topic, _) in topics() {
         if let Some(mirror) = operator.mirror(world, topic).filter(|m| m.error.is_some()) {
             if !world
                 .witnesses

@@ -6,9 +6,9 @@ mod migration;
 mod operator;
 
 use headrace_history::Action;
-use headrace_sim_runtime::system::one_in;
 
 use crate::clients;
+use crate::plan::Scenario;
 use crate::storage::Storage;
 use crate::witness::Witness;
 use crate::world::World;
@@ -16,23 +16,27 @@ pub use operator::{SOURCE, TARGET};
 
 /// Returns a description of the run, or the reason why it could not finish.
 pub fn run(world: &mut World) -> Result<String, String> {
-    let has_buckets = one_in(3);
-    let (source, target) = world.machines.split_at_mut(SOURCE.len());
-    let storage = has_buckets.then(|| [source, target].map(Storage::configure));
+    let (source, target) = world.machines.split_at(SOURCE.len());
+    let storage = |machines| Storage::new(&world.plan, machines);
+    let storage = world.plan.bucket_at_ms.map(|_| [source, target].map(storage));
     world.wait("the clusters did not start", World::unhealthy_node)?;
-    let setup = world.spawn("setup", SOURCE, clients::admin::create_topics);
+    let setup = world.spawn("setup", SOURCE, |client| clients::admin::create_topics(client, true));
     world.wait_for_clients(&[setup])?;
     if let Some([source, target]) = storage {
         let tasks = [source.enable(world, SOURCE, 0), target.set_bucket(world, TARGET)];
         tasks.into_iter().try_for_each(|task| world.response(task))?;
     }
-    for (topic, count) in clients::TOPICS {
+    for &(topic, count) in clients::topics() {
         world
             .witnesses
             .extend((0..count).map(|index| Witness::new((topic, index), [SOURCE, TARGET])));
     }
-    let text = if one_in(3) { failback::run(world) } else { migration::run(world) }?;
-    Ok(text + if has_buckets { ", tiered" } else { "" })
+    match world.plan.scenario {
+        Scenario::Failback { takeover, takeover_at_ms, outage_ms } => {
+            failback::run(world, takeover, (takeover_at_ms, outage_ms.0..outage_ms.1))
+        }
+        _ => migration::run(world),
+    }
 }
 
 /// Adds the gaps that the witnesses have confirmed to a client's final reads of the target's logs.

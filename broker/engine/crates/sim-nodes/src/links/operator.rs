@@ -14,13 +14,19 @@ use headrace_sim_runtime::network::{ip, Host};
 use headrace_sim_runtime::system::{pick, random};
 use uuid::Uuid;
 
-use crate::clients::{TABLE, TOPICS};
+use crate::clients::topics;
 use crate::machine::KAFKA_PORT;
+use crate::plan::TABLE;
 use crate::world::World;
 
 pub const SOURCE: Range<Host> = 0..3;
 pub const TARGET: Range<Host> = 3..6;
 pub const LINK: &str = "other";
+
+/// Returns whether a client uses the source, and not the target.
+pub fn uses_source(client: &str) -> bool {
+    client.starts_with("source-")
+}
 
 fn nodes<'w>(world: &'w World, cluster: &Range<Host>) -> impl Iterator<Item = &'w Node> {
     cluster.clone().filter_map(|host| world.machines[usize::from(host)].node())
@@ -92,7 +98,8 @@ impl Operator {
                 self.submit(world, LinkCommand::Create { name, settings, random });
                 return Some("it does not exist".to_owned());
             }
-            let (missing, _) = TOPICS.into_iter().find(|(name, _)| image.topic(name).is_none())?;
+            let (missing, _) =
+                topics().iter().copied().find(|(name, _)| image.topic(name).is_none())?;
             let topics = Vec::from_iter(self.definition(world, missing));
             self.submit(world, LinkCommand::AddTopics { name, topics, avoid: Vec::new() });
             Some(missing.to_owned())
@@ -143,11 +150,11 @@ impl Operator {
         world: &World,
         is_done: impl Fn(&str, &Mirror) -> bool,
     ) -> Option<String> {
-        let obstacles = TOPICS.map(|(topic, _)| match self.mirror(world, topic) {
+        let obstacles = topics().iter().map(|&(topic, _)| match self.mirror(world, topic) {
             Some(mirror) if is_done(topic, &mirror) => None,
             mirror => Some(format!("{topic} is {mirror:?}")),
         });
-        obstacles.into_iter().flatten().next()
+        Vec::from_iter(obstacles.flatten()).into_iter().next()
     }
 
     pub fn has_equal_ends(&self, world: &World, topic: &str) -> bool {

@@ -68,7 +68,7 @@ impl Admin {
                 }
             }
         };
-        self.call(restore).await.inspect(|report| tracing::warn!(?report, "restoring"))
+        self.call(restore).await.inspect(|report| tracing::info!(?report, "restoring"))
     }
 
     /// Waits until a topic is restored. Returns false if its error advises to start over.

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headrace_history::{check, summarize, Action, Anomaly, Operation, Outcome, Read, Record, Time};
 
-use crate::clients::TABLE;
+use crate::plan::TABLE;
 use crate::recorder::Recorder;
 
 /// What a client found after a restore, under the source's partition names.

@@ -13,16 +13,23 @@ use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{now_ms, one_in, pick, sleep_between};
 
 use crate::bucket::{self, Objects};
-use crate::clients::{self, stored, Client, EVENTS, TOPICS};
+use crate::clients::{self, stored, topics, Client, Topic};
 use crate::machine::Machine;
-use crate::world::{Request, World, FAULT_PHASE_MS, RECOVERY_LIMIT_MS};
+use crate::plan::Plan;
+use crate::timeline;
+use crate::world::{Request, World, RECOVERY_LIMIT_MS};
 use admin::Admin;
 use expected::{Moment, Restored};
 
+const EVICTED: &str = "a read of evicted records";
+const TOPIC_RESTORE: &str = "a topic restore";
+const AFTER_DISASTER: &str = "a restore after a disaster";
+const AFTER_FLUSH: &str = "a restore after a flush";
+const ABORTED: &str = "a commit that a restore aborts";
+pub const GOALS: [&str; 5] = [EVICTED, TOPIC_RESTORE, AFTER_DISASTER, AFTER_FLUSH, ABORTED];
+
 /// When the last completed flush began.
 type Flushed = Arc<AtomicU64>;
-/// A topic and its number of partitions.
-type Topic = (&'static str, i32);
 
 pub struct Storage {
     admin: Admin,
@@ -46,19 +53,11 @@ pub struct Evidence {
 }
 
 impl Storage {
-    /// Chooses the settings of a cluster that has not started yet.
-    pub fn configure(machines: &mut [Machine]) -> Storage {
-        let (interval_ms, delay_ms) = (pick(&[1_000, 3_000, 8_000]), pick(&[1_000, 1_000, 2_000]));
-        let (deleted_ms, has_tiny_cache) = (pick(&[0, 3_000]), one_in(3));
-        for machine in machines.iter_mut() {
-            machine.set_property("remote.upload.interval.ms", interval_ms);
-            machine.set_property("remote.delete.delay.ms", delay_ms);
-            machine.set_property("remote.deleted.topic.retention.ms", deleted_ms);
-            if has_tiny_cache {
-                machine.set_storage_cache_bytes(256 << 10);
-            }
-        }
-        let max_backups = 4 + (2 * delay_ms / interval_ms) as usize;
+    pub fn new(plan: &Plan, machines: &[Machine]) -> Storage {
+        let property = |key: &str| plan.properties.get(key).copied().unwrap_or(1_000).max(1);
+        let waiting =
+            2 * property("remote.delete.delay.ms") / property("remote.upload.interval.ms");
+        let max_backups = 4 + waiting as usize;
         Storage { admin: Admin::new(machines), max_backups, flushed: Flushed::default() }
     }
 
@@ -68,10 +67,10 @@ impl Storage {
     }
 
     /// Sets the bucket after a delay, and then turns on tiering.
-    pub fn enable(&self, world: &mut World, hosts: Range<Host>, max_delay_ms: u64) -> Request<()> {
+    pub fn enable(&self, world: &mut World, hosts: Range<Host>, delay_ms: u64) -> Request<()> {
         let admin = self.admin.clone();
         world.request_on("storage", hosts, |mut client| async move {
-            sleep_between(0, max_delay_ms).await;
+            sleep_between(delay_ms, delay_ms).await;
             admin.set_bucket().await;
             clients::admin::enable_tiering(&mut client).await;
         })
@@ -80,10 +79,12 @@ impl Storage {
     pub fn start_commands(&self, world: &mut World) -> Commands {
         let state = || (self.admin.clone(), self.flushed.clone());
         let (buckets, flushed) = (world.buckets.clone(), self.flushed.clone());
+        let duration_ms = world.plan.duration_ms;
         Commands {
-            flushes: world.request("flush", |client| run_flushes(client, state())),
-            restore: world.request("restore", |client| restore_topic(client, state())),
-            disaster: world.request("disaster", |client| copy_bucket(client, buckets, flushed)),
+            flushes: world.request("flush", |client| run_flushes(client, state(), duration_ms)),
+            restore: world.request("restore", |client| restore_topic(client, state(), duration_ms)),
+            disaster: world
+                .request("disaster", |client| copy_bucket(client, buckets, flushed, duration_ms)),
         }
     }
 
@@ -101,7 +102,7 @@ impl Storage {
         });
         let (flushed, evicted_records, reads) = world.response(task)?;
         self.await_sweeps(world)?;
-        let buckets = [("a disaster", disaster), ("a flush", one_in(2).then_some(flushed))];
+        let buckets = [(AFTER_DISASTER, disaster), (AFTER_FLUSH, one_in(2).then_some(flushed))];
         let named = |(name, copy): (_, Option<_>)| copy.map(|(objects, at)| (name, objects, at));
         Ok(Evidence {
             evicted_records,
@@ -130,20 +131,21 @@ impl Storage {
 }
 
 impl Evidence {
-    /// Checks the restores, and describes what the run has reached. The source no longer runs.
-    pub fn check(self, source: &World) -> Result<String, String> {
+    /// Checks the restores. The source no longer runs.
+    pub fn check(self, source: &World) -> Result<(), String> {
+        let reach_if = |is_reached: bool, goal| is_reached.then(|| timeline::reach(goal));
         let (restored, moment) = &self.topic;
         expected::verify(&source.recorder, restored, *moment)
             .map_err(|why| format!("the topic restore is wrong: {why}"))?;
-        let copied: usize = restored.reads.iter().map(|read| read.records.len()).sum();
-        let mut text = format!(", read {} evicted records", self.evicted_records);
-        text += &format!(", restored {copied} records of a topic");
+        reach_if(restored.reads.iter().any(|read| !read.records.is_empty()), TOPIC_RESTORE);
+        reach_if(self.evicted_records > 0, EVICTED);
         for (name, objects, moment) in self.buckets {
-            let aborted = restores::cluster(&source.recorder, &objects, moment)
-                .map_err(|why| format!("the restore after {name} is wrong: {why}"))?;
-            text += &format!(", restored after {name} with {aborted} commits aborted");
+            let aborted = restores::cluster(source, &objects, moment)
+                .map_err(|why| format!("{name} is wrong: {why}"))?;
+            timeline::reach(name);
+            reach_if(aborted > 0, ABORTED);
         }
-        Ok(text)
+        Ok(())
     }
 }
 
@@ -153,17 +155,21 @@ async fn flush(client: &Client, (admin, flushed): &(Admin, Flushed)) {
     flushed.store(start, Ordering::Relaxed);
 }
 
-async fn run_flushes(client: Client, state: (Admin, Flushed)) {
-    let (end_ms, max_pause_ms) = (now_ms() + FAULT_PHASE_MS, pick(&[3_000, 30_000]));
+async fn run_flushes(client: Client, state: (Admin, Flushed), duration_ms: u64) {
+    let (end_ms, max_pause_ms) = (now_ms() + duration_ms, pick(&[3_000, 30_000]));
     while now_ms() < end_ms {
         sleep_between(0, max_pause_ms.min(end_ms - now_ms())).await;
         flush(&client, &state).await;
     }
 }
 
-async fn restore_topic(mut client: Client, (admin, flushed): (Admin, Flushed)) -> (Topic, Moment) {
-    sleep_between(0, FAULT_PHASE_MS).await;
-    let topic = pick(&[(EVENTS, TOPICS[0].1), pick(&TOPICS)]);
+async fn restore_topic(
+    mut client: Client,
+    (admin, flushed): (Admin, Flushed),
+    duration_ms: u64,
+) -> (Topic, Moment) {
+    sleep_between(0, duration_ms).await;
+    let topic = pick(&[topics()[0], pick(topics())]);
     let flushed = flushed.load(Ordering::Relaxed);
     restores::topic(&mut client, &admin, topic.0).await;
     (topic, Moment { flushed, copied: client.recorder.now() })
@@ -179,8 +185,9 @@ async fn copy_bucket(
     client: Client,
     buckets: SimBuckets,
     flushed: Flushed,
+    duration_ms: u64,
 ) -> Option<(Objects, Moment)> {
-    sleep_between(0, FAULT_PHASE_MS).await;
+    sleep_between(0, duration_ms).await;
     let (objects, moment) = snapshot(&client, &buckets, &flushed);
     let has_backup = objects.keys().any(|key| key.contains("/backups/"));
     (has_backup || moment.flushed > 0).then_some((objects, moment))

@@ -9,8 +9,9 @@ use headrace_sim_runtime::system::{between, one_in, pick};
 use super::admin::Admin;
 use super::expected::{self, Moment, Restored};
 use crate::bucket::{Objects, URL};
-use crate::clients::{self, stored, Client, TOPICS};
+use crate::clients::{self, stored, topics, Client};
 use crate::machine::Stop;
+use crate::plan::{Node, Plan};
 use crate::recorder::Recorder;
 use crate::world::World;
 
@@ -19,7 +20,8 @@ pub const COPY: &str = "copy";
 
 /// Retention must not change the result before it is read.
 fn request(topic: Option<TopicChoice>) -> RestoreRequest {
-    let configs = [("retention.bytes".to_owned(), "-1".to_owned())].into();
+    let configs =
+        ["retention.bytes", "retention.ms"].map(|key| (key.to_owned(), "-1".to_owned())).into();
     RestoreRequest { url: Some(URL.to_owned()), topic, configs, ..RestoreRequest::default() }
 }
 
@@ -39,8 +41,13 @@ pub async fn topic(client: &mut Client, admin: &Admin, name: &str) {
 
 /// Restores `objects` into a new cluster of one node, and checks it against the source's history.
 /// Returns the number of committed transactions that the restore aborted.
-pub fn cluster(source: &Recorder, objects: &Objects, moment: Moment) -> Result<usize, String> {
-    let mut world = World::new(Recorder::default(), std::slice::from_ref(&(0..1)));
+pub fn cluster(source: &World, objects: &Objects, moment: Moment) -> Result<usize, String> {
+    tracing::warn!("restoring the bucket into a new cluster");
+    let node = Node { rack: None, disk_latency_ms: 2, ..source.plan.nodes[0].clone() };
+    let (properties, operations) = Default::default();
+    let plan = Plan { nodes: vec![node], properties, operations, ..source.plan.clone() };
+    let source = &source.recorder;
+    let mut world = World::new(&plan, Recorder::default(), std::slice::from_ref(&(0..1)));
     world.buckets.with_objects(|all| all.clone_from(objects));
     world.machines[0].start_alone();
     world.wait("the new cluster did not start", World::unhealthy_node)?;
@@ -58,7 +65,7 @@ pub fn cluster(source: &Recorder, objects: &Objects, moment: Moment) -> Result<u
         }
         let report = admin.restore(&request(None)).await.expect("a repeated restore succeeds");
         let mut restored = Restored::default();
-        for (name, partitions) in TOPICS {
+        for &(name, partitions) in topics() {
             assert!(admin.await_restore(name).await, "the bucket lacks objects of {name}");
             let reads = stored::read_topic(&mut client, name, (name, partitions)).await;
             let planned = report.topics.iter().find(|topic| topic.name == name).expect("a plan");

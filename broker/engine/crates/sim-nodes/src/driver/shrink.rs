@@ -1,0 +1,120 @@
+//! Reduces a failing plan by bisection, to one that fails in the same way.
+
+use std::collections::BTreeSet;
+use std::ops::Range;
+use std::time::{Duration, Instant};
+
+use super::pool;
+use crate::plan::{Operation, Plan};
+use crate::run::Report;
+
+/// How many seeds each candidate gets in the successive passes. Removing a fault shifts the timing
+/// of everything after it, so a candidate that can fail often passes with the original seed.
+const ATTEMPTS: [u64; 4] = [1, 3, 10, 30];
+const MAX_GAP_MS: u64 = 5_000;
+/// How long the clients keep running after the last fault has begun.
+const TAILS_MS: [u64; 2] = [3_000, 12_000];
+
+/// A list of a plan: its length, and how to remove some items.
+type List = (fn(&Plan) -> usize, fn(&mut Plan, Range<usize>));
+
+const LISTS: [List; 3] = [
+    (|plan| plan.faults.len(), |plan, range| drop(plan.faults.drain(range))),
+    (|plan| plan.operations.len(), |plan, range| drop(plan.operations.drain(range))),
+    (|plan| plan.clients.len(), |plan, range| drop(plan.clients.drain(range))),
+];
+
+struct Shrinker {
+    plan: Plan,
+    report: Report,
+    attempts: u64,
+    deadline: Instant,
+}
+
+/// Returns the smallest failing plan that it finds within the time, and its report.
+pub fn shrink(plan: Plan, report: Report, time: Duration) -> (Plan, Report) {
+    let mut shrinker = Shrinker { plan, report, attempts: 1, deadline: Instant::now() + time };
+    for attempts in ATTEMPTS {
+        shrinker.attempts = attempts;
+        loop {
+            let before = shrinker.plan.clone();
+            shrinker.drop_features();
+            LISTS.into_iter().for_each(|list| shrinker.bisect(list));
+            shrinker.shorten();
+            // Later passes repeat the search anyway, with more attempts.
+            if shrinker.plan == before || attempts > 1 {
+                break;
+            }
+        }
+    }
+    (shrinker.plan, shrinker.report)
+}
+
+impl Shrinker {
+    /// Removes halves, then quarters and so on. The last items go first, because removing them
+    /// leaves the earlier part of the run unchanged.
+    fn bisect(&mut self, (len, remove): List) {
+        let mut size = len(&self.plan).div_ceil(2);
+        while size > 0 {
+            let mut end = len(&self.plan);
+            while end > 0 {
+                let without = |end: usize| {
+                    let mut plan = self.plan.clone();
+                    remove(&mut plan, end.saturating_sub(size)..end);
+                    (end.saturating_sub(size), plan)
+                };
+                let candidates = (1..=end).rev().step_by(size).map(without).collect();
+                end = self.adopt_first(candidates).unwrap_or(0);
+            }
+            size = if size == 1 { 0 } else { size.div_ceil(2) };
+        }
+    }
+
+    fn times(&self) -> BTreeSet<u64> {
+        let operations = self.plan.operations.iter().map(Operation::at_ms);
+        operations.chain(self.plan.faults.iter().map(|fault| fault.at_ms)).chain([0]).collect()
+    }
+
+    /// Shorter runs are easier to read, and leave time for more candidates.
+    fn shorten(&mut self) {
+        let times = Vec::from_iter(self.times());
+        for pair in times.windows(2).rev().filter(|pair| pair[1] - pair[0] > 2 * MAX_GAP_MS) {
+            let plan = self.plan.clone().advanced(pair[1], pair[1] - pair[0] - MAX_GAP_MS);
+            self.adopt_first(vec![((), plan)]);
+        }
+        let plan = &self.plan;
+        let last_ms = self.times().pop_last().unwrap_or(0);
+        let durations = TAILS_MS.map(|ms| last_ms + ms).into_iter();
+        let shorter = durations.filter(|ms| *ms < plan.duration_ms);
+        self.adopt_first(
+            shorter.map(|duration_ms| ((), Plan { duration_ms, ..plan.clone() })).collect(),
+        );
+    }
+
+    fn drop_features(&mut self) {
+        if self.plan.bucket_at_ms.is_some() {
+            self.adopt_first(vec![((), Plan { bucket_at_ms: None, ..self.plan.clone() })]);
+        }
+        if self.plan.verifies {
+            self.adopt_first(vec![((), Plan { verifies: false, ..self.plan.clone() })]);
+        }
+    }
+
+    /// Continues with the first candidate that fails like the plan, and returns its label.
+    fn adopt_first<T: Copy + Send + Sync>(&mut self, candidates: Vec<(T, Plan)>) -> Option<T> {
+        let kind = |report: &Report| report.failure.as_ref().map(|failure| failure.kind.clone());
+        let (expected, attempts, deadline) = (kind(&self.report), self.attempts, self.deadline);
+        let runs = candidates.iter().flat_map(|(label, plan)| {
+            // Each pass tries seeds that the earlier ones have not.
+            let offsets = (0..attempts).map(move |attempt| attempts / 2 + attempt);
+            offsets.map(|offset| {
+                (*label, Plan { seed: plan.seed.wrapping_add(offset), ..plan.clone() })
+            })
+        });
+        let runs = runs.take_while(|_| Instant::now() < deadline);
+        let hits = pool::find(runs, |_, _, report| kind(report) == expected);
+        let (label, plan, report) = hits.into_iter().next()?;
+        (self.plan, self.report) = (plan, report);
+        Some(label)
+    }
+}
