@@ -11,38 +11,15 @@ import time
 from collections import Counter
 
 import pytest
-from members import CLASSIC, CONSUMER_PROTOCOL
-from nodeprocess import is_healthy
-from records import eventually
 from seed import SEED
 
-from .history import checker, consumers, faults, offsets, producers, transactions
-from .history.workload import (
-    EVENT_PARTITIONS,
-    PARTITIONS,
-    TABLE_PARTITION,
-    WAIT_SECONDS,
-    Workload,
-    partition_name,
-)
+from .history import checker, faults
+from .history.run import GROUPS, checked_clients, end_faults
+from .history.workload import EVENT_PARTITIONS, WAIT_SECONDS, Workload, partition_name
 
 pytestmark = [pytest.mark.long, pytest.mark.random, pytest.mark.timeout(2400)]
 
 FAULT_SECONDS = 120
-# For each client: the operation that shows its progress, its function, and the arguments.
-CLIENTS = {
-    "plain": ("produce", producers.run_plain),
-    "idempotent": ("produce", producers.run_idempotent),
-    "transactional": ("commit_transaction", transactions.run, None),
-    "transactional-offsets": ("commit_transaction", transactions.run, "transactional"),
-    "read-committed": ("read", consumers.run_reader, True),
-    "read-uncommitted": ("read", consumers.run_reader, False),
-    "classic-1": ("commit_offset", consumers.run_member, CLASSIC),
-    "classic-2": ("commit_offset", consumers.run_member, CLASSIC),
-    "consumer-1": ("commit_offset", consumers.run_member, CONSUMER_PROTOCOL),
-    "consumer-2": ("commit_offset", consumers.run_member, CONSUMER_PROTOCOL),
-}
-GROUPS = ("classic", "consumer", "transactional")
 # Required between the first fault and the last. On a slow machine, the faults last longer.
 MINIMUMS = Counter(
     {
@@ -78,20 +55,6 @@ def count(workload: Workload, since: int) -> Counter[str]:
     return counts
 
 
-def wait_for_progress(workload: Workload) -> None:
-    """Wait for a new success of every client, in every partition and in every group."""
-    since, deadline = time.monotonic_ns(), time.monotonic() + WAIT_SECONDS
-    missing = {(goal, name) for name, (goal, *_) in CLIENTS.items()}
-    missing |= {("produce", partition_name(*partition)) for partition in PARTITIONS}
-    missing |= {("commit_offset", group) for group in GROUPS}
-    while missing:
-        assert time.monotonic() < deadline, f"no progress in {WAIT_SECONDS} s: {sorted(missing)}"
-        time.sleep(0.5)
-        workload.raise_client_error()
-        for op in workload.recorder.succeeded(since):
-            missing -= {(op["type"], op.get(field)) for field in ("client", "partition", "group")}
-
-
 def inject_faults(cluster, workload: Workload, seconds: float) -> None:
     since, start = time.monotonic_ns(), time.monotonic()
     nodes = [node["id"] for node in cluster.info["nodes"]]
@@ -109,39 +72,6 @@ def inject_faults(cluster, workload: Workload, seconds: float) -> None:
             print(dict(counts))  # noqa: T201
             return
         assert elapsed < seconds + WAIT_SECONDS, f"too little load, missing {MINIMUMS - counts}"
-
-
-def end_faults(cluster, workload: Workload) -> None:
-    """Wait for recovery, and fetch the offsets that were committed during the faults."""
-    workload.frozen = {index for _, index in EVENT_PARTITIONS}
-    eventually(
-        lambda: all(is_healthy(node["admin"]) for node in cluster.info["nodes"]),
-        "all nodes see a healthy cluster",
-        WAIT_SECONDS,
-    )
-    workload.recorder.observe("admin", "faults_ended", time.monotonic_ns())
-    for group in GROUPS:
-        offsets.fetch_committed(workload, group)
-    workload.frozen = set()
-
-
-def read_final_state(workload: Workload) -> None:
-    for group in GROUPS:
-        offsets.fetch_committed(workload, group)
-    for partition in EVENT_PARTITIONS:
-        consumers.read_final(workload, partition)
-    table = partition_name(*TABLE_PARTITION)
-    written = {
-        (op["offset"], op["id"])
-        for op in workload.recorder.succeeded()
-        if op["client"] == "idempotent" and op["partition"] == table and op["offset"] is not None
-    }
-    eventually(
-        lambda: written.difference(consumers.read_final(workload, TABLE_PARTITION)),
-        "compaction removes a record",
-        WAIT_SECONDS,
-        interval=5,
-    )
 
 
 def remove_acknowledged_record(history: list[dict]) -> int:
@@ -162,23 +92,11 @@ def test_history_under_random_faults(start_cluster, tmp_path):
     cluster = start_cluster(3)
     workload, path = Workload(cluster.bootstrap), tmp_path / "history.jsonl"
     workload.create_topics()
-    try:
-        try:
-            for name, (_, *client) in CLIENTS.items():
-                workload.start(name, *client)
-            wait_for_progress(workload)
-            inject_faults(cluster, workload, seconds)
-            end_faults(cluster, workload)
-            wait_for_progress(workload)
-        finally:
-            workload.stop()
-        read_final_state(workload)
-    finally:
-        history = workload.recorder.snapshot()
-        checker.write(history, path)
-    report = checker.violations(path)
-    assert not report, f"seed {SEED}, history {path}:\n{report}"
+    with checked_clients(workload, path):
+        inject_faults(cluster, workload, seconds)
+        end_faults(workload, [node["admin"] for node in cluster.info["nodes"]])
 
+    history = workload.recorder.snapshot()
     record_id = remove_acknowledged_record(history)
     checker.write(history, tmp_path / "altered.jsonl")
     report = checker.violations(tmp_path / "altered.jsonl")

@@ -1,4 +1,4 @@
-"""Readers with a manual assignment, group members, and the final read."""
+"""Readers with a manual assignment, group members, and reads of whole partitions."""
 
 from __future__ import annotations
 
@@ -143,9 +143,11 @@ def high_watermark(workload: Workload, name: str, partition: tuple[str, int]) ->
         return eventually(lambda: query(consumer), f"the end of {partition}", WAIT_SECONDS)[1]
 
 
-def read_final(workload: Workload, partition: tuple[str, int]) -> list[tuple[int, int]]:
+def read_all(
+    workload: Workload, partition: tuple[str, int], *, is_final: bool
+) -> list[tuple[int, int]]:
     """Record a read of a whole partition, and return its offsets and record IDs."""
-    name, start, records = "final-reader", time.monotonic_ns(), []
+    name, start, records = "final-reader" if is_final else "full-reader", time.monotonic_ns(), []
     end = high_watermark(workload, name, partition)
     deadline, position = time.monotonic() + WAIT_SECONDS, 0
     config = {"enable.partition.eof": True, "fetch.wait.max.ms": 50}
@@ -162,6 +164,6 @@ def read_final(workload: Workload, partition: tuple[str, int]) -> list[tuple[int
                 position = message.offset()
     fields = {"from": 0, "to": position, "records": records, "read_committed": True}
     workload.recorder.observe(
-        name, "read", start, partition=partition_name(*partition), is_final=True, **fields
+        name, "read", start, partition=partition_name(*partition), is_final=is_final, **fields
     )
     return records

@@ -42,8 +42,10 @@ class Workload:
         self._threads: list[threading.Thread] = []
         self._errors: list[Exception] = []
 
-    def create_topics(self) -> None:
-        make_topic(self.bootstrap, EVENTS, len(EVENT_PARTITIONS), segment_ms="10000")
+    def create_topics(self, **events_config: str) -> None:
+        make_topic(
+            self.bootstrap, EVENTS, len(EVENT_PARTITIONS), segment_ms="10000", **events_config
+        )
         make_topic(
             self.bootstrap,
             TABLE,
