@@ -216,6 +216,12 @@ test-long: build ## run long fault tests, randomized tests with a fresh seed and
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
 	@$(MAKE) --no-print-directory fuzz
 
+.PHONY: gate
+GATE :=
+GATE_MINUTES :=
+gate: setup-checks ## run the release gate (2 hours); GATE="STEP ..." selects steps, GATE_MINUTES=N scales them
+	@CARGO_TEST='$(CARGO_TEST)' $(PY) tools/gate.py --minutes='$(GATE_MINUTES)' $(GATE)
+
 fuzz: setup ## fuzz the parsers and log recovery; FUZZ=TARGET selects one, FUZZ_SECONDS=60 for each
 	$(call heading,fuzz (the first build takes about 5 minutes))
 	@tools/fuzz
