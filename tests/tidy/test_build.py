@@ -5,7 +5,8 @@ import subprocess
 import tomllib
 from pathlib import Path
 
-ENGINE = Path(__file__).parents[2] / "broker/engine"
+ROOT = Path(__file__).parents[2]
+ENGINE = ROOT / "broker/engine"
 
 
 def crates_with_features(*selection):
@@ -20,12 +21,14 @@ def test_test_dependencies_enable_no_further_features():
     assert built - crates_with_features("--workspace") == set()
 
 
-def test_development_build_overrides_the_workspace_crates_only():
+def test_development_build_overrides_only_cluster_its_dependents_and_test_tools():
+    """A crate compiles twice if it, or any of its dependencies, has other settings."""
     config = tomllib.loads((ENGINE / ".cargo/development.toml").read_text())
-    crates = {f"headrace-{path.name}" for path in (ENGINE / "crates").iterdir()}
-    shared = {"headrace-env", "headrace-wire"}
+    tree = crates_with_features("--workspace", "--edges=no-dev", "--invert=headrace-cluster")
+    dependents = {line.split()[0] for line in tree}
+    test_tools = {"headrace-history", "headrace-sim-runtime"}
     assert config["profile"]["release"].keys() == {"package"}
-    assert config["profile"]["release"]["package"].keys() == crates - shared
+    assert config["profile"]["release"]["package"].keys() == dependents | test_tools
 
 
 def test_no_rust_test_is_in_a_disabled_target():
