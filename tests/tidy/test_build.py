@@ -31,6 +31,18 @@ def test_development_build_overrides_only_cluster_its_dependents_and_test_tools(
     assert config["profile"]["release"]["package"].keys() == dependents | test_tools
 
 
+def test_rust_clients_share_one_build_of_librdkafka():
+    """Otherwise it compiles twice. Align the versions with `cargo update --precise`."""
+    profiles, versions = [], []
+    for crate in (ROOT / "tests/clients/rdkafka", ROOT / "bench/load"):
+        profiles.append(tomllib.loads((crate / "Cargo.toml").read_text())["profile"])
+        locked = tomllib.loads((crate / "Cargo.lock").read_text())["package"]
+        versions.append({package["name"]: package["version"] for package in locked})
+    assert profiles[0] == profiles[1]
+    for name in versions[0].keys() & versions[1].keys():
+        assert versions[0][name] == versions[1][name], name
+
+
 def test_no_rust_test_is_in_a_disabled_target():
     """Crates turn off their empty test targets, which Cargo would still compile."""
     patterns = {"test": r"(?m)^ *#\[(tokio::)?test\b", "doctest": r"//[/!] ```(rust)?\n"}
