@@ -85,11 +85,11 @@ cd $(ENGINE) && $(CARGO) build $(1) --release --locked --package headrace-pybrid
 endef
 
 build: setup ## compile the optimized engine into the Python package
-	$(call heading,optimized engine (the first build takes 10 to 16 minutes on two cores))
+	$(call heading,optimized engine)
 	$(call build_engine)
 
 build-dev: setup ## compile the development engine instead: quick to rebuild, slower to run
-	$(call heading,development engine (the first build takes about 6 minutes on two cores))
+	$(call heading,development engine)
 	$(call build_engine,$(DEVELOPMENT))
 
 dev: build-dev ## start three local broker processes in build/dev (stop with: tools/headrace dev down)
