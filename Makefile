@@ -124,9 +124,9 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 .PHONY: bench bench-proxy bench-console bench-transforms bench-mirror bench-tiering
 # Each line is a phase, so that nothing compiles or downloads beside live clusters.
 PHASE := --no-print-directory --output-sync=line -o setup -o setup-checks -o test-tools
-test: setup-checks ## run lints, the Rust tests and every service on real nodes; needs no root
-	@$(MAKE) $(PHASE) -j1 lint-rust build-dev build-tests
-	@$(MAKE) $(PHASE) -j2 lint-infra lint-python test-rust docs
+test: setup-checks ## run the Rust tests and test every service on real nodes; needs no root
+	@$(MAKE) $(PHASE) -j1 build-dev build-tests
+	@$(MAKE) $(PHASE) -j2 test-rust docs
 	@$(MAKE) $(PHASE) -o build-dev -o docs test-python
 
 test-integration: test-tools ## run the tests that need Java, Chromium, Node.js, Go, Helm or Valgrind
@@ -143,9 +143,10 @@ setup-checks:
 test-tools:
 	@tools/setup test
 
-check: lint-python lint-rust ## check the formatting, lints and types of Rust and Python
+check: setup-checks ## check the formatting, lints and types of Rust, Python, Ansible and scripts
+	@$(MAKE) $(PHASE) -j2 lint-rust lint-python lint-infra
 
-tidy: check lint-infra lint-clients build-dev ## also check Ansible, scripts, test clients and conventions
+tidy: check lint-clients build-dev ## also check the test clients and the repository's conventions
 	$(PY) -m pytest tests/tidy
 
 lint-rust: setup-checks

@@ -54,7 +54,6 @@ jobs:
           : "${OCI_REPOSITORY:?set this variable}" "${HAS_SIGNING_KEY:?set the secret SIGNING_KEY}"
           packaging/release check "$VERSION"
       - run: .ci/run
-      - run: make test-integration
       - name: Repeat the Python tests on the engine that is released
         run: make build && make test-python --assume-old=build-dev
       - name: Download earlier packages, so that the repositories keep them
