@@ -36,7 +36,9 @@ TESTS :=
 # pybridge has no tests. It selects the features with which the dependencies are already compiled.
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
 # Tests of live clusters mostly wait, so there are more workers than cores.
-WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 3 * cores : 12)))
+WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 3 ? 4 * cores : 12)))
+# Each of these also runs a JVM or a browser.
+INTEGRATION_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 3 * cores : 12)))
 # A playbook keeps more than one core busy.
 HOST_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 2 : cores < 12 ? cores / 2 : 6)))
 PYTEST = $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
@@ -129,6 +131,7 @@ test: setup-checks ## run the Rust tests and test every service on real nodes; n
 	@$(MAKE) $(PHASE) -j2 test-rust docs
 	@$(MAKE) $(PHASE) -o build-dev -o docs test-python
 
+test-integration: WORKERS = $(INTEGRATION_WORKERS)
 test-integration: test-tools ## run the tests that need Java, Chromium, Node.js, Go, Helm or Valgrind
 	@$(MAKE) $(PHASE) -j1 docs instructions build-dev
 	$(call heading,clients and tools)

@@ -43,7 +43,7 @@ SLOW = {
     "registry",
     "storage",
 }
-# The longest modules of the host suite. Started last, each would run alone for a long time.
+# The longest modules of each suite. Started last, each would run alone for a long time.
 LONGEST = (
     "tests/infra/test_molecule.py",
     "tests/e2e/test_operations.py",
@@ -53,6 +53,12 @@ LONGEST = (
     "tests/e2e/test_cluster.py",
     "tests/e2e/test_scaling.py",
     "tests/infra/test_one_host.py",
+    "tests/links/test_failback.py",
+    "tests/admin/test_openapi.py",
+    "tests/storage/test_damage.py",
+    "tests/docs/test_commands.py",
+    "tests/faults/test_healing.py",
+    "tests/infra/test_modules.py",
 )
 
 
