@@ -81,7 +81,8 @@ def test_compaction_keeps_the_latest_value_of_each_key(bootstrap, make_topic, co
         messages = read_to_end(bootstrap, topic)
         return messages if len(messages) < 1500 else None
 
-    messages = eventually(cleaned, "the topic is compacted", COMPACTION_SECONDS)
+    # Each attempt reads the whole partition.
+    messages = eventually(cleaned, "the topic is compacted", COMPACTION_SECONDS, interval=1)
     state: dict[bytes, bytes | None] = {}
     for message in messages:
         state[message.key()] = message.value()
