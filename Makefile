@@ -33,6 +33,7 @@ CARGO_TEST := MAKEFLAGS= RUSTC_WRAPPER="$(CURDIR)/tools/rustc-for-tests" cargo t
 CRATE :=
 FILTER :=
 TESTS :=
+PART :=
 # pybridge has no tests. It selects the features with which the dependencies are already compiled.
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
 # Tests of live clusters mostly wait, so there are more workers than cores.
@@ -131,14 +132,21 @@ test: setup-checks ## run the Rust tests and test every service on real nodes; n
 	@$(MAKE) $(PHASE) -j2 test-rust docs
 	@$(MAKE) $(PHASE) -o build-dev -o docs test-python
 
+# .ci/run has time for PART=core: Kafka's Java clients, Streams and the console's forms.
+CORE_TESTS := $(patsubst %,tests/clients/test_%.py,java_tools java_admin streams_groups) \
+	$(patsubst %,tests/console/test_%.py,administration changes produce sign_in workflows)
+INTEGRATION_TESTS_ := $(LOOPBACK_TESTS)
+INTEGRATION_TESTS_core := $(CORE_TESTS)
+INTEGRATION_TESTS_rest := $(LOOPBACK_TESTS) $(addprefix --ignore ,$(CORE_TESTS))
+INTEGRATION_TESTS = $(or $(TESTS),$(INTEGRATION_TESTS_$(PART)),$(error PART must be core or rest))
 test-integration: WORKERS = $(INTEGRATION_WORKERS)
 test-integration: test-tools ## run the tests that need Java, Chromium, Node.js, Go, Helm or Valgrind
-	@$(MAKE) $(PHASE) -j1 docs instructions build-dev
+	@$(MAKE) $(PHASE) -j1 docs $(if $(filter core,$(PART)),,instructions) build-dev
 	$(call heading,clients and tools)
 	$(PY) tests/prepare.py
 	@$(MAKE) $(PHASE) lint-clients
 	$(call heading,pytest: integration)
-	$(PYTEST) $(or $(TESTS),$(LOOPBACK_TESTS)) -m 'integration and not long and not hosts'
+	$(PYTEST) $(INTEGRATION_TESTS) -m 'integration and not long and not hosts'
 
 setup-checks:
 	@tools/setup checks

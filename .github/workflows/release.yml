@@ -54,6 +54,7 @@ jobs:
           : "${OCI_REPOSITORY:?set this variable}" "${HAS_SIGNING_KEY:?set the secret SIGNING_KEY}"
           packaging/release check "$VERSION"
       - run: .ci/run
+      - run: make test-integration PART=rest
       - name: Repeat the Python tests on the engine that is released
         run: make build && make test-python --assume-old=build-dev
       - name: Download earlier packages, so that the repositories keep them

@@ -54,3 +54,4 @@ jobs:
             '**/go.sum', '**/pom.xml', '**/package-lock.json', 'requirements/*.txt', 'tools/**') }}
           restore-keys: test-${{ env.RUSTUP_TOOLCHAIN }}-
       - run: .ci/run
+      - run: make test-integration PART=rest
