@@ -171,7 +171,7 @@ lint-rust: setup-checks
 lint-python: setup-checks
 	$(call heading,Python lints and types)
 	ruff format --check -q . && ruff check -q .
-	mypy broker/headrace pulumi/headrace_infra plugins bench examples roles/*/files/*.py
+	mypy broker/headrace pulumi/headrace_infra plugins bench examples roles/*/files/*.py tools/gate.py
 	PYTHONPATH=broker lint-imports --no-cache
 
 lint-infra: setup-checks
@@ -224,7 +224,8 @@ test-long: build ## run long fault tests, randomized tests with a fresh seed and
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
 	printf '\n== %s\n' "$$rerun"; \
 	{ $(PY) -m pytest tests -m 'long or random' && cd $(ENGINE) && \
-		HEADRACE_SIM_SEEDS=2000 PROPTEST_CASES=2000 $(CARGO_TEST) --workspace; } || \
+		HEADRACE_SIM_SEEDS=2000 HEADRACE_SIM_NODE_SEEDS=10000 PROPTEST_CASES=2000 \
+		$(CARGO_TEST) --workspace; } || \
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }
 	@$(MAKE) --no-print-directory fuzz
 

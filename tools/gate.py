@@ -27,7 +27,7 @@ TAIL_LINES = 40
 # With fewer seeds, a test of the shard simulation may not reach the state that it asserts.
 BATCH_SEEDS_MIN, BATCH_SEEDS_MAX = 30, 500
 # These variables would narrow a step, or refer to a jobserver that it cannot reach.
-NOT_INHERITED = ("FUZZ", "FUZZ_INPUT", "PYTEST_ADDOPTS", "MAKEFLAGS")
+NOT_INHERITED = ("FUZZ", "FUZZ_INPUT", "HEADRACE_SIM_FAULTS", "PYTEST_ADDOPTS", "MAKEFLAGS")
 
 
 class StepError(Exception):

@@ -27,6 +27,7 @@ enum Repair {
     DiskSpace(usize),
     DiskSpeed(usize),
     DiskHealth(usize),
+    Power(usize),
     Reads(usize),
     Bucket(usize),
 }
@@ -39,6 +40,7 @@ pub struct Faults {
     planned: VecDeque<Fault>,
     clients: Vec<Host>,
     nodes: usize,
+    replaced_ms: Option<u64>,
     unlucky_node: usize,
     /// Whether its journal is deleted once more at the end.
     loses_last_journal: bool,
@@ -64,6 +66,7 @@ impl Faults {
             planned: planned.into(),
             clients,
             nodes,
+            replaced_ms: None,
             unlucky_node,
             loses_last_journal: !hash(plan.seed, "last journal").is_multiple_of(4),
             second_node: SecondNode::after(unlucky_node, nodes),
@@ -106,6 +109,11 @@ impl Faults {
                 Repair::Clock { node, by_ms } => shift_clock(&machines[node], by_ms),
                 Repair::DiskSpace(node) => machines[node].sim.disk.set_capacity_bytes(None),
                 Repair::DiskSpeed(node) => machines[node].slow_disk_ms.store(0, Ordering::Relaxed),
+                // An idle disk would otherwise put off the fault until after the last one.
+                Repair::Power(node) if machines[node].is_losing_power => {
+                    machines[node].stop(Stop::PowerLoss)
+                }
+                Repair::Power(_) => {}
                 Repair::DiskHealth(node) if machines[node].sim.disk.power_is_off() => return true,
                 Repair::DiskHealth(node) => machines[node].sim.disk.heal(),
                 Repair::Bucket(node) => machines[node].bucket.set_fault(None, 1),
@@ -124,7 +132,9 @@ impl Faults {
         let on = fault.on.map_or(String::new(), |(event, nth)| format!(", on {event:?} {nth}"));
         tracing::warn!("{kind:?} for {duration_ms} ms{on}");
         fault.on.inspect(|(event, _)| timeline::reach(event.goal()));
-        timeline::count_fault();
+        // Only its event can place the death of a node between two disk operations.
+        let timed = Fault { at_ms: now_ms() - self.start_ms, on: None, ..fault };
+        timeline::add_fault(if fault.on.is_some() && kind.ends_at_event() { fault } else { timed });
         self.last_end_ms = self.last_end_ms.max(end_ms);
         self.record_disturbance(kind, node, end_ms);
         // The fault's node, and then the others.
@@ -213,12 +223,14 @@ impl Faults {
         self.second_node.is_damaged = true;
     }
 
-    /// Returns whether two nodes have lost data, or one is gone and another has had a fault too.
+    /// Returns whether two nodes have lost data, or another has had a fault since one was replaced.
     pub fn may_need_operator(&self) -> bool {
-        let (hosts, gone) = self.disturbed_until_ms.split_at(self.nodes);
-        let is_other_fault = |(node, &ms)| node != self.unlucky_node && ms > self.start_ms;
-        self.second_node.is_damaged
-            || (!gone.is_empty() && hosts.iter().enumerate().any(is_other_fault))
+        let mut hosts = self.disturbed_until_ms[..self.nodes].iter().enumerate();
+        let is_other_fault = |(node, &ms): (usize, &u64)| {
+            node != self.unlucky_node
+                && self.replaced_ms.is_some_and(|replaced_ms| ms > replaced_ms)
+        };
+        self.second_node.is_damaged || hosts.any(is_other_fault)
     }
 
     /// Returns since when at most one node has been unhealthy or, with `by_rack`, at most one rack.
@@ -238,7 +250,7 @@ impl Faults {
             Kind::CutClient | Kind::BadBucket | Kind::BadBucketOnOneNode => return,
             // The old ID never returns. The new one is another member of the same groups.
             Kind::ReplaceDisk => {
-                self.disturbed_until_ms[node] = end_ms;
+                (self.disturbed_until_ms[node], self.replaced_ms) = (end_ms, Some(now_ms()));
                 return self.disturbed_until_ms.push(u64::MAX);
             }
             Kind::StallRequests => (all, now_ms() + REQUEST_STALLS_MS),
@@ -285,8 +297,9 @@ fn disturb(fault: Fault, machine: &mut Machine, is_unlucky: bool) -> Option<Repa
         Kind::PowerLoss if fault.on.is_some() => machine.stop_until(Stop::PowerLoss, end_ms),
         Kind::PowerLoss => {
             machine.stopped_until_ms = end_ms;
+            machine.is_losing_power = true;
             disk.cut_power_after(between(0, 30));
-            return Some(Repair::DiskHealth(node));
+            return Some(Repair::Power(node));
         }
         Kind::FullDisk => {
             // Below the reserve, the node rejects writes itself. Without any space, they fail.

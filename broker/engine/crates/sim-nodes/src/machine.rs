@@ -90,6 +90,8 @@ pub struct Machine {
     start_error: Option<String>,
     pub stopped_until_ms: u64,
     pub paused_until_ms: u64,
+    /// The power fails after a few more disk operations.
+    pub is_losing_power: bool,
     /// When all reads start to fail.
     pub unreadable_from_ms: Option<u64>,
     /// Deletes the journals before the next start.
@@ -159,6 +161,7 @@ impl Machine {
             start_error: None,
             stopped_until_ms: 0,
             paused_until_ms: 0,
+            is_losing_power: false,
             unreadable_from_ms: None,
             loses_journal: false,
             loses_everything: false,
@@ -320,7 +323,7 @@ impl Machine {
             Stop::PowerLoss => self.sim.disk.crash(random()),
             _ => self.sim.disk.kill(),
         }
-        self.paused_until_ms = 0;
+        (self.paused_until_ms, self.is_losing_power) = (0, false);
         self.stopped_until_ms = self.stopped_until_ms.max(now_ms() + RESTART_DELAY_MS);
     }
 

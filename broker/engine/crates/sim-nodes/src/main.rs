@@ -25,6 +25,7 @@ mod witness;
 mod world;
 
 use std::collections::BTreeMap;
+use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::{exit, ExitCode};
 use std::time::{Duration, Instant};
@@ -66,7 +67,7 @@ fn execute(arguments: &[&str]) -> Result<bool, String> {
     let first_option = arguments.iter().position(|argument| argument.starts_with('-'));
     let (command, options) = arguments.split_at(first_option.unwrap_or(arguments.len()));
     let run = |plan: Plan, history: &[&str]| -> Result<bool, String> {
-        run::run(&plan, history.first().map(Path::new), print_report)
+        run::run(&plan, history.first().map(|path| create_history(path)).transpose()?, print_report)
     };
     match command {
         ["search"] => search(false, &Options::parse(options)?),
@@ -94,6 +95,15 @@ fn execute(arguments: &[&str]) -> Result<bool, String> {
         },
         _ => Err(USAGE.to_owned()),
     }
+}
+
+fn create_history(path: &str) -> Result<File, String> {
+    if path.ends_with(".json") {
+        return Err(format!(
+            "the history would overwrite {path}; to run several plans, use replay"
+        ));
+    }
+    File::create(path).map_err(|error| format!("cannot create {path}: {error}"))
 }
 
 fn print_report(report: Report) -> ! {
@@ -204,11 +214,15 @@ fn replay(path: &Path, options: &Options) -> Result<bool, String> {
             .map(move |(name, plan)| (format!("{name}-{seed}"), Plan { seed, ..plan.clone() }))
     });
     let totals = options.driver.run(saved.clone().into_iter().chain(variations));
+    let stale = Vec::from_iter(totals.expected.iter().filter(|(_, is_reached)| !**is_reached));
+    for ((about, goal), _) in &stale {
+        println!("no run reached {goal:?}; adjust the plan about: {about}");
+    }
     totals.print();
     if totals.failures.is_empty() && totals.runs < saved.len() as u64 {
         println!("the time ran out before all {} plans had run", saved.len());
     }
-    Ok(totals.runs >= saved.len() as u64 && totals.failures.is_empty())
+    Ok(totals.runs >= saved.len() as u64 && totals.failures.is_empty() && stale.is_empty())
 }
 
 fn shrink(path: &Path, Options { driver, .. }: &Options) -> Result<bool, String> {

@@ -6,28 +6,37 @@
 //! The steps are those of `headrace.cluster.recovery`, and the history must show no loss afterward.
 
 use std::collections::BTreeMap;
+use std::path::Path;
 use std::time::Duration;
 
 use headrace_cluster::controller::command::Reassignment;
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{ControllerCommand, Node, NodeId, RecoverableLog, ReplicaGroupId};
+use headrace_env::sim::SimDisk;
 use headrace_sim_runtime::system::now_ms;
 use tokio::time::sleep;
+
+use crate::damage::DATA_DIR;
 
 /// Longer than any automatic recovery.
 const PATIENCE_MS: u64 = 20_000;
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Runs until every group has a leader.
-pub async fn run(node: Node) {
-    recover_if_offline(&node, CONTROLLER_GROUP, now_ms() + PATIENCE_MS).await;
+pub async fn run(node: Node, unlucky_disk: SimDisk) {
+    recover_if_offline(&node, &unlucky_disk, CONTROLLER_GROUP, now_ms() + PATIENCE_MS).await;
     let (image, deadline_ms) = (node.image(), now_ms() + PATIENCE_MS);
     for partition in image.partitions() {
-        recover_if_offline(&node, partition.group, deadline_ms).await;
+        recover_if_offline(&node, &unlucky_disk, partition.group, deadline_ms).await;
     }
 }
 
-async fn recover_if_offline(node: &Node, group: ReplicaGroupId, deadline_ms: u64) {
+async fn recover_if_offline(
+    node: &Node,
+    unlucky_disk: &SimDisk,
+    group: ReplicaGroupId,
+    deadline_ms: u64,
+) {
     while node.progress(group).await.is_err() && !replicas(node, group).is_empty() {
         sleep(POLL_INTERVAL).await;
         if now_ms() < deadline_ms {
@@ -35,8 +44,10 @@ async fn recover_if_offline(node: &Node, group: ReplicaGroupId, deadline_ms: u64
         }
         let replicas = replicas(node, group);
         let Some(logs) = inspect(node, group, &replicas).await else { continue };
-        let is_moving = node.image().group(group).is_some_and(|(.., p)| !p.adding.is_empty());
-        let is_replacing = is_moving && replicas.iter().any(|id| !node.is_alive(*id));
+        let (files, marker) =
+            (unlucky_disk.files(Path::new(DATA_DIR)), format!("lost-log-{group}"));
+        let is_joining = files.iter().any(|path| path.ends_with(&marker));
+        let is_replacing = is_joining && replicas.iter().any(|id| !node.is_alive(*id));
         let is_harmed =
             |id: &&NodeId| !node.is_alive(**id) || logs.get(id).is_some_and(|log| log.is_damaged);
         if replicas.iter().filter(is_harmed).count() >= 2 || is_replacing {

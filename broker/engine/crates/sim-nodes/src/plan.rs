@@ -1,9 +1,10 @@
 //! The plan of a run: its nodes, clients, operations and faults, as data.
 //!
-//! Times count from the start of the faults. Removing clients, operations or faults from a plan
-//! keeps it within the fault model.
+//! Times count from the start of the faults. Removing operations or faults from a plan keeps it
+//! within the fault model.
 
 use std::collections::BTreeMap;
+use std::str::FromStr;
 
 use headrace_cluster::controller::links::Transition;
 use headrace_sim_runtime::network::Host;
@@ -17,7 +18,12 @@ pub const TABLE: &str = "table";
 pub const VALIDATED: &str = "validated";
 /// Shows when a majority accepts writes.
 pub const PROBE: &str = "probe";
+/// Deleted and recreated by the client `topic-churn`.
+pub const SCRATCH: &str = "scratch";
 
+/// Their defaults are far longer than a run.
+const BUCKET_PROPERTIES: [&str; 3] =
+    ["remote.upload.interval.ms", "remote.delete.delay.ms", "remote.deleted.topic.retention.ms"];
 /// Each operation needs a host, of which there are 256.
 const MAX_OPERATIONS: usize = 100;
 
@@ -27,6 +33,9 @@ pub struct Plan {
     /// What a saved plan guards against.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub about: String,
+    /// The goals that some run of a saved plan must reach, or it no longer tests its case.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub reaches: Vec<String>,
     /// Determines the scheduling, the latencies and the clients' choices.
     pub seed: u64,
     pub scenario: Scenario,
@@ -94,10 +103,12 @@ pub enum Operation {
 pub struct Fault {
     pub at_ms: u64,
     /// From `at_ms` on, the fault waits for an event and for its nth occurrence, counting from 1.
+    /// An occurrence counts only for the oldest fault that waits for it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub on: Option<(Event, u32)>,
     pub kind: Kind,
     pub node: Host,
+    /// A later fault that stops the same node replaces the time of its restart.
     pub duration_ms: u64,
     /// Determines the details, such as the other node or the damaged file.
     pub seed: u32,
@@ -208,6 +219,11 @@ kinds! {
 }
 
 impl Kind {
+    /// Whether it stops the disk right at the event that it waits for.
+    pub fn ends_at_event(self) -> bool {
+        matches!(self, Kind::Kill | Kind::PowerLoss)
+    }
+
     /// Whether the node may lose its only copy of anything.
     pub fn destroys_data(self) -> bool {
         matches!(self, Kind::LoseJournal | Kind::BitRot | Kind::DamageFiles | Kind::ReplaceDisk)
@@ -236,6 +252,19 @@ impl Plan {
         let mut hosts = self.faults.iter().map(|fault| fault.node).chain([self.unlucky_node]);
         let is_node = |host: Host| usize::from(host) < self.nodes.len();
         require(hosts.all(is_node), "a fault or unlucky_node names a node that the plan lacks")?;
+        let is_possible = |operation: &Operation| match operation {
+            Operation::Reassign { topic, partition, replicas, .. } => {
+                let is_created_later = topic.starts_with("__") || topic == SCRATCH;
+                (is_created_later || (0..self.partitions(topic)).contains(partition))
+                    && replicas.iter().flatten().copied().all(is_node)
+            }
+            Operation::Configure { topic, .. } => self.partitions(topic) > 0,
+        };
+        let rule = "an operation names a topic, partition or node that the plan lacks";
+        require(self.operations.iter().all(is_possible), rule)?;
+        let has_timers = BUCKET_PROPERTIES.iter().all(|key| self.properties.contains_key(*key));
+        let rule = format!("a bucket needs the properties {BUCKET_PROPERTIES:?}");
+        require(self.bucket_at_ms.is_none() || has_timers, &rule)?;
         require((1..=20).contains(&self.step_ms), "step_ms must be 1 to 20")?;
         require(self.operations.len() <= MAX_OPERATIONS, "a plan can have 100 operations")?;
         let counts_from_one = |fault: &Fault| fault.on.is_none_or(|(_, nth)| nth > 0);
@@ -297,14 +326,8 @@ impl Plan {
         })
     }
 
-    pub fn has_write_caching(&self) -> bool {
-        let is_caching =
-            |op: &_| matches!(op, Operation::Configure { key, .. } if key == "write.caching");
-        self.operations.iter().any(is_caching)
-    }
-
     /// Returns the last value that an operation gives a topic's setting.
-    pub fn setting(&self, name: &str, setting: &str) -> Option<u64> {
+    pub fn setting<T: FromStr>(&self, name: &str, setting: &str) -> Option<T> {
         self.operations.iter().rev().find_map(|operation| match operation {
             Operation::Configure { topic, key, value, .. } if topic == name && key == setting => {
                 value.parse().ok()

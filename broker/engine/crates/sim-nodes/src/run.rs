@@ -2,7 +2,8 @@
 
 use std::backtrace::{Backtrace, BacktraceStatus};
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::fs::File;
+use std::io::Write;
 
 use headrace_history::{check, summarize, Outcome};
 use headrace_sim_runtime::system;
@@ -10,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::plan::{Plan, Scenario};
+use crate::plan::{Fault, Plan, Scenario};
 use crate::recorder::Recorder;
 use crate::world::World;
 use crate::{clients, links, single, timeline};
@@ -23,8 +24,8 @@ pub struct Report {
     pub failure: Option<Failure>,
     /// Ends with a checksum of the history, so that two runs can be compared.
     pub summary: String,
-    /// The faults that were injected. Those whose event never occurred do not count.
-    pub faults: u32,
+    /// The faults that were injected, at their actual times.
+    pub faults: Vec<Fault>,
     pub reached: BTreeSet<String>,
 }
 
@@ -46,7 +47,7 @@ impl Report {
 }
 
 /// Passes the result to `finish`, even after a panic.
-pub fn run(plan: &Plan, history_file: Option<&Path>, finish: fn(Report) -> !) -> ! {
+pub fn run(plan: &Plan, history_file: Option<File>, finish: fn(Report) -> !) -> ! {
     system::start(plan.seed);
     let limit = libc::rlimit { rlim_cur: CPU_LIMIT_S, rlim_max: CPU_LIMIT_S };
     // SAFETY: `limit` is valid for reads.
@@ -77,8 +78,8 @@ pub fn run(plan: &Plan, history_file: Option<&Path>, finish: fn(Report) -> !) ->
     let history = recorder.take();
     let lines = history.iter().map(|op| serde_json::to_string(op).expect("plain data") + "\n");
     let text: String = lines.collect();
-    if let Some(path) = history_file {
-        std::fs::write(path, &text).expect("the history file is writable");
+    if let Some(mut file) = history_file {
+        file.write_all(text.as_bytes()).expect("the disk has space");
     }
     let violations = check(&history);
     // A run that cannot finish also makes no progress, so its own reason says more.
@@ -95,7 +96,7 @@ pub fn run(plan: &Plan, history_file: Option<&Path>, finish: fn(Report) -> !) ->
     let summary = format!(
         "seed {seed}: {}{} faults; {} of {} operations ok in {} s; history {:08x}",
         outcome.unwrap_or_default(),
-        timeline::coverage().0,
+        timeline::coverage().0.len(),
         history.iter().filter(|op| op.outcome == Outcome::Ok).count(),
         history.len(),
         system::now_ms() / 1000,

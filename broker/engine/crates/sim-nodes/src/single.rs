@@ -8,7 +8,7 @@ use crate::faults::Faults;
 use crate::machine::Machine;
 use crate::plan::{PROBE, VALIDATED};
 use crate::storage::Storage;
-use crate::world::World;
+use crate::world::{World, RECOVERY_LIMIT_MS};
 use crate::{placement, retention, timeline};
 
 const HEALED: &str = "a healed node";
@@ -55,7 +55,7 @@ pub fn run(world: &mut World) -> Result<String, String> {
     if timeline::coverage().1.contains(FORBIDDEN_ACTION) {
         return Err("a replica gave up records that another one has".to_owned());
     }
-    if plan.has_write_caching() {
+    if plan.topics.keys().any(|topic| plan.setting(topic, "write.caching") == Some(true)) {
         timeline::reach(CACHED);
     }
     evidence.map_or(Ok(()), |evidence| evidence.check(world))?;
@@ -126,6 +126,9 @@ fn check_retention(world: &mut World) -> Result<(), String> {
     let Some(retention_ms) = world.retention_ms.take() else { return Ok(()) };
     if retention::check(&world.machines, &world.recorder, retention_ms)? {
         timeline::reach(EXPIRED);
+    }
+    if retention_ms > RECOVERY_LIMIT_MS / 2 {
+        return Ok(());
     }
     world.wait(&format!("retention did not empty {VALIDATED}"), |world| {
         retention::remaining_record(&world.machines, &world.recorder)

@@ -15,7 +15,7 @@ use tracing_subscriber::layer::Context;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::Layer;
 
-use crate::plan::Event;
+use crate::plan::{Event, Fault};
 use crate::triggers;
 
 /// The engine logs elections, membership changes and the damage policy's decisions to this target.
@@ -41,7 +41,7 @@ struct Timeline {
     groups: BTreeMap<(Option<Host>, ReplicaGroupId), String>,
     topics: BTreeMap<String, String>,
     reached: BTreeSet<String>,
-    faults: u32,
+    faults: Vec<Fault>,
 }
 
 thread_local! {
@@ -77,13 +77,13 @@ pub fn reach(goal: impl Into<String>) {
     TIMELINE.with_borrow_mut(|timeline| timeline.reached.insert(goal.into()));
 }
 
-pub fn count_fault() {
-    TIMELINE.with_borrow_mut(|timeline| timeline.faults += 1);
+pub fn add_fault(fault: Fault) {
+    TIMELINE.with_borrow_mut(|timeline| timeline.faults.push(fault));
 }
 
-/// Returns the number of injected faults, and the goals that were reached.
-pub fn coverage() -> (u32, BTreeSet<String>) {
-    TIMELINE.with_borrow(|timeline| (timeline.faults, timeline.reached.clone()))
+/// Returns the injected faults, and the goals that were reached.
+pub fn coverage() -> (Vec<Fault>, BTreeSet<String>) {
+    TIMELINE.with_borrow(|timeline| (timeline.faults.clone(), timeline.reached.clone()))
 }
 
 /// Returns the faults beside the decisions about the partition that `failure` names first, or about
@@ -186,7 +186,8 @@ impl Timeline {
             }
             None => partition.trim_start_matches("kafka/").replace('/', "-"),
         };
-        fields.group.map(of_group).or_else(|| fields.partition.as_ref().map(of_name))
+        let name = fields.group.map(of_group).or_else(|| fields.partition.as_ref().map(of_name))?;
+        Some(if name.ends_with("controller-0") { "controller".to_owned() } else { name })
     }
 }
 

@@ -10,7 +10,7 @@ use headrace_env::{Disk, DiskFile, OpenMode, Space};
 use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::hash;
 
-use crate::plan::{Event, Fault, Kind};
+use crate::plan::{Event, Fault};
 
 /// How the names of marker files begin. Quarantined files count too.
 const MARKERS: [&str; 5] = ["cut", "damage", "missing", "lost-log-", "discarding-"];
@@ -58,7 +58,7 @@ pub fn notify(event: Event, host: Host) {
             return;
         };
         *remaining -= 1;
-        let dies = fault.node == host && matches!(fault.kind, Kind::Kill | Kind::PowerLoss);
+        let dies = fault.node == host && fault.kind.ends_at_event();
         if *remaining == 0 && dies && !disk.power_is_off() {
             disk.cut_power_after(hash(fault.seed.into(), "operations") % 6);
         }

@@ -83,10 +83,11 @@ impl World {
             let stopped = world.machines.iter().find(|machine| machine.node().is_none());
             stopped.and_then(Machine::problem).or((now_ms() < until_ms).then(String::new))
         })?;
+        let disk = &self.machines[usize::from(self.plan.unlucky_node)].sim.disk;
         let task = faults
             .second_node
             .others(&self.machines)
-            .find_map(|machine| machine.spawn(operator::run));
+            .find_map(|machine| machine.spawn(|node| operator::run(node, disk.clone())));
         self.wait_for_clients(&[("forced recovery", task.expect("all nodes are running"))])
     }
 

@@ -13,6 +13,11 @@ fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
 }
 
+/// `HEADRACE_SIM_SEEDS` also applies to the tests of other crates.
+fn runs() -> u64 {
+    variable("HEADRACE_SIM_NODE_SEEDS").or(variable("HEADRACE_SIM_SEEDS")).unwrap_or(DEFAULT_SEEDS)
+}
+
 fn first_seed() -> String {
     variable("PROPTEST_RNG_SEED").unwrap_or(0).to_string()
 }
@@ -56,6 +61,7 @@ fn quiet_plan() -> Value {
     (node["rack"], node["disk_latency_ms"]) = (Value::Null, json!(50));
     let parts = json!({
         "nodes": [node, node, node], "unlucky_node": 0, "duration_ms": 20_000, "bucket_at_ms": null,
+        "properties": {},
         "topics": {"events": 1, "table": 1}, "clients": ["idempotent"], "operations": [], "faults": []
     });
     plan.as_object_mut().unwrap().extend(parts.as_object().unwrap().clone());
@@ -68,19 +74,19 @@ fn fault(at_ms: u64, kind: &str, node: u64) -> Value {
 
 #[test]
 fn random_faults_violate_no_guarantee() {
-    let runs = variable("HEADRACE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS);
+    let runs = runs();
     assert_passes("search", &["search", "--runs", &runs.to_string()]);
 }
 
 #[test]
 fn linked_clusters_violate_no_guarantee() {
-    let runs = variable("HEADRACE_SIM_SEEDS").unwrap_or(DEFAULT_SEEDS).div_ceil(10);
+    let runs = runs().div_ceil(10);
     assert_passes("links", &["search", "link", "--runs", &runs.to_string()]);
 }
 
 #[test]
 fn saved_plans_violate_no_guarantee() {
-    assert_passes("saved", &["replay", "plans", "--runs", "1"]);
+    assert_passes("saved", &["replay", "plans", "--runs", "2"]);
 }
 
 #[test]
@@ -117,6 +123,21 @@ fn a_fault_can_wait_for_each_event() {
     plan["operations"] = json!([]);
     let (code, text) = execute(&[&save(&directory("events"), &plan)], "off");
     assert!(code == 0 && !text.contains("MembershipProposed"), "{text}");
+    plan["reaches"] = json!(["a fault on MembershipProposed"]);
+    let (code, text) = execute(&["replay", &save(&directory("events"), &plan)], "off");
+    assert!(code == 1 && text.starts_with("no run reached \"a fault on Membership"), "{text}");
+}
+
+#[test]
+fn no_generated_plan_damages_a_replaced_disk() {
+    for seed in 0..60 {
+        let mut command = Command::new(PROGRAM);
+        command.args(["plan", &seed.to_string()]).env("HEADRACE_SIM_FAULTS", "ReplaceDisk,BitRot");
+        let text = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        let later = text.split_once("\"ReplaceDisk\"").map_or("", |(_, later)| later);
+        let kinds = ["BitRot", "DamageFiles", "LoseJournal", "ReplaceDisk"];
+        assert!(!kinds.iter().any(|kind| later.contains(kind)), "{text}");
+    }
 }
 
 /// No cluster survives the loss of an only replica's disk.
@@ -146,9 +167,8 @@ fn a_failure_is_reported_and_shrunk_to_its_cause() {
 #[test]
 fn a_blackout_loses_records_only_with_write_caching() {
     let (mut plan, directory) = (quiet_plan(), directory("caching"));
-    let blackout =
-        |n| [fault(n * 6_000 - 400, "SlowDisk", 0), fault(n * 6_000, "PowerLossEverywhere", 0)];
-    plan["faults"] = (1..4).flat_map(blackout).collect();
+    plan["faults"] = (1..4).map(|n| fault(n * 9_000, "PowerLossEverywhere", 0)).collect();
+    (0..3).for_each(|node| plan["nodes"][node]["disk_latency_ms"] = json!(300));
     plan["clients"] = json!(["plain", "idempotent"]);
     let replay = |plan: &Value| {
         let (path, out) = (save(&directory, plan), directory.to_str().unwrap());
@@ -173,6 +193,7 @@ fn mistakes_in_a_plan_or_a_command_are_named() {
         ("clients", json!(["idempotnet"]), "unknown client idempotnet"),
         ("faults", json!([fault(0, "Kil", 0)]), "unknown variant `Kil`"),
         ("faults", json!([fault(0, "Kill", 3)]), "a node that the plan lacks"),
+        ("bucket_at_ms", json!(0), "a bucket needs the properties"),
         ("fault", json!([]), "unknown field `fault`"),
     ] {
         let mut plan = quiet_plan();
@@ -184,6 +205,7 @@ fn mistakes_in_a_plan_or_a_command_are_named() {
         (&["search", "--second", "5"][..], "unknown option --second"),
         (&["search", "--seconds", "5m"], "\"5m\" is not"),
         (&["replay", "tests"], "has no .json file"),
+        (&["1", "other.json"], "would overwrite other.json"),
         (&["serach"], "usage: "),
     ] {
         let (code, text) = execute(arguments, "off");

@@ -66,7 +66,14 @@ async fn configure(
         AlterConfigsResource { resource_type, resource_name: name.into(), configs: vec![config] };
     let request =
         IncrementalAlterConfigsRequest { resources: vec![resource], validate_only: false };
-    let is_done = |r: IncrementalAlterConfigsResponse| r.responses[0].error_code == 0;
+    let is_done = |response: IncrementalAlterConfigsResponse| {
+        let (code, message) =
+            (response.responses[0].error_code, &response.responses[0].error_message);
+        if error_code(code) == ErrorCode::InvalidConfig {
+            tracing::warn!(?message, "{key} was rejected");
+        }
+        code == 0
+    };
     while !client.call(client.any_node(), 1, &request).await.is_some_and(is_done) {
         client.backoff().await;
     }

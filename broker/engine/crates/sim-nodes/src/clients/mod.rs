@@ -26,8 +26,6 @@ pub use connection::Client;
 use producer::Failures;
 use transactional::Protocol::{V1, V2};
 
-pub use topic_churn::TOPIC as SCRATCH;
-
 use crate::plan::{Plan, EVENTS, TABLE, VALIDATED};
 
 const RETENTION_BYTES: usize = 8 << 10;

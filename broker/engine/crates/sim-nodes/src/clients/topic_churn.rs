@@ -8,8 +8,8 @@ use headrace_wire::records::read_all;
 use uuid::Uuid;
 
 use super::{admin, producer, Client};
+use crate::plan::SCRATCH;
 
-pub const TOPIC: &str = "scratch";
 const TIERED: &[(&str, &str)] =
     &[("remote.storage.enable", "true"), ("local.retention.ms", "1"), ("segment.ms", "100")];
 
@@ -17,9 +17,9 @@ pub async fn run(mut client: Client) {
     loop {
         let is_last_round = client.recorder.faults_ended();
         let configs = if client.recorder.has_tiering() { TIERED } else { &[] };
-        admin::create_topic(&mut client, TOPIC, 1, configs).await;
+        admin::create_topic(&mut client, SCRATCH, 1, configs).await;
         client.backoff().await;
-        let Some((topic_id, leader)) = client.locate(TOPIC).await else { continue };
+        let Some((topic_id, leader)) = client.locate(SCRATCH).await else { continue };
         let written = producer::write(&mut client, leader, (topic_id, 0), topic_id.as_bytes());
         let Some(offset) = written.await else { continue };
         sleep_between(0, 3_000).await;
@@ -34,7 +34,7 @@ pub async fn run(mut client: Client) {
 
 /// Returns `None` unless the record at `offset` could be read.
 async fn check(client: &mut Client, topic_id: Uuid, offset: i64) -> Option<()> {
-    let (_, leader) = client.locate(TOPIC).await?;
+    let (_, leader) = client.locate(SCRATCH).await?;
     let partitions = vec![FetchPartition { partition_max_bytes: 1 << 20, ..Default::default() }];
     let topics = vec![FetchTopic { topic_id, partitions, ..Default::default() }];
     let request = FetchRequest {

@@ -32,6 +32,8 @@ pub struct Totals {
     cpu_seconds: f64,
     /// The number of runs by goal.
     reached: BTreeMap<String, u64>,
+    /// Whether a run has reached each goal that a plan names, by the subject of that plan.
+    pub expected: BTreeMap<(String, String), bool>,
     /// The kind of each failure, and the file of its plan.
     pub failures: Vec<(String, PathBuf)>,
 }
@@ -45,7 +47,7 @@ impl Driver {
         while totals.failures.len() < MAX_FAILURES {
             let before = pool::cpu_seconds();
             let failed = pool::find(&mut plans, |name, plan, report| {
-                totals.add(report);
+                totals.add(plan, report);
                 let Some(failure) = &report.failure else { return false };
                 let path = self.save(name, plan);
                 println!(
@@ -75,10 +77,10 @@ impl Driver {
 
     pub fn shrink(&self, name: &str, plan: Plan, report: Report, time: Duration) {
         let (start, faults) = (Instant::now(), plan.faults.len());
+        let save = |plan: &Plan| self.save(&format!("{name}-shrunk"), plan);
         println!("shrinking {name} for up to {} s", time.as_secs_f64().round());
-        let (plan, report) = shrink::shrink(plan, report, time);
-        let (path, seconds) =
-            (self.save(&format!("{name}-shrunk"), &plan), start.elapsed().as_secs());
+        let (plan, report) = shrink::shrink(plan, report, time, &|plan| drop(save(plan)));
+        let (path, seconds) = (save(&plan), start.elapsed().as_secs());
         println!("shrunk from {faults} to {} faults in {seconds} s:", plan.faults.len());
         print!("{}", plan.to_json());
         report
@@ -99,8 +101,12 @@ impl Driver {
 }
 
 impl Totals {
-    fn add(&mut self, report: &Report) {
-        (self.runs, self.faults) = (self.runs + 1, self.faults + u64::from(report.faults));
+    fn add(&mut self, plan: &Plan, report: &Report) {
+        for goal in &plan.reaches {
+            let is_reached = self.expected.entry((plan.about.clone(), goal.clone())).or_default();
+            *is_reached |= report.reached.contains(goal);
+        }
+        (self.runs, self.faults) = (self.runs + 1, self.faults + report.faults.len() as u64);
         for goal in &report.reached {
             *self.reached.entry(goal.clone()).or_default() += 1;
         }
@@ -120,6 +126,9 @@ impl Totals {
         println!("runs that reached: {}", Vec::from_iter(counts).join(", "));
         for (kind, path) in &self.failures {
             println!("failed: {kind}: {}", path.display());
+        }
+        if self.failures.len() >= MAX_FAILURES {
+            println!("stopped after {MAX_FAILURES} failures");
         }
         let Totals { runs, faults, cpu_seconds, .. } = self;
         let rate = *faults as f64 * 60.0 / cpu_seconds.max(0.001);

@@ -5,12 +5,11 @@ use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::pool;
-use crate::plan::{Operation, Plan};
+use crate::plan::{Operation, Plan, Scenario};
 use crate::run::Report;
 
-/// How many seeds each candidate gets in the successive passes. Removing a fault shifts the timing
-/// of everything after it, so a candidate that can fail often passes with the original seed.
-const ATTEMPTS: [u64; 4] = [1, 3, 10, 30];
+/// The shrinker gives up after this many seeds without progress.
+const MAX_IDLE_ROUNDS: u64 = 40;
 const MAX_GAP_MS: u64 = 5_000;
 /// How long the clients keep running after the last fault has begun.
 const TAILS_MS: [u64; 2] = [3_000, 12_000];
@@ -18,39 +17,52 @@ const TAILS_MS: [u64; 2] = [3_000, 12_000];
 /// A list of a plan: its length, and how to remove some items.
 type List = (fn(&Plan) -> usize, fn(&mut Plan, Range<usize>));
 
-const LISTS: [List; 3] = [
-    (|plan| plan.faults.len(), |plan, range| drop(plan.faults.drain(range))),
-    (|plan| plan.operations.len(), |plan, range| drop(plan.operations.drain(range))),
-    (|plan| plan.clients.len(), |plan, range| drop(plan.clients.drain(range))),
-];
+const FAULTS: List = (|plan| plan.faults.len(), |plan, range| drop(plan.faults.drain(range)));
+const OPERATIONS: List =
+    (|plan| plan.operations.len(), |plan, range| drop(plan.operations.drain(range)));
+const CLIENTS: List = (|plan| plan.clients.len(), |plan, range| drop(plan.clients.drain(range)));
 
-struct Shrinker {
+struct Shrinker<'a> {
     plan: Plan,
     report: Report,
-    attempts: u64,
+    /// The seed with which candidates run, or else that of the plan.
+    other_seed: Option<u64>,
     deadline: Instant,
+    /// Gets each smaller plan, so that an interruption loses nothing.
+    save: &'a dyn Fn(&Plan),
 }
 
 /// Returns the smallest failing plan that it finds within the time, and its report.
-pub fn shrink(plan: Plan, report: Report, time: Duration) -> (Plan, Report) {
-    let mut shrinker = Shrinker { plan, report, attempts: 1, deadline: Instant::now() + time };
-    for attempts in ATTEMPTS {
-        shrinker.attempts = attempts;
-        loop {
-            let before = shrinker.plan.clone();
-            shrinker.drop_features();
-            LISTS.into_iter().for_each(|list| shrinker.bisect(list));
-            shrinker.shorten();
-            // Later passes repeat the search anyway, with more attempts.
-            if shrinker.plan == before || attempts > 1 {
-                break;
-            }
+///
+/// Removing a fault shifts the timing of everything after it, so a candidate that can fail often
+/// passes with the plan's seed. A round without progress is therefore repeated with another seed.
+pub fn shrink(plan: Plan, report: Report, time: Duration, save: &dyn Fn(&Plan)) -> (Plan, Report) {
+    // The checks of links and of progress fail on any engine without some of the clients.
+    let is_about_progress = report.failure.as_ref().is_some_and(|f| f.kind == "NoProgress");
+    let can_lose_clients = plan.scenario == Scenario::Cluster && !is_about_progress;
+    let mut shrinker =
+        Shrinker { plan, report, other_seed: None, deadline: Instant::now() + time, save };
+    // A fault that waits for an event needs the faults that cause the event.
+    let timed = Plan { faults: shrinker.report.faults.clone(), ..shrinker.plan.clone() };
+    shrinker.adopt_first(vec![((), timed)]);
+    let (mut seeds, mut idle_rounds) = (0.., 0);
+    while idle_rounds < MAX_IDLE_ROUNDS && Instant::now() < shrinker.deadline {
+        let before = shrinker.plan.clone();
+        shrinker.drop_features();
+        [FAULTS, OPERATIONS].into_iter().for_each(|list| shrinker.bisect(list));
+        if can_lose_clients {
+            shrinker.bisect(CLIENTS);
         }
+        shrinker.shorten();
+        (shrinker.other_seed, idle_rounds) = match shrinker.plan == before {
+            true => (seeds.next(), idle_rounds + 1),
+            false => (None, 0),
+        };
     }
     (shrinker.plan, shrinker.report)
 }
 
-impl Shrinker {
+impl Shrinker<'_> {
     /// Removes halves, then quarters and so on. The last items go first, because removing them
     /// leaves the earlier part of the run unchanged.
     fn bisect(&mut self, (len, remove): List) {
@@ -101,19 +113,15 @@ impl Shrinker {
     }
 
     /// Continues with the first candidate that fails like the plan, and returns its label.
-    fn adopt_first<T: Copy + Send + Sync>(&mut self, candidates: Vec<(T, Plan)>) -> Option<T> {
+    fn adopt_first<T: Send>(&mut self, candidates: Vec<(T, Plan)>) -> Option<T> {
         let kind = |report: &Report| report.failure.as_ref().map(|failure| failure.kind.clone());
-        let (expected, attempts, deadline) = (kind(&self.report), self.attempts, self.deadline);
-        let runs = candidates.iter().flat_map(|(label, plan)| {
-            // Each pass tries seeds that the earlier ones have not.
-            let offsets = (0..attempts).map(move |attempt| attempts / 2 + attempt);
-            offsets.map(|offset| {
-                (*label, Plan { seed: plan.seed.wrapping_add(offset), ..plan.clone() })
-            })
-        });
-        let runs = runs.take_while(|_| Instant::now() < deadline);
+        let (expected, seed, deadline) = (kind(&self.report), self.other_seed, self.deadline);
+        let reseed =
+            |(label, plan): (T, Plan)| (label, Plan { seed: seed.unwrap_or(plan.seed), ..plan });
+        let runs = candidates.into_iter().map(reseed).take_while(|_| Instant::now() < deadline);
         let hits = pool::find(runs, |_, _, report| kind(report) == expected);
         let (label, plan, report) = hits.into_iter().next()?;
+        (self.save)(&plan);
         (self.plan, self.report) = (plan, report);
         Some(label)
     }

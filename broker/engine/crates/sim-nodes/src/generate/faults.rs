@@ -144,7 +144,11 @@ impl Model {
     fn interrupt_reassignments(&mut self, plan: &Plan) {
         for operation in &plan.operations {
             if matches!(operation, Operation::Reassign { .. }) && one_in(4) {
-                let kind = if one_in(2) { pick(INTERRUPTIONS) } else { pick(&self.enabled) };
+                let kind = match pick(&self.enabled) {
+                    // Later damage is already planned, and would hit the replacement.
+                    kind if kind == Kind::ReplaceDisk || one_in(2) => pick(INTERRUPTIONS),
+                    kind => kind,
+                };
                 let on = Some((Event::MembershipProposed, between(1, 4) as u32));
                 self.add(plan, Fault { on, ..self.draw(plan, kind, operation.at_ms()) });
             }

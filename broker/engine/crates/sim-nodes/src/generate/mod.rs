@@ -11,7 +11,9 @@ use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{between, hash, one_in, pick, sample, Stream};
 
 use crate::clients;
-use crate::plan::{Kind, Node, Operation, Plan, Scenario, EVENTS, PROBE, TABLE, VALIDATED};
+use crate::plan::{
+    Kind, Node, Operation, Plan, Scenario, EVENTS, PROBE, SCRATCH, TABLE, VALIDATED,
+};
 use faults::Model;
 
 const DURATION_MS: u64 = 45_000;
@@ -142,6 +144,7 @@ fn empty_plan(seed: u64, nodes: u64) -> Plan {
     };
     Plan {
         about: String::new(),
+        reaches: Vec::new(),
         seed,
         scenario: Scenario::Cluster,
         step_ms: pick(&[2, 3, 5]),
@@ -242,7 +245,7 @@ fn add_reassignments(plan: &mut Plan, reduction: Reduction, period_ms: Range<u64
         topics.push(("__share_group_state".to_owned(), 1));
     }
     if plan.clients.iter().any(|name| name == "topic-churn") {
-        topics.push((clients::SCRATCH.to_owned(), 1));
+        topics.push((SCRATCH.to_owned(), 1));
     }
     let (nodes, unlucky) = (Vec::from_iter(0..plan.nodes.len() as Host), plan.unlucky_node);
     let mut at_ms = period_ms.start + between(0, 4_000);

@@ -20,6 +20,7 @@ use super::operator::{self, Operator, LINK, SOURCE, TARGET};
 use crate::clients::{self, offsets, topics};
 use crate::faults::Faults;
 use crate::plan::{EVENTS, TABLE};
+use crate::timeline;
 use crate::world::World;
 
 const GROUP_ACL: &str = r#"acl:[3,"standalone",3,"User:app","*",3,3]"#;
@@ -68,6 +69,9 @@ pub fn run(world: &mut World, action: Transition, times: Times) -> Result<String
 
     let saved: usize = branches.iter().map(|branch| branch.saved.len()).sum();
     let deleted: usize = branches.iter().map(|branch| branch.deleted.len()).sum();
+    if deleted > 0 {
+        timeline::reach("an inferred deletion");
+    }
     let now = world.recorder.now();
     for branch in &branches {
         world.recorder.edit(|history| {

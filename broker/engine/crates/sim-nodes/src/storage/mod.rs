@@ -54,7 +54,7 @@ pub struct Evidence {
 
 impl Storage {
     pub fn new(plan: &Plan, machines: &[Machine]) -> Storage {
-        let property = |key: &str| plan.properties.get(key).copied().unwrap_or(1_000).max(1);
+        let property = |key: &str| plan.properties[key].max(1);
         let waiting =
             2 * property("remote.delete.delay.ms") / property("remote.upload.interval.ms");
         let max_backups = 4 + waiting as usize;
