@@ -191,7 +191,12 @@ impl Metrics {
     }
 
     pub(crate) fn record_damage_action(&self, group: ReplicaGroupId, action: &'static str) {
-        tracing::debug!(name: "damage_decided", target: "decisions", { group, action }, "handling damage");
+        tracing::debug!(
+            name: "damage_decided",
+            target: "decisions",
+            { group, action },
+            "handling damage"
+        );
         self.damage_actions.get_or_create(&[("action", action)]).inc();
     }
 

@@ -62,7 +62,8 @@ fn quiet_plan() -> Value {
     let parts = json!({
         "nodes": [node, node, node], "unlucky_node": 0, "duration_ms": 20_000, "bucket_at_ms": null,
         "properties": {},
-        "topics": {"events": 1, "table": 1}, "clients": ["idempotent"], "operations": [], "faults": []
+        "topics": {"events": 1, "table": 1}, "clients": ["idempotent"],
+        "operations": [], "faults": []
     });
     plan.as_object_mut().unwrap().extend(parts.as_object().unwrap().clone());
     plan
@@ -177,7 +178,8 @@ fn a_blackout_loses_records_only_with_write_caching() {
     let (code, text) = replay(&plan);
     assert_eq!(code, 0, "{text}");
     plan["operations"] = json!([
-        {"kind": "Configure", "at_ms": 0, "topic": "events", "key": "write.caching", "value": "true"}
+        {"kind": "Configure", "at_ms": 0, "topic": "events",
+         "key": "write.caching", "value": "true"}
     ]);
     let (code, text) = replay(&plan);
     assert!(

@@ -87,7 +87,12 @@ impl Leaders {
             let _ = self.events.send(LeadershipEvent { group, epoch, is_leader: false });
         }
         if let Some(epoch) = after.filter(|_| before != after) {
-            tracing::debug!(name: "leader_elected", target: "decisions", { group, epoch }, "leading");
+            tracing::debug!(
+                name: "leader_elected",
+                target: "decisions",
+                { group, epoch },
+                "leading"
+            );
             let _ = self.events.send(LeadershipEvent { group, epoch, is_leader: true });
         }
         let mut orphans = self.orphans.lock().unwrap_or_else(|e| e.into_inner());

@@ -133,7 +133,8 @@ impl Totals {
         let Totals { runs, faults, cpu_seconds, .. } = self;
         let rate = *faults as f64 * 60.0 / cpu_seconds.max(0.001);
         println!(
-            "{runs} runs, {} failed; {faults} faults in {cpu_seconds:.0} CPU seconds, {rate:.0} per CPU minute",
+            "{runs} runs, {} failed; {faults} faults in {cpu_seconds:.0} CPU seconds, \
+             {rate:.0} per CPU minute",
             self.failures.len()
         );
     }
