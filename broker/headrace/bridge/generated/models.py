@@ -223,6 +223,12 @@ class NotCompared(TypedDict):
     reason: str
 
 
+class OfflinePartition(TypedDict):
+    command: str
+    nodes_down: list[int]
+    partition: str
+
+
 class OffsetQuery(TypedDict):
     partition: int
     timestamp: int
@@ -334,8 +340,10 @@ class Replica(TypedDict):
 class ReplicaLog(TypedDict):
     error: str | None
     is_damaged: NotRequired[bool]
+    is_end_known: NotRequired[bool]
     is_recommended: bool
     last_epoch: NotRequired[int | None]
+    last_index: NotRequired[int]
     log_end: NotRequired[int]
     log_start: NotRequired[int]
     missing: NotRequired[list[tuple[int, int]]]
@@ -658,6 +666,7 @@ class HealthOverview(TypedDict):
     nodes_in_maintenance: list[int]
     nodes_out_of_service: list[DegradedNode]
     nodes_with_wrong_clock: list[int]
+    offline_partitions: list[OfflinePartition]
     partitions: int
     quorum_risks: list[QuorumRisk]
     under_replicated_count: int

@@ -665,6 +665,19 @@ class Operations(ABC):
         result: ReassignmentStatus = await self.call("reassignment_status", {}, timeout_s)
         return result
 
+    async def recover(
+        self,
+        *,
+        node_id: int,
+        partition: int | None = None,
+        topic: str | None = None,
+        timeout_s: float = TIMEOUT_S,
+    ) -> list[int]:
+        result: list[int] = await self.call(
+            "recover", {"node_id": node_id} | _given(partition=partition, topic=topic), timeout_s
+        )
+        return result
+
     async def release_partitions(self, *, timeout_s: float = TIMEOUT_S) -> None:
         await self.call("release_partitions", {}, timeout_s)
 

@@ -78,6 +78,13 @@ pub enum IdentityError {
          data_directory to join as a new node"
     )]
     Decommissioned,
+    /// The data directory is a copy of a running node's.
+    #[error(
+        "another process with this node's identity is running at {address}, so one data directory \
+         is a copy of the other; stop that process, or start this node with an empty \
+         data_directory to join as a new node"
+    )]
+    Duplicate { address: String },
     /// The data belongs to another node of the cluster.
     #[error(
         "the data directory belongs to node {found}, but this node is configured as {expected}; \

@@ -11,7 +11,6 @@ pub mod identity;
 mod metrics;
 mod node;
 mod partition;
-mod policy;
 mod queue;
 pub mod remote;
 mod rpc;
@@ -24,6 +23,7 @@ pub use controller::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
 pub use headrace_controller::{self as controller, image, MAX_REPLICATED_BATCH_BYTES};
 pub use headrace_log::FileRange;
+pub use headrace_recovery as recovery;
 pub use headrace_rpc::transport::RpcTls;
 pub use image::{HostPort, Image, Listener, NodeId, ReplicaGroupId};
 pub use metrics::Metrics;
@@ -35,7 +35,6 @@ pub use partition::{
     Offsets, PartitionConfig, PeerProgress, ProducerChecks, ProducerInfo, Progress, RecoverableLog,
     TimestampedOffset,
 };
-pub use policy::{ForElection, LogPosition, DAMAGE_ACTIONS};
 pub use shard::{PartitionHandle, ReadResult};
 pub use verify::report::{
     Difference, DifferenceKind, NotCompared, Verification, VerificationStatus,

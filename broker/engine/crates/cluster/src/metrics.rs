@@ -5,6 +5,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use headrace_env::Space;
+use headrace_recovery::{Action, COUNTED_ACTIONS, OTHER_LABELS};
 use headrace_rpc::Counters;
 use prometheus_client::encoding::text::encode;
 use prometheus_client::metrics::counter::Counter;
@@ -15,7 +16,6 @@ use prometheus_client::registry::{Registry, Unit};
 use uuid::Uuid;
 
 use crate::image::ReplicaGroupId;
-use crate::policy::DAMAGE_ACTIONS;
 
 /// Longer work on a shard thread is a stall.
 const STALL: Duration = Duration::from_millis(10);
@@ -74,7 +74,7 @@ fn register_damage_actions(registry: &mut Registry) -> DamageActions {
     let actions = DamageActions::default();
     registry.register("damage_actions", "Responses to damaged or unreadable logs", actions.clone());
     // A series that begins at 1 shows no increase.
-    for action in DAMAGE_ACTIONS {
+    for action in COUNTED_ACTIONS.into_iter().filter_map(Action::label).chain(OTHER_LABELS) {
         drop(actions.get_or_create(&[("action", action)]));
     }
     actions

@@ -245,6 +245,8 @@ pub enum ControllerCommand {
         #[serde(default)]
         version: Option<u64>,
     },
+    /// Precedes a forced recovery of a partition, and reserves its number. Reply: `Done`.
+    RecordRecovery { group: ReplicaGroupId, recovery: crate::image::ForcedRecovery },
     /// Changes ACLs, quotas or credentials. Reply: `Access`.
     Access(AccessCommand),
     /// Changes a link or its topics. Reply: `Done`, unless the command says otherwise.

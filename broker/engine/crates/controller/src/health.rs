@@ -52,10 +52,21 @@ pub struct LostOffsets {
     pub partition: String,
     #[serde(skip)]
     pub group: ReplicaGroupId,
-    /// The node whose replica was damaged.
+    /// The node that reports the loss, and has any quarantined files.
     pub node_id: NodeId,
-    /// The first lost offset of each range, and the offset after its last.
+    /// The first lost offset of each range, and the offset after its last. An empty range means
+    /// that a forced recovery has given up any records from that offset onward.
     pub ranges: Vec<(i64, i64)>,
+}
+
+/// A partition or the controller without a leader.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct OfflinePartition {
+    pub partition: String,
+    /// Its nodes that are down. Start them if you can.
+    pub nodes_down: Vec<NodeId>,
+    /// Shows what its replicas have, and how to recover from one of them if it stays offline.
+    pub command: String,
 }
 
 /// A partition's current state.
@@ -181,6 +192,8 @@ pub struct HealthOverview {
     pub leaderless_count: usize,
     /// Truncated to the requested limit.
     pub leaderless_partitions: Vec<String>,
+    /// The controller if it has no leader, and then the same partitions, each with its remedy.
+    pub offline_partitions: Vec<OfflinePartition>,
     /// Partitions that have a leader and at least one out-of-sync replica.
     pub under_replicated_count: usize,
     /// Truncated to the requested limit. Also names the controller, which is not counted.
@@ -212,6 +225,13 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
     let (controller, controller_in_sync) = in_sync(view, CONTROLLER_GROUP, &voters);
     let (mut leaderless, mut under_replicated) =
         (TruncatedList::default(), TruncatedList::default());
+    let offline = |partition: String, replicas: &[NodeId]| OfflinePartition {
+        command: format!("headrace partition recover {partition}"),
+        partition,
+        nodes_down: replicas.iter().copied().filter(|node| !view.is_alive(*node)).collect(),
+    };
+    let mut offline_partitions =
+        Vec::from_iter(controller.is_none().then(|| offline(CONTROLLER_NAME.into(), &voters)));
     let controller_lags = controller.is_some() && controller_in_sync.len() < voters.len();
     if controller_lags {
         under_replicated.push(limit, || CONTROLLER_NAME.to_string());
@@ -219,6 +239,8 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
     for state in partition_states(view, None) {
         let name = || format!("kafka/{}/{}", state.topic, state.partition_id);
         if state.leader_id.is_none() {
+            let is_listed = leaderless.count < limit;
+            offline_partitions.extend(is_listed.then(|| offline(name(), &state.replicas)));
             leaderless.push(limit, name);
         } else if state.under_replicated {
             under_replicated.push(limit, name);
@@ -244,6 +266,7 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
         nodes_with_wrong_clock: view.skewed_clocks(),
         leaderless_count: leaderless.count,
         leaderless_partitions: leaderless.names,
+        offline_partitions,
         under_replicated_count: under_replicated.count - usize::from(controller_lags),
         under_replicated_partitions: under_replicated.names,
         internal_topics_below_target: internal_topics::below_target(image),

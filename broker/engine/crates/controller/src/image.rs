@@ -31,6 +31,9 @@ pub const CONTROLLER_GROUP: ReplicaGroupId = 0;
 /// The feature level from which clusters heal, and place by rack and disk space throughout.
 pub const HEALING_SINCE_LEVEL: i32 = 4;
 
+/// The feature level from which forced recoveries are recorded and tombstone horizons replicated.
+pub const RECOVERIES_SINCE_LEVEL: i32 = 5;
+
 /// The default replication factor, given enough nodes.
 const DEFAULT_REPLICAS: i16 = 3;
 
@@ -140,13 +143,29 @@ pub struct Partition {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[serde(rename = "before")]
     pub original_replicas: Vec<NodeId>,
-    /// The controller log index of the last target change, or 0 if never reassigned.
+    /// Grows with each change of the target, and is 0 if there was none.
     #[serde(default)]
     pub target_version: u64,
     /// An operator chose the replicas, so the balancer does not move them.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     #[serde(rename = "by_hand")]
     pub manually_assigned: bool,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recoveries: Vec<ForcedRecovery>,
+}
+
+/// What a forced recovery has kept, so that other replicas can tell which of their records it lacks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForcedRecovery {
+    /// The recovery number of the history that it begins.
+    pub number: u64,
+    /// The term and index of the last entry of the recovered log, and the offset after it.
+    pub last_term: u64,
+    pub last_index: u64,
+    pub end_offset: i64,
+    /// The first entry that no running node could read.
+    pub first_gap: Option<u64>,
 }
 
 impl Partition {
@@ -290,6 +309,8 @@ pub struct Image {
     pub(crate) tokens: Arc<DelegationTokens>,
     pub(crate) next_group: ReplicaGroupId,
     pub(crate) next_producer_id: i64,
+    /// The recovery number of the controller's own history.
+    pub(crate) recovery_number: u64,
     /// Length of the seed list at bootstrap.
     pub(crate) seed_nodes: i32,
     /// Whether the default replication factor follows the node count. Fixed at bootstrap.

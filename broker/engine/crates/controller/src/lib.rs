@@ -26,6 +26,7 @@ pub mod placement;
 pub mod properties;
 pub mod quorum_risks;
 mod reassign;
+mod recoveries;
 mod schemas;
 mod sizes;
 mod snapshot;
@@ -161,6 +162,9 @@ impl State {
             }
             ControllerCommand::FinishReassignment { group, replicas, version } => {
                 self.finish_reassignment(group, &replicas, version)
+            }
+            ControllerCommand::RecordRecovery { group, recovery } => {
+                self.record_recovery(group, recovery)
             }
             ControllerCommand::Access(command) => self.change_access(command),
             ControllerCommand::Link(command) => self.change_links(command),

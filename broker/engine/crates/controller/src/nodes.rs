@@ -13,7 +13,7 @@ use crate::image::{Image, NodeId, NodeInfo, Topic, HEALING_SINCE_LEVEL};
 type Outcome = Result<ControllerReply, ControllerError>;
 
 /// The highest feature level that this release supports.
-pub const FEATURE_LEVEL_MAX: i32 = 4;
+pub const FEATURE_LEVEL_MAX: i32 = 5;
 
 impl State {
     pub(super) fn set_cluster_uuid(

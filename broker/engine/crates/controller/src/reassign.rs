@@ -88,7 +88,8 @@ impl State {
             replicas: target.iter().chain(&removing).copied().collect(),
             removing,
             original_replicas: if moving { original } else { Vec::new() },
-            target_version: self.image.version,
+            target_version: self.target_version(),
+            recoveries: current.recoveries.clone(),
             manually_assigned: (current.manually_assigned && !loses_rack) || !automatic,
         };
         self.put_partition(topic, change.partition, next);
@@ -115,9 +116,13 @@ impl State {
         };
         match existing {
             Some((topic, index, current)) if matches_target(&current) => {
-                let Partition { initial_members, target_version, manually_assigned, .. } = current;
-                let next = Partition::new(group, replicas.to_vec());
-                let next = Partition { initial_members, target_version, manually_assigned, ..next };
+                let next = Partition {
+                    replicas: replicas.to_vec(),
+                    adding: Vec::new(),
+                    removing: Vec::new(),
+                    original_replicas: Vec::new(),
+                    ..current
+                };
                 self.put_partition(topic, index, next);
                 Ok(ControllerReply::Done)
             }
@@ -155,7 +160,7 @@ impl State {
     }
 
     /// Releases `topic` first, so that a command with many changes copies it only once.
-    fn put_partition(&mut self, topic: Arc<Topic>, partition: i32, next: Partition) {
+    pub(super) fn put_partition(&mut self, topic: Arc<Topic>, partition: i32, next: Partition) {
         let name = topic.name.clone();
         drop(topic);
         let topic = Arc::make_mut(&mut self.image.topics).get_mut(&name).map(Arc::make_mut);

@@ -42,12 +42,13 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Payload::Membership { change: Membership::AddLearner(4), goal: 9 },
         Payload::Start(1 << 40),
         Payload::Tier(Bytes::from_static(b"tier")),
+        Payload::Horizon(7),
         Payload::Batch(Bytes::from_static(b"batch")),
     ];
     let entries = payloads.map(|payload| RaftEntry { term: 2, payload }).to_vec();
     let members = ConfState { voters: vec![1, 2, 3], learners: vec![4] };
     let bodies = [
-        Body::Append { index: 300, log_term: 2, commit: 299, entries },
+        Body::Append { index: 300, log_term: 2, commit: 299, horizon: 7, entries },
         Body::Snapshot { index: 77, log_term: 2, members, data: vec![7; 1_100].into() },
         Body::Heartbeat { commit: 129 },
     ];

@@ -191,16 +191,10 @@ pub struct SalvagePreview {
     /// The term of the last readable entry.
     pub last_term: u64,
     pub is_damaged: bool,
+    /// Whether the log is known to have never been longer.
+    pub is_end_known: bool,
     /// What a salvage would replace with fillers.
     pub lost: Vec<LostEntries>,
-}
-
-impl SalvagePreview {
-    /// Returns the term and index of the last readable entry.
-    pub fn readable_end(&self) -> (u64, u64) {
-        let lost_tail = self.lost.last().filter(|lost| lost.indexes.end > self.end_index);
-        (self.last_term, lost_tail.map_or(self.end_index, |lost| lost.indexes.start - 1))
-    }
 }
 
 /// Consecutive entries that a replica cannot read.

@@ -109,6 +109,7 @@ impl From<&StartError> for Failure {
                 IdentityError::OtherCluster { .. } => Code::OtherCluster,
                 IdentityError::OtherNode { .. } => Code::OtherNode,
                 IdentityError::Decommissioned => Code::Decommissioned,
+                IdentityError::Duplicate { .. } => Code::DataDirInUse,
             },
             StartError::Locked { .. } => Code::DataDirInUse,
             StartError::Bind { source, .. } => bind_code(source),

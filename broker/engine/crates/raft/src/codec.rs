@@ -158,6 +158,10 @@ impl FrameDecoder {
         Ok(ConfState { voters: peers(self)?, learners: peers(self)? })
     }
 
+    fn offset(&mut self) -> Result<i64, DecodeError> {
+        i64::try_from(self.number()?).map_err(|_| DecodeError::Number)
+    }
+
     fn flag(&mut self) -> Result<bool, DecodeError> {
         match self.u8()? {
             0 => Ok(false),
@@ -184,12 +188,15 @@ mod kind {
     pub const CACHED: u8 = 14;
     pub const DOUBT: u8 = 15;
     pub const LOG_END: u8 = 16;
+    /// Like `ENTRY_HORIZON`, it occurs only from feature level 5.
+    pub const APPEND_WITH_HORIZON: u8 = 17;
 
     pub const ENTRY_EMPTY: u8 = 0;
     pub const ENTRY_MEMBERSHIP: u8 = 1;
     pub const ENTRY_BATCH: u8 = 2;
     pub const ENTRY_START: u8 = 3;
     pub const ENTRY_TIER: u8 = 4;
+    pub const ENTRY_HORIZON: u8 = 5;
 }
 
 pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) {
@@ -202,8 +209,13 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
         }
     };
     match &message.body {
-        Body::Append { index, log_term, commit, entries } => {
-            head(kind::APPEND, &[*index, *log_term, *commit, entries.len() as u64]);
+        Body::Append { index, log_term, commit, horizon, entries } => {
+            let horizon = u64::try_from(*horizon).unwrap_or(0);
+            let numbers = [horizon, *index, *log_term, *commit, entries.len() as u64];
+            match horizon {
+                0 => head(kind::APPEND, &numbers[1..]),
+                _ => head(kind::APPEND_WITH_HORIZON, &numbers),
+            }
             for entry in entries {
                 encode_entry(entry, out);
             }
@@ -255,6 +267,10 @@ fn encode_entry(entry: &RaftEntry, out: &mut FrameWriter) {
             out.put_u8(kind::ENTRY_START);
             out.put_varint(u64::try_from(*offset).unwrap_or(0));
         }
+        Payload::Horizon(offset) => {
+            out.put_u8(kind::ENTRY_HORIZON);
+            out.put_varint(u64::try_from(*offset).unwrap_or(0));
+        }
         Payload::Tier(change) => {
             out.put_u8(kind::ENTRY_TIER);
             out.put_bytes(change);
@@ -272,7 +288,8 @@ pub fn decode_message(input: &mut FrameDecoder) -> Result<(u64, RaftMessage), De
     let kind = input.u8()?;
     let term = input.number()?;
     let body = match kind {
-        kind::APPEND => decode_append(input)?,
+        kind::APPEND => decode_append(0, input)?,
+        kind::APPEND_WITH_HORIZON => decode_append(input.offset()?, input)?,
         kind::APPEND_OK => {
             Body::AppendResponse { index: input.number()?, commit: input.number()?, reject: None }
         }
@@ -315,7 +332,7 @@ pub fn decode_message(input: &mut FrameDecoder) -> Result<(u64, RaftMessage), De
     Ok((group, RaftMessage { term, body }))
 }
 
-fn decode_append(input: &mut FrameDecoder) -> Result<Body, DecodeError> {
+fn decode_append(horizon: i64, input: &mut FrameDecoder) -> Result<Body, DecodeError> {
     let index = input.number()?;
     let log_term = input.number()?;
     let commit = input.number()?;
@@ -327,7 +344,7 @@ fn decode_append(input: &mut FrameDecoder) -> Result<Body, DecodeError> {
     for _ in 0..count {
         entries.push(decode_entry(input)?);
     }
-    Ok(Body::Append { index, log_term, commit, entries })
+    Ok(Body::Append { index, log_term, commit, horizon, entries })
 }
 
 fn decode_entry(input: &mut FrameDecoder) -> Result<RaftEntry, DecodeError> {
@@ -335,9 +352,8 @@ fn decode_entry(input: &mut FrameDecoder) -> Result<RaftEntry, DecodeError> {
     let payload = match input.u8()? {
         kind::ENTRY_EMPTY => Payload::Empty,
         kind::ENTRY_MEMBERSHIP => Membership::decode(&input.bytes()?).ok_or(DecodeError::Number)?,
-        kind::ENTRY_START => {
-            Payload::Start(i64::try_from(input.number()?).map_err(|_| DecodeError::Number)?)
-        }
+        kind::ENTRY_START => Payload::Start(input.offset()?),
+        kind::ENTRY_HORIZON => Payload::Horizon(input.offset()?),
         kind::ENTRY_TIER => Payload::Tier(input.bytes()?),
         kind::ENTRY_BATCH => Payload::Batch(input.bytes()?),
         other => return Err(DecodeError::Kind(other)),
@@ -363,6 +379,7 @@ mod tests {
         let entry = |term, payload| RaftEntry { term, payload };
         let bodies = vec![
             Body::Append {
+                horizon: 5,
                 index: 300,
                 log_term: 2,
                 commit: 299,
@@ -371,6 +388,7 @@ mod tests {
                     entry(3, Payload::Empty),
                     entry(3, Payload::Membership { change: Membership::AddLearner(4), goal: 9 }),
                     entry(3, Payload::Start(1 << 40)),
+                    entry(3, Payload::Horizon(9)),
                     entry(3, Payload::Tier(Bytes::from_static(b"tier"))),
                     entry(3, Payload::Batch(Bytes::from_static(b"small"))),
                 ],

@@ -5,7 +5,9 @@ use headrace_log::LogEntry;
 use raft::eraftpb::MessageType;
 
 use crate::group::install;
-use crate::{Body, InstallSnapshot, PeerId, RaftEntry, RaftGroup, RaftMessage, SourceError};
+use crate::{
+    recovery_number, Body, InstallSnapshot, PeerId, RaftEntry, RaftGroup, RaftMessage, SourceError,
+};
 
 /// Returns an index of the leader's log, its term and the entries that follow.
 fn leader_log(message: &RaftMessage) -> Option<(u64, u64, &[RaftEntry])> {
@@ -17,31 +19,66 @@ fn leader_log(message: &RaftMessage) -> Option<(u64, u64, &[RaftEntry])> {
 }
 
 impl RaftGroup {
-    /// Returns the first committed index at which the leader that sent `message` has another entry.
-    /// Only a forced recovery or a restored copy causes that, and Raft cannot resolve it.
+    /// Returns the first index at which the leader that sent `message` would replace an entry that
+    /// may be acknowledged: a committed one, or any of a history that a forced recovery has
+    /// overruled. Raft cannot resolve that. If the message does not show where the logs part, the
+    /// result is the first index of the log.
     pub fn divergence(&self, message: &RaftMessage) -> Option<u64> {
         let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
         let (index, log_term, entries) =
             leader_log(message).filter(|_| message.term >= raft.term)?;
+        let is_overruled = recovery_number(message.term) > 0
+            && recovery_number(log.last_term()) < recovery_number(message.term);
+        let last = if is_overruled { log.last_index() } else { log.committed };
+        let (first, is_snapshot) =
+            (log.first_index(), matches!(message.body, Body::Snapshot { .. }));
+        if is_snapshot && is_overruled && (first..index).contains(&last) {
+            return Some(first);
+        }
         let terms = std::iter::once(log_term).chain(entries.iter().map(|entry| entry.term));
         let differs = |&(index, term): &(u64, u64)| {
-            let known = index.max(log.first_index() - 1);
+            let known = index.max(first - 1);
             log.term(known).is_ok_and(|own| term > own || (known == index && term < own))
         };
-        (index..=log.committed).zip(terms).find(differs).map(|(index, _)| index)
+        match (index..=last).zip(terms).find(differs)?.0 {
+            found if found < first || is_snapshot => Some(first),
+            // The logs may part earlier. The rejection makes the leader search further back.
+            found if found == index => None,
+            found => Some(found),
+        }
+    }
+
+    /// Returns the first index at which `message` would replace an entry of this log.
+    pub fn first_replaced(&self, message: &RaftMessage) -> Option<u64> {
+        let log = &self.raw.raft.raft_log;
+        let (index, log_term, entries) = leader_log(message)?;
+        let mut overlap = (index + 1..=log.last_index()).zip(entries);
+        let replaced = overlap.find(|(index, entry)| !log.match_term(*index, entry.term));
+        Some(replaced.filter(|_| log.match_term(index, log_term))?.0)
     }
 
     /// Processes an append or snapshot. If it starts below the commit index, raft-rs acknowledges
     /// that index without comparing anything, which would hide a divergence.
     pub(crate) fn step_entries(&mut self, from: PeerId, message: RaftMessage) {
-        let Some((index, _, entries)) = leader_log(&message) else { return };
-        let raft = &self.raw.raft;
-        let compared = (index + entries.len() as u64).max(raft.raft_log.first_index() - 1);
+        let Some((index, log_term, entries)) = leader_log(&message) else { return };
+        let (raft, log) = (&self.raw.raft, &self.raw.raft.raft_log);
+        let start = log.first_index() - 1;
+        let compared = (index + entries.len() as u64).max(start);
+        let is_mismatch = (start + 1..log.committed).contains(&index)
+            && message.term >= raft.term
+            && !log.match_term(index, log_term);
+        let hint = is_mismatch.then(|| log.find_conflict_by_term(index, log_term).0.max(start));
+        let hint = hint.map(|hint| (hint, log.term(hint).unwrap_or(0)));
         let earlier = raft.msgs.len();
         self.step_raft(from, message);
         for response in &mut self.raw.raft.msgs[earlier..] {
-            if response.msg_type == MessageType::MsgAppendResponse {
-                response.index = response.index.min(compared);
+            if response.msg_type != MessageType::MsgAppendResponse {
+                continue;
+            }
+            response.index = response.index.min(compared);
+            if let Some(hint) = hint {
+                (response.reject, response.index) = (true, index);
+                (response.reject_hint, response.log_term) = hint;
             }
         }
     }

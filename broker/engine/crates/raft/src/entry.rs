@@ -2,8 +2,8 @@
 //!
 //! Client entries are stored unchanged. Other entries become Raft-only batches
 //! (`wire::batch::raft_only`) that start with a kind byte. A membership change adds an action byte,
-//! the peer ID and the goal version (0 if absent). A log start change adds the offset, and a tier
-//! change the application's bytes. Integers are 8 bytes, big-endian.
+//! the peer ID and the goal version (0 if absent). A log start change and a tombstone horizon add
+//! the offset, and a tier change the application's bytes. Integers are 8 bytes, big-endian.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use headrace_log::LogEntry;
@@ -17,10 +17,11 @@ const KIND_EMPTY: u8 = batch::NO_CHANGE[0];
 const KIND_MEMBERSHIP: u8 = 1;
 const KIND_START: u8 = 2;
 const KIND_TIER: u8 = 3;
+const KIND_HORIZON: u8 = 4;
 /// Starts the context of a tier change. That of a log start change is a non-negative integer.
 const TIER_CONTEXT: u8 = 0xff;
+const HORIZON_CONTEXT: u8 = 0xfe;
 const MEMBERSHIP_BYTES: usize = 17;
-const START_BYTES: usize = 8;
 /// Kafka's value for "no timestamp".
 const NO_TIMESTAMP_MS: i64 = -1;
 
@@ -111,6 +112,8 @@ pub enum Payload {
     Start(i64),
     /// Changes which records are in the bucket. Opaque to this crate.
     Tier(Bytes),
+    /// Every member has compacted its log up to this offset, so tombstones below it may expire.
+    Horizon(i64),
     /// A whole record batch, stamped with its offset and the term.
     Batch(Bytes),
 }
@@ -126,7 +129,8 @@ impl Payload {
             return match entry.context.first() {
                 None => Some(Payload::Empty),
                 Some(&TIER_CONTEXT) => Some(Payload::Tier(entry.context.slice(1..))),
-                Some(_) => decode_start(&entry.context),
+                Some(&HORIZON_CONTEXT) => decode_offset(&entry.context[1..]).map(Payload::Horizon),
+                Some(_) => decode_offset(&entry.context).map(Payload::Start),
             };
         }
         Some(Payload::Batch(entry.data.clone()))
@@ -142,6 +146,7 @@ impl Payload {
             }
             Payload::Start(offset) => entry.context = offset.to_be_bytes().to_vec().into(),
             Payload::Tier(change) => entry.context = [&[TIER_CONTEXT], &*change].concat().into(),
+            Payload::Horizon(offset) => entry.context = tagged(HORIZON_CONTEXT, offset),
             Payload::Batch(batch) => entry.data = batch,
         }
         entry
@@ -171,12 +176,8 @@ impl Payload {
                 out.extend_from_slice(&change.encode(goal));
                 out.freeze()
             }
-            Payload::Start(start) => {
-                let mut out = BytesMut::with_capacity(1 + START_BYTES);
-                out.put_u8(KIND_START);
-                out.put_i64(start);
-                out.freeze()
-            }
+            Payload::Start(start) => tagged(KIND_START, start),
+            Payload::Horizon(horizon) => tagged(KIND_HORIZON, horizon),
             Payload::Tier(change) => [&[KIND_TIER], &*change].concat().into(),
         };
         Ok(Bytes::from(batch::raft_only(offset, epoch, NO_TIMESTAMP_MS, &payload)))
@@ -193,7 +194,8 @@ impl Payload {
         let parsed = match payload.split_first() {
             Some((&KIND_EMPTY, [])) => Some(Payload::Empty),
             Some((&KIND_MEMBERSHIP, rest)) => Membership::decode(rest),
-            Some((&KIND_START, rest)) => decode_start(rest),
+            Some((&KIND_START, rest)) => decode_offset(rest).map(Payload::Start),
+            Some((&KIND_HORIZON, rest)) => decode_offset(rest).map(Payload::Horizon),
             Some((&KIND_TIER, rest)) => Some(Payload::Tier(Bytes::copy_from_slice(rest))),
             _ => None,
         };
@@ -202,9 +204,12 @@ impl Payload {
     }
 }
 
-fn decode_start(data: &[u8]) -> Option<Payload> {
-    let offset = i64::from_be_bytes(data.try_into().ok()?);
-    (offset >= 0).then_some(Payload::Start(offset))
+fn tagged(tag: u8, offset: i64) -> Bytes {
+    [&[tag], &offset.to_be_bytes()[..]].concat().into()
+}
+
+fn decode_offset(data: &[u8]) -> Option<i64> {
+    Some(i64::from_be_bytes(data.try_into().ok()?)).filter(|&offset| offset >= 0)
 }
 
 /// Converts a stored entry to a raft-rs entry.
@@ -226,6 +231,7 @@ mod tests {
             Payload::Membership { change: Membership::Remove(1), goal: 3 },
             Payload::Start(77),
             Payload::Tier(Bytes::from_static(b"7 bytes")),
+            Payload::Horizon(i64::MAX),
         ];
         for payload in payloads {
             let batch = payload.clone().into_batch(55, 3).unwrap();

@@ -10,6 +10,7 @@ mod group;
 mod logger;
 mod message;
 mod source;
+mod term;
 #[cfg(test)]
 mod tests;
 mod timeout;
@@ -24,6 +25,7 @@ pub use group::{
 };
 pub use message::{Body, RaftEntry, RaftMessage};
 pub use source::{ConfState, EntrySource, Snapshot, SourceError};
+pub use term::{first_term, may_lead, recovery_number, TERMS_PER_RECOVERY};
 pub use timeout::election_timeout_ticks;
 
 /// A member of a group; never 0.

@@ -32,6 +32,8 @@ pub enum Body {
         log_term: u64,
         /// The leader's commit index.
         commit: u64,
+        /// The leader's log may lack tombstones below this offset.
+        horizon: i64,
         entries: Vec<RaftEntry>,
     },
     /// Acknowledges durable entries up to `index`, or rejects an append.
@@ -125,7 +127,8 @@ impl RaftMessage {
                     return None;
                 }
                 let entries = m.entries.iter().map(entry_out).collect::<Option<Vec<_>>>()?;
-                Body::Append { index: m.index, log_term: m.log_term, commit: m.commit, entries }
+                let (index, log_term, commit) = (m.index, m.log_term, m.commit);
+                Body::Append { index, log_term, commit, horizon: 0, entries }
             }
             MessageType::MsgAppendResponse => Body::AppendResponse {
                 index: m.index,
@@ -169,7 +172,7 @@ impl RaftMessage {
     pub(crate) fn into_raft(self, from: PeerId, to: PeerId) -> Option<eraftpb::Message> {
         let mut m = eraftpb::Message { from, to, term: self.term, ..Default::default() };
         match self.body {
-            Body::Append { index, log_term, commit, entries } => {
+            Body::Append { index, log_term, commit, entries, .. } => {
                 m.set_msg_type(MessageType::MsgAppend);
                 (m.index, m.log_term, m.commit) = (index, log_term, commit);
                 let numbered = entries.into_iter().zip(index + 1..);

@@ -102,6 +102,11 @@ pub trait EntrySource {
         true
     }
 
+    /// Returns the application's tombstone horizon, which every append carries.
+    fn horizon(&self) -> i64 {
+        0
+    }
+
     /// Returns a batch's end offset. `None` means that the batch is unreadable, which is not
     /// allowed for `last_index`.
     fn end_offset_at(&self, index: u64) -> Option<i64>;

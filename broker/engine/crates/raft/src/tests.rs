@@ -55,6 +55,7 @@ fn open(
     lost_log: Option<LostLog>,
 ) -> RaftGroup {
     let config = GroupConfig {
+        patience_ticks: 0,
         group: 1,
         name: "test".into(),
         peer: 1,
@@ -146,7 +147,7 @@ fn a_stale_commit_index_does_not_revive_an_old_majority() {
     let mut group = open(&log, HardState::default(), vec![1, 2, 3], None);
     let add = |peer| Payload::Membership { change: Membership::AddVoter(peer), goal: 0 };
     let entries = [4, 5].map(|peer| RaftEntry { term: 1, payload: add(peer) }).into();
-    let body = Body::Append { index: 0, log_term: 0, commit: 1, entries };
+    let body = Body::Append { index: 0, log_term: 0, commit: 1, horizon: 0, entries };
     group.step(3, RaftMessage { term: 1, body });
     stage(&mut group, &log);
     let mut restarted = open(&log, HardState { term: 1, vote: 0, commit: 0 }, vec![1, 2, 3], None);
@@ -218,7 +219,7 @@ fn a_flagged_vote_reports_a_loss_while_the_membership_is_uncertain() {
         let log = MemoryLog::default();
         let mut group = open(&log, HardState::default(), vec![1, 2], None);
         let entries = vec![RaftEntry { term: 1, payload }];
-        let body = Body::Append { index: 0, log_term: 0, commit: 0, entries };
+        let body = Body::Append { index: 0, log_term: 0, commit: 0, horizon: 0, entries };
         group.step(2, RaftMessage { term: 1, body });
         let token = stage(&mut group, &log).expect("an entry");
         group.persisted(token);
@@ -258,7 +259,8 @@ fn recovery_ends_at_the_log_end_reported_to_this_incarnation() {
     let mut group = open(&log, hard_state, vec![1, 2, 3], Some(LostLog::default()));
     let append = |index: u64| {
         let entries = vec![RaftEntry { term: 1, payload: Payload::Empty }];
-        let body = Body::Append { index, log_term: index.min(1), commit: index + 1, entries };
+        let body =
+            Body::Append { index, log_term: index.min(1), commit: index + 1, horizon: 0, entries };
         RaftMessage { term: 1, body }
     };
     let is_lost_after_sync = |group: &mut RaftGroup| {
@@ -282,7 +284,9 @@ fn a_stale_heartbeat_does_not_replace_the_reset() {
         let (log, hard_state) = (MemoryLog::default(), HardState { term: 1, vote: 0, commit: 0 });
         let mut group = open(&log, hard_state, vec![1, 2, 3], Some(LostLog::default()));
         let message = |body| RaftMessage { term: 1, body };
-        let append = |entries| message(Body::Append { index: 0, log_term: 0, commit: 1, entries });
+        let append = |entries| {
+            message(Body::Append { index: 0, log_term: 0, commit: 1, horizon: 0, entries })
+        };
         group.step(2, message(Body::Heartbeat { commit: 0 }));
         group.step(2, append(Vec::new()));
         stage(&mut group, &log);
@@ -301,7 +305,10 @@ fn read_errors_block_a_truncation_only_before_it_starts() {
     let mut group = open(&log, HardState::default(), vec![1, 2, 3], None);
     let append = |term: u64, index: u64| {
         let entries = vec![RaftEntry { term, payload: Payload::Empty }; 3];
-        RaftMessage { term, body: Body::Append { index, log_term: index, commit: 0, entries } }
+        RaftMessage {
+            term,
+            body: Body::Append { index, log_term: index, commit: 0, horizon: 0, entries },
+        }
     };
     group.step(2, append(1, 0));
     let token = stage(&mut group, &log).expect("entries");

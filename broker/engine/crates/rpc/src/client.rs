@@ -155,6 +155,7 @@ mod tests {
         let node_uuid = Uuid::from_u128(1);
         let purpose = Purpose::Requests;
         let anonymous = Hello {
+            incarnation: 1,
             purpose,
             node_uuid,
             node_id: None,

@@ -37,6 +37,9 @@ pub struct Hello {
     /// The node has data connections with flow control (since 0.4.0).
     #[serde(default)]
     pub credits: bool,
+    /// Differs for each process of a node (since 0.5.0).
+    #[serde(default)]
+    pub incarnation: u64,
 }
 
 fn invalid(error: impl std::fmt::Display) -> io::Error {
@@ -110,6 +113,7 @@ mod tests {
             rpc: HostPort { host: "h".into(), port: 1 },
             deadlines: true,
             credits: false,
+            incarnation: 1,
         }
     }
 

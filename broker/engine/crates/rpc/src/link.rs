@@ -302,6 +302,7 @@ mod tests {
     fn greeting(node_id: NodeId, rpc: HostPort) -> Hello {
         let node_uuid = uuid::Uuid::from_u128(1 + node_id as u128);
         Hello {
+            incarnation: 1,
             purpose: Purpose::Link,
             node_uuid,
             node_id: Some(node_id),

@@ -39,7 +39,8 @@ pub trait ServerHost: Send + Sync + 'static {
     fn admit(&self, caller: &Hello) -> io::Result<Hello>;
     /// Returns the RPC addresses of the other seeds and members.
     fn peer_addresses(&self) -> Vec<HostPort>;
-    /// Returns whether the caller has been removed from the cluster.
+    /// Returns whether the caller has been removed from the cluster, or replaced by another process
+    /// of its node.
     fn is_removed(&self, caller: &Hello) -> bool;
     /// Handles a frame of a link. It has a credit if it came on a data connection. An error closes
     /// the connection.

@@ -9,9 +9,8 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use headrace_cluster::controller::command::Reassignment;
 use headrace_cluster::image::CONTROLLER_GROUP;
-use headrace_cluster::{ControllerCommand, Node, NodeId, RecoverableLog, ReplicaGroupId};
+use headrace_cluster::{Node, NodeId, RecoverableLog, ReplicaGroupId};
 use headrace_env::sim::SimDisk;
 use headrace_sim_runtime::system::now_ms;
 use tokio::time::sleep;
@@ -78,32 +77,5 @@ async fn inspect(node: &Node, group: ReplicaGroupId, replicas: &[NodeId]) -> Opt
 async fn recover(node: &Node, group: ReplicaGroupId, logs: Logs) {
     let (&source, _) = logs.iter().max_by_key(|(_, log)| log.rank()).expect("two logs");
     tracing::warn!(group, source, ?logs, "forcing a recovery");
-    let mut followers = replicas(node, group);
-    followers.retain(|&id| id != source && node.is_alive(id));
-    followers.truncate(2);
-    reassign(node, group, vec![source]).await;
-    let term = logs.values().map(|log| log.term).max().unwrap_or_default();
-    node.force_single_member(group, source, term).await.expect("the recovery succeeds");
-    while group != CONTROLLER_GROUP
-        && (replicas(node, group).len() > 1
-            || inspect(node, group, &followers).await != Some(Logs::new()))
-    {
-        sleep(POLL_INTERVAL).await;
-    }
-    reassign(node, group, [vec![source], followers].concat()).await;
-}
-
-async fn reassign(node: &Node, group: ReplicaGroupId, replicas: Vec<NodeId>) {
-    let image = node.image();
-    let Some((topic, partition, _)) = image.group(group) else { return };
-    let change =
-        Reassignment { topic: topic.name.to_string(), partition, replicas: Some(replicas) };
-    let command = ControllerCommand::AlterReassignments {
-        changes: vec![change],
-        allow_factor_change: true,
-        automatic: false,
-    };
-    while node.controller_request(command.clone()).await.is_err() {
-        sleep(POLL_INTERVAL).await;
-    }
+    node.recover(group, source).await.expect("the recovery succeeds");
 }

@@ -183,6 +183,8 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         partition: 0,
         members: ConfState { voters: vec![1, 2, 3], learners: Vec::new() },
         settings: Arc::new(ReplicaSettings {
+            racks: Default::default(),
+            recoveries: Vec::new(),
             tiering: Default::default(),
             preferred: Some(0),
             log: LogConfig::default(),
@@ -199,8 +201,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         machine: None,
         campaign: id == 0,
         joining: false,
-        sole_member: true,
-        provisional: false,
+        peers: headrace_cluster::recovery::Peers::None,
     };
     shard.open_now(replica, moment(0)).unwrap();
     (env, shard)

@@ -51,8 +51,6 @@ pub(crate) struct Client {
     pub markers: i64,
     /// Markers that were sent, including retries.
     pub markers_sent: i64,
-    /// Offsets that a salvage has reported as lost. None of them may have been acknowledged.
-    pub filled_offsets: i64,
     id: i64,
     group: ReplicaGroupId,
     next_sequence: i32,
@@ -89,7 +87,6 @@ impl Client {
             ending: None,
             markers: 0,
             markers_sent: 0,
-            filled_offsets: 0,
             id,
             group,
             next_sequence: 0,

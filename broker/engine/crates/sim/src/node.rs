@@ -7,13 +7,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
+use headrace_cluster::recovery::{LogPosition, Peers};
 use headrace_cluster::shard::{
     CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
     ShardConfig, ShardEvent, Throttle, Throttled,
 };
-use headrace_cluster::{
-    ForElection, LogPosition, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
-};
+use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
 use headrace_env::{Moment, OpenMode};
 use headrace_log::{CleanJob, Compaction, FileJob, LogConfig, Round, StoreConfig};
@@ -80,8 +79,6 @@ pub(crate) struct SimNode {
     seed: u64,
     /// The group with a truncated segment, until it is repaired.
     pub truncated: Option<ReplicaGroupId>,
-    /// The groups in which this node stopped as the only voter, and its last index then.
-    sole_voter_of: BTreeMap<ReplicaGroupId, u64>,
     /// Last observed log ends. `replaced` holds logs reset by a snapshot, with the rounds left
     /// until the reset is durable; an earlier crash leaves them damaged.
     ends: BTreeMap<ReplicaGroupId, u64>,
@@ -170,7 +167,6 @@ impl SimNode {
             chain: spec.chain,
             seed: spec.seed,
             truncated: None,
-            sole_voter_of: BTreeMap::new(),
             ends: BTreeMap::new(),
             replaced: BTreeMap::new(),
             image: spec.image,
@@ -271,7 +267,7 @@ impl SimNode {
     }
 
     /// Returns the group's metadata, if reassignments are enabled.
-    fn partition(&self, group: ReplicaGroupId) -> Option<&Partition> {
+    pub fn partition(&self, group: ReplicaGroupId) -> Option<&Partition> {
         Some(self.image.as_ref()?.group(group)?.2)
     }
 
@@ -307,7 +303,12 @@ impl SimNode {
                 (false, false) if !self.has_damage_marker(group) => {}
                 // A crash may have interrupted the removal of a damaged log.
                 (false, _) => {
-                    self.handle(Input::Remove { group, moved: true, reply });
+                    self.handle(Input::Remove {
+                        group,
+                        moved: true,
+                        recoveries: Vec::new(),
+                        reply,
+                    });
                     self.changing.insert(group, response);
                 }
             }
@@ -327,6 +328,8 @@ impl SimNode {
             None => i32::try_from(group % self.members.voters.len() as u64).unwrap_or(0),
         };
         let settings = ReplicaSettings {
+            racks: Default::default(),
+            recoveries: Vec::new(),
             tiering: Default::default(),
             preferred: Some(preferred),
             log: LogConfig {
@@ -356,25 +359,13 @@ impl SimNode {
             machine: machine.then(|| Box::new(HashMachine::new(self.chain.clone())) as _),
             campaign: preferred == self.id,
             joining: partition.is_some_and(|p| p.adding.contains(&self.id)),
-            sole_member: false,
-            provisional: false,
+            peers: Peers::Some,
         }
     }
 
-    /// Truncates a random group's newest segment by half while the node is down.
-    pub fn damage(&mut self, random: &SimRandom) -> Result<(), String> {
+    /// Truncates a group's newest segment by half while the node is down.
+    pub fn damage(&mut self, group: ReplicaGroupId) -> Result<(), String> {
         let disk = &self.env.env.disk;
-        let group = self.groups[random.below(self.groups.len() as u64) as usize];
-        // A smaller group needs the node to compare logs, which `sim-nodes` covers.
-        let is_small =
-            |p: &Partition| p.replicas.len() - p.adding.len() < 3 || p.target().len() < 3;
-        if self.partition(group).is_some_and(is_small) {
-            return Ok(());
-        }
-        // After a canceled reassignment, the metadata does not show that this is the only copy.
-        if self.sole_voter_of.contains_key(&group) {
-            return Ok(());
-        }
         let log_dir = self.dir().join(format!("groups/{group:016x}"));
         // A new group may exist only in the journal.
         let names = disk.list(&log_dir).unwrap_or_default();
@@ -393,20 +384,6 @@ impl SimNode {
         let (reply, mut response) = oneshot::channel();
         self.handle(Input::LogPosition { group, reply });
         response.try_recv().ok()?
-    }
-
-    /// A salvage blocks the shard and closes the replica. The next metadata update reopens it.
-    pub fn compare_logs(
-        &mut self,
-        group: ReplicaGroupId,
-        others: Vec<LogPosition>,
-        salvage_end: Option<(u64, u64)>,
-    ) -> Option<ForElection> {
-        let (initial_members, now) = (self.replica(group).members, self.now());
-        let (reply, mut response) = oneshot::channel();
-        let input = Input::CompareLogs { group, initial_members, others, salvage_end, reply };
-        self.shard.as_mut()?.handle(input, now);
-        response.try_recv().ok()
     }
 
     pub fn is_damaged(&self) -> bool {
@@ -531,16 +508,6 @@ impl SimNode {
             // Fail during a truncation or removal.
             self.env.disk.cut_power_after(random.below(10));
             job.run();
-        }
-        if let Some(shard) = &self.shard {
-            let peer = self.peer();
-            // A restart commits a pending promotion, but only a later commit needs a second copy.
-            self.sole_voter_of
-                .retain(|&g, last| shard.status(g).is_some_and(|s| s.commit <= *last));
-            let alone = shard
-                .groups()
-                .filter(|&group| shard.members(group).is_some_and(|m| m.voters == [peer]));
-            self.sole_voter_of.extend(alone.filter_map(|g| Some((g, shard.status(g)?.last_index))));
         }
         self.changing.clear();
         (self.shard, self.reading) = (None, None);

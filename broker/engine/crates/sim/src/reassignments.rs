@@ -1,6 +1,8 @@
 //! Simulated reassignments. The controller state holds the assignments, nodes receive them with a
 //! delay and restart from their last copy, and leaders carry them out.
 
+use std::collections::BTreeSet;
+
 use headrace_cluster::controller::command::{Assignment, NewTopic, NodeRegistration, Reassignment};
 use headrace_cluster::controller::{ControllerCommand, State};
 use headrace_cluster::image::{Image, Partition, ReplicaGoal};
@@ -21,6 +23,8 @@ pub(crate) struct Reassignments {
     state: State,
     nodes: NodeId,
     interval_ms: u64,
+    /// The groups that have had a smaller target since they last reached one of three replicas.
+    has_shrunk: BTreeSet<ReplicaGroupId>,
     /// Number of completed reassignments.
     pub finished: u64,
 }
@@ -28,7 +32,8 @@ pub(crate) struct Reassignments {
 impl Reassignments {
     /// Assigns groups `1..groups` to the first nodes.
     pub fn new(nodes: NodeId, groups: u64, interval_ms: u64) -> Result<Reassignments, String> {
-        let mut controller = Reassignments { state: State::new(), nodes, interval_ms, finished: 0 };
+        let (state, has_shrunk) = (State::new(), BTreeSet::new());
+        let mut controller = Reassignments { state, nodes, interval_ms, has_shrunk, finished: 0 };
         for id in 0..nodes {
             controller.apply(ControllerCommand::RegisterNode(registration(id)))?;
         }
@@ -73,6 +78,14 @@ impl Reassignments {
         !reassigning && nodes.iter().all(|node| node.metadata_version() == image.version())
     }
 
+    /// Whether a group has at least three voters, and no node has metadata that would reduce them.
+    pub fn has_three_voters(&self, group: ReplicaGroupId, nodes: &[SimNode]) -> bool {
+        let image = self.state.image();
+        let latest = image.group(group).map(|(.., partition)| partition);
+        let mut views = nodes.iter().filter_map(|node| node.partition(group)).chain(latest);
+        views.all(|p| p.target().len() >= 3) && !self.has_shrunk.contains(&group)
+    }
+
     /// Simulates one millisecond.
     pub fn step(
         &mut self,
@@ -81,10 +94,11 @@ impl Reassignments {
         random: &SimRandom,
     ) -> Result<(), String> {
         if begin && random.below(self.interval_ms) == 0 {
-            self.begin(random)?;
+            self.begin(nodes.iter().find_map(|node| node.truncated), random)?;
         }
         for (group, ReplicaGoal { nodes: replicas, version }) in self.reached(nodes) {
             let version = Some(version);
+            self.has_shrunk.retain(|&other| other != group || replicas.len() < 3);
             self.apply(ControllerCommand::FinishReassignment { group, replicas, version })?;
             self.finished += 1;
         }
@@ -96,13 +110,17 @@ impl Reassignments {
         Ok(())
     }
 
-    /// Starts, replaces or cancels a random group's reassignment.
-    fn begin(&mut self, random: &SimRandom) -> Result<(), String> {
+    /// Starts, replaces or cancels a random group's reassignment. A `damaged` group keeps three
+    /// replicas.
+    fn begin(&mut self, damaged: Option<ReplicaGroupId>, random: &SimRandom) -> Result<(), String> {
         let image = self.state.image();
         let count = image.topic(TOPIC).map_or(1, |topic| topic.partitions.len()) as u64;
         let partition = i32::try_from(random.below(count)).unwrap_or(0);
         let mut ids: Vec<NodeId> = (0..self.nodes).collect();
-        let factor = 1 + random.below(3) as usize;
+        let group = image.partition(TOPIC, partition).map_or(0, |partition| partition.group);
+        let factor =
+            if damaged == Some(group) { 3 } else { [1, 2, 3, 3][random.below(4) as usize] };
+        self.has_shrunk.extend((factor < 3).then_some(group));
         let mut target = Vec::new();
         while target.len() < factor.min(ids.len() + target.len()) {
             target.push(ids.swap_remove(random.below(ids.len() as u64) as usize));

@@ -1,7 +1,6 @@
 //! The simulation driver: nodes, network, clients and fault injection.
 
 mod asymmetric;
-mod leaderless;
 mod logs;
 
 use std::collections::BTreeSet;
@@ -24,8 +23,6 @@ use logs::{check_log, client_id, tail_of};
 
 /// How often nodes exchange wall-clock times.
 const GOSSIP_INTERVAL_MS: i64 = 50;
-/// How often the logs of a leaderless partition are compared once the faults have stopped.
-const COMPARE_INTERVAL_MS: i64 = 2_000;
 
 /// The size and fault rates of a run. Each `*_interval_ms` is the mean time between events, and 0
 /// disables the event.
@@ -286,9 +283,6 @@ impl World {
             if self.now_ms >= end_ms {
                 return Err(format!("not converged after {} ms", self.plan.converge_timeout_ms));
             }
-            if (end_ms - self.now_ms) % COMPARE_INTERVAL_MS == 1 {
-                (1..self.plan.groups).for_each(|group| self.assist_leaderless(group));
-            }
             self.restart_due_nodes(true)?;
             self.step(false)?;
         }
@@ -451,6 +445,10 @@ impl World {
         }
         let last_copies: Vec<_> =
             (0..self.plan.groups).map(|group| self.last_copies_from(victim, group)).collect();
+        // Smaller groups may need an operator, whom `sim-nodes` simulates.
+        let group = self.random.below(self.plan.groups);
+        let is_large = |moves: &Reassignments| moves.has_three_voters(group, &self.nodes);
+        let may_damage = self.reassignments.as_ref().is_none_or(is_large);
         let Some(node) = self.nodes.get_mut(victim as usize) else { return Ok(()) };
         // Cut the power too: the journal cannot reveal the loss of entries that were only cached.
         if node.shard.is_some() || self.plan.write_caching {
@@ -459,7 +457,9 @@ impl World {
             node.restart_ms = self.now_ms + 50;
         }
         self.checks.restarted(node.id);
-        node.damage(&self.random)?;
+        if may_damage {
+            node.damage(group)?;
+        }
         let exposed = |&group: &_| self.plan.may_lose_last_copy && group != MACHINE_GROUP;
         if let Some(group) = node.truncated.filter(exposed) {
             last_copies[group as usize].inspect(|&kept| self.checks.expose(group, kept));

@@ -286,49 +286,10 @@ fn a_replica_that_was_added_again_catches_up() {
     World::new(seed, plan).run();
 }
 
-#[test]
-fn two_voters_elect_a_leader_although_one_is_damaged() {
-    for seed in [220_321_594, 220_321_902, 220_322_192, 220_323_421] {
-        reassigning(seed).run();
-    }
-}
-
-#[test]
-fn a_damaged_voter_copies_the_longest_log_from_a_replica_that_cannot_lead() {
-    let plan = |seed| Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
-    let seed = 4_199_772_455;
-    World::new(seed, Plan { compact: true, ..plan(seed) }).run();
-    let seed = 4_199_773_887;
-    let cached = Plan { write_caching: true, kill_percent: 100, ..plan(seed) };
-    World::new(seed, Plan { crash_interval_ms: 400, ..cached }).run();
-}
-
 fn cutting_logs(seed: u64) -> Plan {
     let plan = Plan { nodes: 5, reassign_interval_ms: 400, ..Plan::from_seed(seed) };
     let plan = Plan { fault_phase_ms: 3_000, damage_interval_ms: 100, kill_percent: 100, ..plan };
     Plan { write_caching: seed.is_multiple_of(3), ..plan }
-}
-
-/// The lost entries begin a new term (2013, 4349, 5245), or no other replica can lead (669, 2443).
-#[test]
-fn a_cut_log_needs_no_operator() {
-    for seed in [669, 2013, 2443, 4349, 5245] {
-        World::new(seed, cutting_logs(seed)).run();
-    }
-}
-
-/// A sole voter loses power after sending a promotion and later entries that it has not synced.
-#[test]
-fn a_second_voter_with_a_longer_log_does_not_block_the_election() {
-    World::new(4973, cutting_logs(4973)).run();
-}
-
-/// A leader's log is cut after it has proposed the removal of the other voter, which has the lost
-/// entries but does not know that they are committed.
-#[test]
-fn records_that_another_replica_has_keep_their_leader_epoch() {
-    let seed = 4_078_724_835;
-    World::new(seed, throttled_plan(seed, 50_000)).run();
 }
 
 /// Two of three voters lose power, and the third returns just before their wait for it ends.

@@ -13,6 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_rpc::hello::{Hello, Purpose};
+use tokio::time::Instant;
 
 use super::inner::Inner;
 use super::{controller, shard_threads};
@@ -29,6 +30,10 @@ const SEED_POLL_INTERVAL: Duration = Duration::from_secs(1);
 const JOIN_TIMEOUT: Duration = Duration::from_secs(20);
 /// Discovery attempts after which the first seed bootstraps even if other seeds are unreachable.
 const ATTEMPTS_BEFORE_BOOTSTRAP: usize = 5;
+
+/// A previous process falls silent, and a new address is accepted, within this many election
+/// timeouts.
+const DUPLICATE_TIMEOUTS: u32 = 6;
 
 /// The action to take after a round of discovery.
 #[derive(Debug, PartialEq, Eq)]
@@ -93,6 +98,7 @@ pub(crate) fn discovery_info(inner: &Inner) -> DiscoveryInfo {
         seeds: inner.config.seeds.clone(),
         empty_seed_starts_cluster: inner.config.empty_seed_starts_cluster,
         caller_decommissioned: false,
+        caller_duplicates: None,
         members: inner.view.image().nodes().map(|node| node.rpc.clone()).collect(),
     }
 }
@@ -276,15 +282,16 @@ async fn activate(inner: &Arc<Inner>, identity: Identity) -> Result<(), String> 
 }
 
 /// Polls the seeds while this node is not ready or cannot reach a quorum. Detects a cluster
-/// mismatch or a decommission, and learns new addresses after all nodes have moved.
+/// mismatch, a decommission or a duplicate, and learns new addresses after all nodes have moved.
 pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
     // A cluster's only node has a quorum without the seeds, which may start later.
-    let mut has_heard_seeds = false;
+    let (mut has_heard_seeds, mut duplicate_since) = (false, None);
     loop {
         let is_connected = inner.not_ready_reason().is_none() && inner.has_quorum();
         let is_alone = inner.view.image().nodes().count() < 2;
         if is_connected && inner.lifecycle.has_checked_seeds() && (has_heard_seeds || !is_alone) {
             inner.transport.set_reported_members(Vec::new());
+            duplicate_since = None;
             tokio::time::sleep(SEED_POLL_INTERVAL).await;
             continue;
         }
@@ -295,6 +302,15 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
         if responses().any(|peer| peer.cluster_uuid == local_cluster && peer.caller_decommissioned)
         {
             inner.health.fail(IdentityError::Decommissioned.into());
+            return;
+        }
+        let duplicate = responses().find_map(|peer| peer.caller_duplicates.as_ref());
+        duplicate_since = duplicate.and(duplicate_since.or(Some(Instant::now())));
+        let patience = Duration::from_millis(inner.config.election_timeout_ms) * DUPLICATE_TIMEOUTS;
+        if let Some((address, _)) =
+            duplicate.zip(duplicate_since).filter(|d| d.1.elapsed() > patience)
+        {
+            inner.health.fail(IdentityError::Duplicate { address: address.to_string() }.into());
             return;
         }
         let members = responses().filter(|peer| peer.cluster_uuid == local_cluster);
@@ -408,6 +424,7 @@ mod tests {
             seeds: (0..3).map(address).collect(),
             empty_seed_starts_cluster: alone,
             caller_decommissioned: false,
+            caller_duplicates: None,
             members: Vec::new(),
         }
     }

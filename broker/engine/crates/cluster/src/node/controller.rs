@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_raft::recovery_number;
 use headrace_wire::records::BatchBuilder;
 use tokio::time::Instant;
 
-use super::controller_machine::{Outcome, NEXT_GROUP_HEADER};
+use super::controller_machine::{Outcome, NEXT_GROUP_HEADER, RECOVERY_HEADER};
 use super::inner::Inner;
 use super::voters;
 use crate::controller::command::NewTopic;
@@ -14,7 +15,7 @@ use crate::controller::{
     check_capacity_without, healing, names, ControllerCommand, ControllerReply,
 };
 use crate::error::{ControllerError, PartitionError};
-use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
+use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP, RECOVERIES_SINCE_LEVEL};
 use crate::partition::{Acks, AppendOptions, Progress};
 use crate::rpc::client::RequestError;
 use crate::rpc::messages::{Request, Response};
@@ -138,9 +139,13 @@ async fn propose(inner: &Arc<Inner>, command: ControllerCommand) -> Result<Outco
     let mut builder = BatchBuilder::new();
     let now_ms = inner.env.clock.now_ms();
     let next_group = next_group(inner).to_be_bytes();
-    let headers = [(NEXT_GROUP_HEADER, Some(&next_group[..]))];
-    let is_supported = inner.view.image().feature_level() >= NEXT_GROUP_LEVEL;
-    let headers = if is_supported { &headers[..] } else { &[] };
+    let recovery = recovery_number(handle.offsets().epoch.unsigned_abs().into()).to_be_bytes();
+    let headers = [(NEXT_GROUP_HEADER, Some(&next_group[..])), (RECOVERY_HEADER, Some(&recovery))];
+    let headers = match inner.view.image().feature_level() {
+        RECOVERIES_SINCE_LEVEL.. => &headers[..],
+        NEXT_GROUP_LEVEL => &headers[..1],
+        _ => &[],
+    };
     builder.push(now_ms, Some(&id.to_be_bytes()), Some(&command.encode()), headers);
     let batch = builder.build().map_err(|error| {
         tracing::error!(%error, "cannot encode a controller command");

@@ -19,6 +19,10 @@ const MAX_WAITING: usize = 4096;
 /// the IDs of later partitions. Releases before 0.4.0 neither write nor read it.
 pub(super) const NEXT_GROUP_HEADER: &str = "next-group";
 
+/// A record header with the recovery number of the proposer's term, from feature level 5. The
+/// entry's own term would not do, because a salvage changes it.
+pub(super) const RECOVERY_HEADER: &str = "recovery";
+
 /// The index at which a command was applied, and its result.
 pub(crate) type Outcome = (u64, Result<ControllerReply, ControllerError>);
 
@@ -99,10 +103,12 @@ impl ControllerMachine {
             self.state.skip(index);
             return;
         };
-        let header = record.headers.iter().find(|header| header.key == NEXT_GROUP_HEADER);
-        if let Some(next) = header.and_then(|header| header.value.as_deref()?.try_into().ok()) {
-            self.state.skip_groups_below(u64::from_be_bytes(next));
-        }
+        let number = |key| {
+            let header = record.headers.iter().find(|header| header.key == key)?;
+            Some(u64::from_be_bytes(header.value.as_deref()?.try_into().ok()?))
+        };
+        number(NEXT_GROUP_HEADER).inspect(|&next| self.state.skip_groups_below(next));
+        number(RECOVERY_HEADER).inspect(|&number| self.state.enter_history(number));
         let command = ControllerCommand::decode(&record.value.unwrap_or_default());
         let reply = match command {
             Ok(command) => self.state.apply(index, command),

@@ -1,6 +1,6 @@
 //! The parts of a node that its tasks and threads share, and the queries that span several parts.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, OnceLock};
@@ -24,6 +24,7 @@ use super::leaders::Leaders;
 use super::lifecycle::Lifecycle;
 use super::liveness::Liveness;
 use super::losses::Losses;
+use super::processes::Processes;
 use super::replicas::Replicas;
 use super::shards::Shards;
 use super::verifications::Verifications;
@@ -56,6 +57,8 @@ pub(crate) struct Inner {
     pub client: Client,
     pub transport: Arc<Transport>,
     pub started_at_ms: i64,
+    /// Tells this process from the node's others.
+    pub incarnation: u64,
     pub forward_handler: OnceLock<ForwardHandler>,
     /// Wakes the gossip task.
     pub gossip_wakeup: Notify,
@@ -66,8 +69,6 @@ pub(crate) struct Inner {
     pub shards: Shards,
     pub replicas: Replicas,
     pub losses: Losses,
-    /// The groups that are being backfilled.
-    pub backfills: Mutex<BTreeSet<ReplicaGroupId>>,
     pub verifications: Verifications,
     pub throttle: Arc<Throttle>,
     pub space: Arc<SpaceBudget>,
@@ -75,6 +76,7 @@ pub(crate) struct Inner {
     pub remote: Arc<Remote>,
     pub addresses: Addresses,
     pub liveness: Liveness,
+    pub processes: Processes,
     clocks: Mutex<Clocks>,
 }
 
@@ -111,6 +113,7 @@ impl Inner {
             client: Client::new(transport.clone()),
             transport,
             started_at_ms: env.clock.now_ms(),
+            incarnation: env.random.next_u64(),
             forward_handler: OnceLock::new(),
             gossip_wakeup: Notify::new(),
             data_dir,
@@ -121,7 +124,6 @@ impl Inner {
             replicas: Replicas::default(),
             clocks: Mutex::default(),
             losses: Losses::default(),
-            backfills: Mutex::default(),
             verifications: Verifications::default(),
             throttle: Arc::default(),
             space: Arc::default(),
@@ -131,6 +133,7 @@ impl Inner {
             )),
             liveness: Liveness::new(env.clock.moment().monotonic_ms, timeout_ms),
             addresses: Addresses::default(),
+            processes: Processes::default(),
             config,
             env,
             rt,
@@ -175,6 +178,7 @@ impl Inner {
             rpc: self.config.rpc_advertised.clone(),
             deadlines: true,
             credits: true,
+            incarnation: self.incarnation,
         }
     }
 
@@ -187,6 +191,20 @@ impl Inner {
     ) -> Option<Result<Response, RequestError>> {
         let (address, hello) = (self.node_address(node)?, self.hello(Purpose::Requests));
         Some(self.client.request(&address, &hello, request, timeout).await)
+    }
+
+    /// Like [`Inner::request`], but fails at once for a node that is down.
+    pub async fn request_live(
+        &self,
+        node: NodeId,
+        request: &Request,
+        timeout: Duration,
+    ) -> Result<Response, String> {
+        if !self.is_alive(node) {
+            return Err("the node is down".into());
+        }
+        let response = self.request(node, request, timeout).await.ok_or("unknown node address")?;
+        response.map_err(|error| error.to_string())
     }
 
     /// Returns whether this node leads the controller group.

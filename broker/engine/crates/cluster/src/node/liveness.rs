@@ -25,7 +25,7 @@ struct LastContact {
 pub(crate) struct Liveness {
     /// When tracking started.
     since_ms: AtomicI64,
-    timeout_ms: i64,
+    pub timeout_ms: i64,
     last: RwLock<BTreeMap<NodeId, LastContact>>,
 }
 

@@ -8,16 +8,18 @@ mod controller_machine;
 mod data_dir;
 mod draining;
 mod entries;
+mod forced_recovery;
 mod health;
 mod inner;
 mod leaders;
 mod lifecycle;
 mod liveness;
+mod loss_reports;
 mod losses;
+mod processes;
 mod properties;
 mod reassign;
 mod reconcile;
-mod recovery;
 mod repair;
 mod replicas;
 mod rescue;
@@ -334,11 +336,24 @@ impl Node {
         group: ReplicaGroupId,
         node: NodeId,
     ) -> Result<Option<RecoverableLog>, String> {
-        recovery::inspect_log(&self.inner, group, node).await
+        forced_recovery::inspect_log(&self.inner, group, node).await
     }
 
-    /// Forces the replica on `node` to become the only member of a group that cannot elect a
-    /// leader. It keeps all readable entries; records held only by other replicas are lost.
+    /// Begins a new history of a group that cannot elect a leader, from the replica on `source`.
+    /// It keeps all readable entries, and reports what only other replicas have. Returns the nodes
+    /// that get a replica.
+    ///
+    /// # Errors
+    /// A message for the operator.
+    pub async fn recover(
+        &self,
+        group: ReplicaGroupId,
+        source: NodeId,
+    ) -> Result<Vec<NodeId>, String> {
+        forced_recovery::recover(&self.inner, group, source).await
+    }
+
+    /// Like [`Node::recover`], once `node` is the partition's preferred leader.
     ///
     /// # Errors
     /// A message for the operator.
@@ -348,7 +363,7 @@ impl Node {
         node: NodeId,
         above_term: u64,
     ) -> Result<(), String> {
-        recovery::force_single_member(&self.inner, group, node, above_term).await
+        forced_recovery::force_single_member(&self.inner, group, node, above_term).await
     }
 
     /// Returns what the controller does about each node that is down.
@@ -358,7 +373,7 @@ impl Node {
 
     /// Returns the unacknowledged losses of all live nodes.
     pub async fn lost_offsets(&self) -> Vec<LostOffsets> {
-        recovery::lost_offsets(&self.inner).await
+        loss_reports::lost_offsets(&self.inner).await
     }
 
     /// Stops reporting a group's lost offsets, and returns them.
@@ -369,7 +384,7 @@ impl Node {
         &self,
         group: ReplicaGroupId,
     ) -> Result<Vec<LostOffsets>, String> {
-        recovery::acknowledge_losses(&self.inner, group).await
+        loss_reports::acknowledge_losses(&self.inner, group).await
     }
 
     /// Compares the committed records and the state of a partition's replicas, each of which reads

@@ -9,7 +9,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headrace_log::{LogConfig, LogMeta};
-use headrace_raft::ConfState;
+use headrace_raft::{recovery_number, ConfState};
+use headrace_recovery::Peers;
 use uuid::Uuid;
 
 use super::controller_machine::ControllerMachine;
@@ -44,7 +45,7 @@ struct DesiredReplica {
     partition: i32,
     initial_members: Vec<NodeId>,
     joining: bool,
-    sole_member: bool,
+    peers: Peers,
     settings: Arc<ReplicaSettings>,
 }
 
@@ -57,6 +58,7 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
         false => (-1, -1),
     };
     let compaction = (config.cleanup_policy.compact && is_open).then_some(config.compaction);
+    let moving = partition.replicas.iter().filter(|_| partition.is_reassigning());
     ReplicaSettings {
         preferred: replicas.first().copied(),
         log: LogConfig {
@@ -84,6 +86,8 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
             follower_reads: image.local_config().rack_aware_reads,
         },
         goal: Some(partition.goal()),
+        racks: moving.filter_map(|&id| Some((id, image.node(id)?.rack.clone()?))).collect(),
+        recoveries: partition.recoveries.clone(),
         tiering: Tiering {
             local_limits: (topic.is_tiered() && image.storage().url.is_some())
                 .then_some((config.local_retention_ms, config.local_retention_bytes)),
@@ -105,7 +109,7 @@ fn desired_replicas(image: &Image, local_id: NodeId) -> BTreeMap<ReplicaGroupId,
                     partition,
                     initial_members: p.initial_voters().to_vec(),
                     joining: p.adding.contains(&local_id),
-                    sole_member: p.replicas == [local_id],
+                    peers: if p.replicas == [local_id] { Peers::None } else { Peers::Some },
                     settings: settings(image, topic, p).into(),
                 };
                 replicas.insert(p.group, desired);
@@ -159,6 +163,8 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
             follower_reads: false,
         },
         goal: None,
+        racks: BTreeMap::new(),
+        recoveries: Vec::new(),
         tiering: Tiering::default(),
     };
     let local_id = inner.node_id().ok_or("the node has no id")?;
@@ -173,8 +179,10 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
         campaign: members.first().is_some_and(|f| f.node_id == local_id),
         joining: false,
         // With more seeds, a lost log entry may have made another node a voter.
-        sole_member: members.len() == 1 && inner.config.seeds.len() == 1,
-        provisional: false,
+        peers: match (members.len(), inner.config.seeds.len()) {
+            (1, 1) => Peers::None,
+            _ => Peers::Some,
+        },
     };
     open(inner, replica).await
 }
@@ -278,7 +286,8 @@ async fn reconcile(
         let mut opening = tokio::task::JoinSet::new();
         for &group in chunk {
             let (inner, replica) = (inner.clone(), prepare(local_id, group, &desired[&group]));
-            let replica = NewReplica { provisional: !registered, ..replica };
+            let peers = if registered { replica.peers } else { Peers::Unknown };
+            let replica = NewReplica { peers, ..replica };
             opening.spawn(async move { open(&inner, replica).await });
         }
         for outcome in opening.join_all().await {
@@ -288,7 +297,7 @@ async fn reconcile(
         }
     }
     for (group, moved) in obsolete {
-        remove(inner, group, moved).await;
+        remove(inner, image, group, moved).await;
     }
     converged && caching.is_empty()
 }
@@ -347,8 +356,7 @@ fn prepare(local_id: NodeId, group: ReplicaGroupId, desired: &DesiredReplica) ->
         machine: None,
         campaign: desired.settings.preferred == Some(local_id),
         joining: desired.joining,
-        sole_member: desired.sole_member,
-        provisional: false,
+        peers: desired.peers,
     }
 }
 
@@ -382,8 +390,16 @@ fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {
     }
 }
 
-async fn remove(inner: &Inner, group: ReplicaGroupId, moved: bool) {
-    match inner.shards.call(group, |reply| Input::Remove { group, moved, reply }).await {
+async fn remove(inner: &Inner, image: &Image, group: ReplicaGroupId, moved: bool) {
+    let mut recoveries = image.group(group).map_or(Vec::new(), |(.., p)| p.recoveries.clone());
+    // A recovery that was recorded may never have taken effect.
+    if let Some(leader) = inner.leaders.get(group).filter(|info| inner.is_alive(info.leader)) {
+        let number = recovery_number(leader.epoch.unsigned_abs().into());
+        let is_current = |node| image.group(group).is_some_and(|g| g.2.replicas.contains(node));
+        recoveries.retain(|recovery| recovery.number <= number || !is_current(&leader.leader));
+    }
+    match inner.shards.call(group, |reply| Input::Remove { group, moved, recoveries, reply }).await
+    {
         Ok(Ok(())) => {
             topic_metrics::collect(inner, inner.replicas.remove(group).as_slice());
             inner.leaders.remove(group);

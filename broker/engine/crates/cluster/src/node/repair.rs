@@ -5,21 +5,16 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_log::{InspectJob, LogEntry, LostEntries};
+use headrace_log::LogEntry;
 
 use super::entries::{self, peers, Fetched, MAX_BYTES};
 use super::inner::Inner;
-use super::{reconcile, recovery, rescue, topic_metrics};
-use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
-use crate::partition::in_sync::node_of;
-use crate::policy::{Backfill, ForElection, LogPosition};
+use super::{reconcile, rescue, topic_metrics};
+use crate::image::{NodeId, ReplicaGroupId};
 use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
 const TIMEOUT: Duration = Duration::from_secs(4);
-/// How long a copy is retried. The other replica's read error may be permanent.
-const COPY_RETRY_LIMIT_MS: i64 = 60_000;
-const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Fetches `gaps` from the other replicas and passes the entries to the shard.
 pub(super) async fn fetch(inner: Arc<Inner>, group: ReplicaGroupId, gaps: Vec<Range<u64>>) {
@@ -52,150 +47,23 @@ pub(super) async fn fetch_state(inner: Arc<Inner>, group: ReplicaGroupId) {
     }
 }
 
-/// Does what can be done for an incomplete replica while its group has no leader.
-pub(super) async fn assist_incomplete(inner: Arc<Inner>, group: ReplicaGroupId) {
-    if inner.has_live_leader(group) {
-        return;
-    }
-    let decision = compare_logs(inner.clone(), group, None).await;
-    let backfills = || inner.backfills.lock().expect("not poisoned");
-    if !backfills().insert(group) {
-        return;
-    }
-    for node in peers(&inner, group) {
-        while !inner.has_live_leader(group) && backfill(&inner, group, node).await == Some(true) {}
-    }
-    if let Some(decision) = decision {
-        collect_entries(&inner, group, decision).await;
-    }
-    backfills().remove(&group);
-}
-
-/// Copies and rescues what `decision` asks for. The next comparison retries whatever fails.
-async fn collect_entries(inner: &Arc<Inner>, group: ReplicaGroupId, decision: ForElection) {
-    if let Some((peer, end)) = decision.source() {
-        if copy_log(inner, group, node_of(peer), end).await {
-            return;
-        }
-    }
-    if !decision.is_rescue() {
-        return;
-    }
-    // The wait for repairs is limited, and must not run out because a peer is unreachable.
-    let is_rescued = tokio::select! {
-        biased;
-        rescued = recovery::rescue_lost_entries(inner, group, false) => rescued.is_ok(),
-        () = until_a_peer_is_unreachable(inner, group) => false,
-    };
-    if is_rescued {
-        let preview = rescue::inspect(inner, group, InspectJob::run).await.ok().flatten();
-        compare_logs(inner.clone(), group, preview.map(|preview| preview.readable_end())).await;
-    }
-}
-
-async fn until_a_peer_is_unreachable(inner: &Inner, group: ReplicaGroupId) {
-    loop {
-        tokio::time::sleep(POLL_INTERVAL).await;
-        for node in peers(inner, group) {
-            if log_position(inner, group, node).await.is_none() {
-                return;
-            }
-        }
-    }
-}
-
-/// Copies as much as possible of the log on `node`. Returns whether the comparison is outdated.
-async fn copy_log(inner: &Inner, group: ReplicaGroupId, node: NodeId, end: (u64, u64)) -> bool {
-    let copy = || copy_uncommitted(inner, group, node, end);
-    let deadline_ms = inner.monotonic_ms() + COPY_RETRY_LIMIT_MS;
-    while inner.monotonic_ms() < deadline_ms {
-        if let Some(has_grown) = copy().await {
-            while has_grown && copy().await == Some(true) {}
-            return has_grown;
-        }
-        let other = log_position(inner, group, node).await;
-        if other.is_none_or(|other| other.end != end) || inner.has_live_leader(group) {
-            return true;
-        }
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    false
-}
-
-/// Copies some of the committed entries that only `node` has. Returns whether the log has grown.
-async fn backfill(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<bool> {
-    let other = log_position(inner, group, node).await?;
-    let own = inner.shards.call(group, |reply| Input::LogPosition { group, reply }).await.ok()?;
-    let (_, last_index) = own.filter(|own| Backfill::is_needed(own, &other))?.end;
-    // The entry at `last_index` shows whether the logs match. It may fill a whole response.
-    let fetch = |range| request(inner, node, group, range);
-    let mut entries = fetch(last_index..last_index + 1).await.ok()?;
-    entries.retain(|entry| entry.index == last_index);
-    entries.extend(fetch(last_index + 1..other.committed + 1).await.ok()?);
-    let input = |reply| Input::Backfill { group, entries, committed: other.committed, reply };
-    inner.shards.call(group, input).await.ok()
-}
-
-/// Like [`backfill`], including uncommitted entries, as long as the log on `node` has this `end`.
-/// Returns `None` if a request has failed or that log has changed.
-async fn copy_uncommitted(
-    inner: &Inner,
-    group: ReplicaGroupId,
-    node: NodeId,
-    end: (u64, u64),
-) -> Option<bool> {
-    let own = inner.shards.call(group, |reply| Input::LogPosition { group, reply }).await.ok()?;
-    let (last_term, last_index) = own?.end;
-    if last_term > end.0 || last_index >= end.1 {
-        return Some(false);
-    }
-    let mut entries = Vec::new();
-    for indexes in [last_index..last_index + 1, last_index + 1..end.1 + 1] {
-        let mut wanted = LostEntries { indexes, terms: [end.0].into() };
-        entries.extend(rescue::fetch_next(inner, group, node, &mut wanted).await.ok()?);
-    }
-    // A new leader may have changed that log since the comparison.
-    let other = log_position(inner, group, node).await?;
-    if other.end != end || inner.has_live_leader(group) {
-        return None;
-    }
-    let input = |reply| Input::Backfill { group, entries, committed: other.committed, reply };
-    inner.shards.call(group, input).await.ok()
-}
-
-async fn log_position(inner: &Inner, group: ReplicaGroupId, node: NodeId) -> Option<LogPosition> {
-    if !inner.is_alive(node) {
-        return None;
-    }
-    match inner.request(node, &Request::LogPosition { group }, TIMEOUT).await? {
-        Ok(Response::LogPosition(position)) => position,
-        _ => None,
-    }
-}
-
-/// Tells an incomplete replica where the other replicas end, if all respond.
-async fn compare_logs(
-    inner: Arc<Inner>,
-    group: ReplicaGroupId,
-    salvage_end: Option<(u64, u64)>,
-) -> Option<ForElection> {
+/// Tells an incomplete replica without a leader where the other replicas end, if all respond.
+pub(super) async fn compare_logs(inner: Arc<Inner>, group: ReplicaGroupId) -> Option<()> {
     // Order matters: an image read after registration names all replicas, except the controller's.
-    if !inner.lifecycle.is_registered() || group == CONTROLLER_GROUP {
+    if !inner.lifecycle.is_registered() || inner.has_live_leader(group) {
         return None;
     }
-    let (nodes, mut others) = (peers(&inner, group), Vec::new());
-    for &node in &nodes {
-        others.push(log_position(&inner, group, node).await?);
+    let assignment = || inner.view.image().group(group).map(|(.., partition)| partition.clone());
+    let (partition, mut others) = (assignment()?, Vec::new());
+    for &node in partition.replicas.iter().filter(|&&node| Some(node) != inner.node_id()) {
+        inner.is_alive(node).then_some(())?;
+        match inner.request(node, &Request::LogPosition { group }, TIMEOUT).await? {
+            Ok(Response::LogPosition(position)) => others.push(position?),
+            _ => return None,
+        }
     }
-    let image = inner.view.image();
-    let (.., partition) = image.group(group).filter(|_| peers(&inner, group) == nodes)?;
-    let initial_members = reconcile::voters(partition.initial_voters().iter().copied());
-    let input = |reply| Input::CompareLogs { group, initial_members, others, salvage_end, reply };
-    let decision = inner.shards.call(group, input).await.ok()?;
-    if decision == ForElection::Salvage {
-        reopen(inner, group).await;
-    }
-    Some(decision)
+    let assignment = assignment().filter(|current| *current == partition)?.goal();
+    inner.shards.send(group, Input::CompareLogs { group, assignment, others }).ok()
 }
 
 /// Opens a replica that its shard has closed.

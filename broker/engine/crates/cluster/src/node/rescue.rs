@@ -10,7 +10,6 @@ use headrace_log::{InspectJob, LogEntry, LostEntries};
 use super::entries::{self, Fetched, MAX_BYTES};
 use super::inner::Inner;
 use crate::image::{NodeId, ReplicaGroupId};
-use crate::policy::{Decision, Rescued};
 use crate::rpc::messages::Request;
 use crate::shard::Input;
 
@@ -38,7 +37,7 @@ pub(super) async fn serve(inner: &Inner, group: ReplicaGroupId, lost: LostEntrie
 }
 
 /// Returns the next of the `lost` entries that `node` has, and advances `lost` past them.
-pub(super) async fn fetch_next(
+async fn fetch_next(
     inner: &Inner,
     group: ReplicaGroupId,
     node: NodeId,
@@ -80,7 +79,7 @@ pub(super) async fn for_repair(
             return None;
         }
     }
-    count(inner, group, Rescued::ForRepair);
+    inner.metrics.record_damage_action(group, "rescue_for_repair");
     Some(rescued.into_values().collect())
 }
 
@@ -101,7 +100,7 @@ pub(super) async fn for_salvage(
         if entries.is_empty() {
             break;
         }
-        count(inner, group, Rescued::ForSalvage);
+        inner.metrics.record_damage_action(group, "rescue_for_salvage");
         let stored = inner.shards.call(group, |reply| Input::Rescued { group, entries, reply });
         stored.await.and_then(|stored| stored).map_err(|e| e.to_string())?;
     }
@@ -123,17 +122,6 @@ pub(super) async fn scrub(inner: &Inner, group: ReplicaGroupId) -> Result<(), St
     Ok(())
 }
 
-/// Waits for the repairs that [`scrub`] had no time for. A shard repairs one segment at a time.
-pub(super) async fn wait_for_untried_repairs(
-    inner: &Inner,
-    group: ReplicaGroupId,
-) -> Result<(), String> {
-    while inspect(inner, group, Ok).await?.is_some_and(|log| log.reader().has_untried_repairs()) {
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
-    Ok(())
-}
-
 /// Closes the replica and quarantines what [`scrub`] could not repair. A repair needs all gaps of a
 /// segment, whereas a salvage keeps each entry that any peer has.
 pub(super) async fn quarantine_unrepaired(
@@ -141,11 +129,18 @@ pub(super) async fn quarantine_unrepaired(
     group: ReplicaGroupId,
 ) -> Result<(), String> {
     let first = inspect(inner, group, |job| Ok(job.first_unrepaired())).await?;
-    let Some(index) = first.flatten() else { return Ok(()) };
-    let done = inner.shards.call(group, |reply| Input::Quarantine { group, index, reply });
-    done.await.and_then(|done| done).map_err(|e| e.to_string())
+    match first.flatten() {
+        Some(index) => mark_lost(inner, group, index).await,
+        None => Ok(()),
+    }
 }
 
-fn count(inner: &Inner, group: ReplicaGroupId, rescued: Rescued) {
-    rescued.action().inspect(|action| inner.metrics.record_damage_action(group, action));
+/// Closes the replica, and makes the entry at `index` count as lost.
+pub(super) async fn mark_lost(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    index: u64,
+) -> Result<(), String> {
+    let done = inner.shards.call(group, |reply| Input::Quarantine { group, index, reply });
+    done.await.and_then(|done| done).map_err(|e| e.to_string())
 }

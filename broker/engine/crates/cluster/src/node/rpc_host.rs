@@ -15,9 +15,13 @@ use headrace_rpc::server::ServerHost;
 use uuid::Uuid;
 
 use super::inner::Inner;
-use super::{bootstrap, controller, entries, recovery, repair, rescue, usage, verify_replica};
+use super::processes::Claim;
+use super::{
+    bootstrap, controller, entries, forced_recovery, loss_reports, repair, rescue, usage,
+    verify_replica,
+};
 use crate::error::PartitionError;
-use crate::image::{HostPort, NodeId};
+use crate::image::{HostPort, NodeId, RECOVERIES_SINCE_LEVEL};
 use crate::rpc::gossip::Gossip;
 use crate::rpc::heartbeat;
 use crate::rpc::messages::{DiscoveryInfo, Request, Response};
@@ -36,6 +40,7 @@ impl LinkHost for Inner {
         self.addresses.record_failure(node, address);
         if reason == io::ErrorKind::ConnectionRefused {
             self.liveness.record_refused(node);
+            self.processes.record_refused(node, address);
         }
         // Best effort: Raft eventually detects this on its own.
         self.shards.broadcast(|| Input::Unreachable { node });
@@ -57,6 +62,13 @@ impl ServerHost for Inner {
         }
         if let Some(id) = caller.node_id.filter(|_| caller.purpose != Purpose::Requests) {
             self.admit_link(caller, id)?;
+            let admitted = self.own_duplicate(caller).map_or(Ok(()), Err);
+            admitted.and_then(|()| self.processes.admit(&self.claim(caller, id))).map_err(
+                |other| {
+                    let reason = format!("another process of node {id} may be running at {other}");
+                    io::Error::new(io::ErrorKind::NotConnected, reason)
+                },
+            )?;
             self.addresses.record(id, caller.rpc.clone());
             self.record_contact(id);
         }
@@ -77,7 +89,7 @@ impl ServerHost for Inner {
     }
 
     fn is_removed(&self, caller: &Hello) -> bool {
-        self.view.image().is_decommissioned(caller.node_uuid)
+        self.is_decommissioned(caller) || self.processes.is_replaced(caller)
     }
 
     fn frame(
@@ -207,9 +219,11 @@ impl Inner {
                 Response::Failed { reason: "unexpected request".to_string() }
             }
             Request::Discover => {
-                let caller_decommissioned = self.view.image().is_decommissioned(caller.node_uuid);
+                let is_member =
+                    caller.node_id.and_then(|id| self.uuid_of(id)) == Some(caller.node_uuid);
                 Response::Discovery(Box::new(DiscoveryInfo {
-                    caller_decommissioned,
+                    caller_decommissioned: self.is_decommissioned(&caller),
+                    caller_duplicates: self.rival(&caller).filter(|_| is_member),
                     ..bootstrap::discovery_info(&self)
                 }))
             }
@@ -227,11 +241,14 @@ impl Inner {
                 Response::State(state.ok().flatten().map(Vec::from))
             }
             Request::CompactedOffset { group } => {
-                Response::CompactedOffset(self.replicas.get(group).map(|r| r.compacted_offset()))
+                // Earlier releases would drop tombstones without a horizon.
+                let has_horizons = self.view.image().feature_level() >= RECOVERIES_SINCE_LEVEL;
+                let replica = self.replicas.get(group).filter(|_| has_horizons);
+                Response::CompactedOffset(replica.map(|replica| replica.compacted_offset()))
             }
             Request::Losses => Response::Losses(self.losses.local().into_iter().collect()),
             Request::AcknowledgeLosses { group } => {
-                recovery::acknowledge_local_losses(&self, group).await
+                loss_reports::acknowledge_local_losses(&self, group).await
             }
             Request::LogPosition { group } => {
                 let position = self.shards.call(group, |reply| Input::LogPosition { group, reply });
@@ -245,11 +262,11 @@ impl Inner {
                 Response::Acknowledged
             }
             Request::InspectLog { group } => {
-                let log = recovery::inspect_local_log(&self, group).await;
+                let log = forced_recovery::inspect_local_log(&self, group).await;
                 log.map_or_else(|reason| Response::Failed { reason }, Response::RecoverableLog)
             }
-            Request::ForceSingleMember { group, above_term } => {
-                let forced = recovery::force_single_member_local(&self, group, above_term).await;
+            Request::ForceSingleMember { group, others } => {
+                let forced = forced_recovery::force_local(&self, group, others).await;
                 forced
                     .map_or_else(|reason| Response::Failed { reason }, |()| Response::SingleMember)
             }
@@ -284,12 +301,36 @@ impl Inner {
 
     fn is_member(&self, caller: &Hello) -> bool {
         let bound = caller.node_id.and_then(|id| self.uuid_of(id));
-        bound == Some(caller.node_uuid) && !self.is_removed(caller)
+        bound == Some(caller.node_uuid)
+            && !self.is_decommissioned(caller)
+            && self.rival(caller).is_none()
+    }
+
+    fn is_decommissioned(&self, caller: &Hello) -> bool {
+        self.view.image().is_decommissioned(caller.node_uuid)
+    }
+
+    /// Returns the address of another process that has the caller's node ID.
+    fn rival(&self, caller: &Hello) -> Option<HostPort> {
+        let other = || self.processes.rival(&self.claim(caller, caller.node_id?));
+        self.own_duplicate(caller).or_else(other)
+    }
+
+    /// Returns this node's address if it is in service and the caller is a copy of it.
+    fn own_duplicate(&self, caller: &Hello) -> Option<HostPort> {
+        let is_copy = caller.node_id == self.node_id() && caller.incarnation != self.incarnation;
+        (is_copy && self.lifecycle.is_registered()).then(|| self.config.rpc_advertised.clone())
+    }
+
+    fn claim<'a>(&self, caller: &'a Hello, id: NodeId) -> Claim<'a> {
+        let registered = self.view.image().node(id).map(|node| node.rpc.clone());
+        let silence_ms = self.liveness.silence_ms(id, self.monotonic_ms());
+        Claim { id, caller, registered, silence_ms, timeout_ms: self.liveness.timeout_ms }
     }
 
     /// Checks that the claimed node ID is bound to the caller's data directory.
     fn admit_link(&self, caller: &Hello, id: NodeId) -> io::Result<()> {
-        if self.is_removed(caller) {
+        if self.is_decommissioned(caller) {
             return Err(permission_denied(format!("node {id} was decommissioned")));
         }
         match self.uuid_of(id) {

@@ -123,11 +123,13 @@ impl ShardOutput for Output {
                 inner.rt.spawn(repair::fetch_state(inner.clone(), group));
             }
             ShardEvent::LogIncomplete { group } => {
-                inner.rt.spawn(repair::assist_incomplete(inner.clone(), group));
+                inner.rt.spawn(repair::compare_logs(inner.clone(), group));
             }
             // A running node must not see its metadata go back to the start.
             ShardEvent::Discarded { group: CONTROLLER_GROUP } => inner.health.require_restart(
-                "a forced recovery has replaced the cluster metadata; restart the node".into(),
+                "the cluster metadata was replaced, for example by a forced recovery; restart the \
+                 node"
+                    .into(),
             ),
             ShardEvent::Discarded { group } => {
                 inner.rt.spawn(repair::reopen(inner.clone(), group));

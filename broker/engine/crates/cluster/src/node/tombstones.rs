@@ -2,8 +2,9 @@
 //!
 //! A tombstone must remain while any replica holds an older record of its key. That replica could
 //! lose its own tombstone to damage, or pass the older record on to a new replica, and the key
-//! would then come back. Each replica compacts its own log, so each queries the others for their
-//! progress.
+//! would then come back. Each replica compacts its own log, so the leader queries their progress and
+//! replicates the result as the partition's tombstone horizon. A log that ends below the horizon is
+//! an older copy, and starts over.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -14,9 +15,9 @@ use tokio::time::Instant;
 
 use super::controller;
 use super::inner::Inner;
-use crate::image::{NodeId, ReplicaGroupId};
+use crate::image::{NodeId, ReplicaGroupId, RECOVERIES_SINCE_LEVEL};
 use crate::rpc::messages::{Request, Response};
-use crate::shard::PartitionHandle;
+use crate::shard::{Input, PartitionHandle};
 
 const MIN_INTERVAL: Duration = Duration::from_secs(1);
 /// Queries back off up to this interval while another replica lags.
@@ -25,7 +26,7 @@ const MAX_INTERVAL: Duration = Duration::from_secs(300);
 const PAUSE_PER_PARTITION: Duration = Duration::from_millis(10);
 const TIMEOUT: Duration = Duration::from_secs(2);
 
-/// A replica that has compacted further than the others are known to have.
+/// A leader that has compacted beyond the horizon.
 #[derive(Clone, Copy)]
 struct Waiting {
     compacted_offset: i64,
@@ -39,19 +40,30 @@ pub(super) async fn run(inner: Arc<Inner>) {
     loop {
         tokio::time::sleep(MIN_INTERVAL).await;
         let before = std::mem::take(&mut waiting);
+        let has_horizons = inner.view.image().feature_level() >= RECOVERIES_SINCE_LEVEL;
         for replica in outdated(&inner) {
             let (group, compacted_offset) = (replica.group(), replica.compacted_offset());
+            // A verification or upload that has read a value must also find its tombstone.
+            let is_held = inner.verifications.is_running(group)
+                || replica.shared().tombstone_holds.load(Ordering::Acquire) > 0;
+            if !is_held {
+                replica.set_tombstones_from(replica.horizon());
+            }
+            if !has_horizons
+                || !replica.offsets().is_leader
+                || compacted_offset <= replica.horizon()
+            {
+                continue;
+            }
             let first =
                 Waiting { compacted_offset, interval: MIN_INTERVAL, next_query: Instant::now() };
             let unchanged = before.get(&group).filter(|w| w.compacted_offset == compacted_offset);
             let mut state = unchanged.copied().unwrap_or(first);
-            if state.next_query <= Instant::now() && inner.has_live_leader(group) {
+            if state.next_query <= Instant::now() {
                 let offset = compacted_everywhere(&inner, &replica).await;
-                // A verification or upload that has read a value must also find its tombstone.
-                let is_held = inner.verifications.is_running(group)
-                    || replica.shared().tombstone_holds.load(Ordering::Acquire) > 0;
-                if let Some(offset) = offset.filter(|_| !is_held) {
-                    replica.set_tombstones_from(offset);
+                if let Some(offset) = offset.filter(|&offset| offset > replica.horizon()) {
+                    // If the queue is full, the next query sends it again.
+                    let _ = inner.shards.send(group, Input::Horizon { group, offset });
                 }
                 state.next_query = Instant::now() + state.interval;
                 state.interval = (state.interval * 2).min(MAX_INTERVAL);

@@ -161,6 +161,7 @@ fn digest_state(session: &Session, index: u64, log_start: i64, from_producer: i6
             &partition.producers,
             &partition.aborted,
             partition.deleted_before,
+            partition.horizon,
             &partition.tier,
         );
     }

@@ -180,7 +180,14 @@ mod tests {
     use super::*;
 
     fn peer(peer: PeerId, matched: u64) -> PeerStatus {
-        PeerStatus { peer, matched, cached: matched, replicating: true, voter: true }
+        PeerStatus {
+            peer,
+            matched,
+            cached: matched,
+            replicating: true,
+            voter: true,
+            recovering: false,
+        }
     }
 
     #[test]

@@ -14,7 +14,7 @@ pub use aborted::{AbortedTxn, AbortedTxns};
 pub use producers::ProducerInfo;
 pub use types::{
     Acks, AppendOptions, Appended, Isolation, LeaderInfo, LeadershipEvent, Offsets,
-    PartitionConfig, PeerProgress, ProducerChecks, Progress, RecoverableLog,
+    PartitionConfig, PeerProgress, ProducerChecks, Progress, RecoverableLog, Survey,
 };
 
 pub use headrace_log::TimestampedOffset;

@@ -39,7 +39,9 @@ pub struct PartitionShared {
     aborted: Arc<AbortedTxns>,
     view: ArcSwap<GroupView>,
     fenced: ArcSwapOption<String>,
-    /// Every member has compacted its log up to this offset. Written by `node/tombstones.rs`.
+    /// The tombstone horizon: every member has compacted its log up to this offset.
+    pub horizon: AtomicI64,
+    /// Follows `horizon` while nothing needs the tombstones. Written by `node/tombstones.rs`.
     pub tombstones_from: AtomicI64,
     /// Records appended as leader that `node/topic_metrics.rs` has not collected yet.
     pub appended_records: AtomicU64,
@@ -79,6 +81,7 @@ impl PartitionShared {
             aborted,
             view: ArcSwap::default(),
             fenced: ArcSwapOption::empty(),
+            horizon: AtomicI64::new(0),
             tombstones_from: AtomicI64::new(0),
             appended_records: AtomicU64::new(0),
             tombstone_holds: AtomicUsize::new(0),

@@ -9,7 +9,9 @@ use super::aborted::AbortedTxn;
 use super::producers::{BatchMetadata, Producer, Producers, RETAINED_BATCHES};
 
 /// Version 2 added transactions, and version 3 `deleted_before`. Only a partition with uploads has
-/// version 4, so that earlier releases can read all others.
+/// version 4, and only one with a tombstone horizon version 5, so that earlier releases can read
+/// all others.
+const WITH_HORIZON: u8 = 5;
 const WITH_UPLOADS: u8 = 4;
 const WITHOUT_TRANSACTIONS: u8 = 1;
 const WITH_DELETIONS: u8 = 3;
@@ -24,6 +26,8 @@ pub(crate) struct PartitionSnapshot {
     pub aborted: Vec<AbortedTxn>,
     /// Records below this offset are deleted.
     pub deleted_before: i64,
+    /// Tombstones below this offset may be gone.
+    pub horizon: i64,
     pub tier: TierState,
 }
 
@@ -47,12 +51,17 @@ pub(crate) fn encode(
     producers: &Producers,
     aborted: &[AbortedTxn],
     deleted_before: i64,
+    horizon: i64,
     tier: &TierState,
 ) -> Bytes {
     let by_id = producers.as_map();
     let capacity = 17 + by_id.len() * (ENTRY_BYTES + BATCH_BYTES) + aborted.len() * ABORTED_BYTES;
     let mut out = BytesMut::with_capacity(capacity);
-    out.put_u8(if tier.uploaded.is_some() { WITH_UPLOADS } else { WITH_DELETIONS });
+    out.put_u8(match tier.uploaded {
+        _ if horizon > 0 => WITH_HORIZON,
+        Some(_) => WITH_UPLOADS,
+        None => WITH_DELETIONS,
+    });
     out.put_u32(u32::try_from(by_id.len()).expect("producers fit into memory"));
     for (&id, producer) in by_id {
         out.put_i64(id);
@@ -76,6 +85,9 @@ pub(crate) fn encode(
         out.put_i64(txn.last_stable);
     }
     out.put_i64(deleted_before);
+    if horizon > 0 {
+        out.put_i64(horizon);
+    }
     if let Some(uploaded) = &tier.uploaded {
         out.put_i64(tier.evicted_before);
         out.put(Change::Uploaded(uploaded.clone()).encode());
@@ -90,7 +102,7 @@ pub(crate) fn decode(data: &[u8]) -> Option<PartitionSnapshot> {
     }
     let mut input = Input(data);
     let [format] = input.take()?;
-    if !(WITHOUT_TRANSACTIONS..=WITH_UPLOADS).contains(&format) {
+    if !(WITHOUT_TRANSACTIONS..=WITH_HORIZON).contains(&format) {
         return None;
     }
     let count = u32::from_be_bytes(input.take()?);
@@ -111,8 +123,9 @@ pub(crate) fn decode(data: &[u8]) -> Option<PartitionSnapshot> {
         }
     }
     let deleted_before = if format >= WITH_DELETIONS { input.i64()? } else { 0 };
+    let horizon = if format >= WITH_HORIZON { input.i64()? } else { 0 };
     let mut tier = TierState::default();
-    if format == WITH_UPLOADS {
+    if format == WITH_UPLOADS || (format == WITH_HORIZON && !input.0.is_empty()) {
         let evicted_before = input.i64()?;
         let Change::Uploaded(uploaded) = Change::decode(std::mem::take(&mut input.0))? else {
             return None;
@@ -120,7 +133,8 @@ pub(crate) fn decode(data: &[u8]) -> Option<PartitionSnapshot> {
         tier = TierState { uploaded: Some(uploaded), evicted_before };
     }
     let producers = Producers::from_map(by_id);
-    input.0.is_empty().then_some(PartitionSnapshot { producers, aborted, deleted_before, tier })
+    let snapshot = PartitionSnapshot { producers, aborted, deleted_before, horizon, tier };
+    input.0.is_empty().then_some(snapshot)
 }
 
 struct Input<'a>(&'a [u8]);
@@ -194,21 +208,19 @@ mod tests {
     fn snapshot_round_trips_and_truncation_is_detected() {
         let (producers, aborted) = sample();
         assert_eq!(producers.first_unstable(), Some(0));
-        let bytes = encode(&producers, &aborted, 3, &TierState::default());
-        assert_eq!(bytes[0], WITH_DELETIONS);
-        assert_eq!(
-            decode(&bytes),
-            Some(PartitionSnapshot {
-                producers,
-                aborted,
-                deleted_before: 3,
-                tier: TierState::default()
-            })
-        );
-        for len in 1..bytes.len() {
-            assert_eq!(decode(&bytes[..len]), None);
+        for (horizon, format) in [(0, WITH_DELETIONS), (9, WITH_HORIZON)] {
+            let (producers, aborted, tier) =
+                (producers.clone(), aborted.clone(), TierState::default());
+            let bytes = encode(&producers, &aborted, 3, horizon, &tier);
+            assert_eq!(bytes[0], format);
+            let snapshot =
+                PartitionSnapshot { producers, aborted, deleted_before: 3, horizon, tier };
+            assert_eq!(decode(&bytes), Some(snapshot));
+            for len in 1..bytes.len() {
+                assert_eq!(decode(&bytes[..len]), None);
+            }
         }
-        assert_eq!(decode(&[5, 0, 0, 0, 0]), None);
+        assert_eq!(decode(&[6, 0, 0, 0, 0]), None);
     }
 
     #[test]

@@ -177,6 +177,25 @@ pub struct RecoverableLog {
     /// Whether the log may have lost entries.
     #[serde(default)]
     pub is_damaged: bool,
+    /// Whether the log is known to have never been longer. Releases before 0.5.0 report false.
+    #[serde(default)]
+    pub is_end_known: bool,
+    /// The index of the last entry. Releases before 0.5.0 report 0.
+    #[serde(default)]
+    pub last_index: u64,
+}
+
+/// What the other replicas have, when one is forced to become the only member.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Survey {
+    /// The highest term that any of them has seen.
+    pub above_term: u64,
+    /// The end of the longest log that may continue the chosen one.
+    #[serde(default)]
+    pub end_offset: i64,
+    /// Whether a majority may have committed entries that no replica has reported.
+    #[serde(default)]
+    pub is_incomplete: bool,
 }
 
 impl RecoverableLog {
@@ -201,6 +220,8 @@ impl From<SalvagePreview> for RecoverableLog {
             term: preview.term,
             last_epoch: Some(preview.last_term),
             is_damaged: preview.is_damaged,
+            is_end_known: preview.is_end_known,
+            last_index: preview.end_index,
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Requests and responses between nodes: JSON, since they are few and small.
 
+use headrace_recovery::LogPosition;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
@@ -8,8 +9,7 @@ use crate::controller::healing::NodeHealing;
 use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
 use crate::identity::InitialMember;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
-use crate::partition::{Progress, RecoverableLog};
-use crate::policy::LogPosition;
+use crate::partition::{Progress, RecoverableLog, Survey};
 use crate::verify::messages::{Query, Reply};
 
 /// The response to a discovery request.
@@ -31,6 +31,9 @@ pub struct DiscoveryInfo {
     #[serde(default)]
     #[serde(rename = "you_left")]
     pub caller_decommissioned: bool,
+    /// The address of another running process with the caller's identity.
+    #[serde(default)]
+    pub caller_duplicates: Option<HostPort>,
     /// The RPC addresses of the registered nodes.
     #[serde(default)]
     pub members: Vec<HostPort>,
@@ -85,7 +88,11 @@ pub enum Request {
     InspectLog { group: ReplicaGroupId },
     /// Forces the peer's replica to become its group's only member.
     #[serde(rename = "go_alone")]
-    ForceSingleMember { group: ReplicaGroupId, above_term: u64 },
+    ForceSingleMember {
+        group: ReplicaGroupId,
+        #[serde(flatten)]
+        others: Survey,
+    },
     /// Requests the peer's disk and replica usage.
     #[serde(rename = "load")]
     Usage,

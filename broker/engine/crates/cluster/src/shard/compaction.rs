@@ -56,6 +56,19 @@ impl Shard {
         self.cleaner.idle_since_ms = self.clean.is_none().then_some(now.monotonic_ms);
     }
 
+    /// Proposes that the tombstones below `offset` may expire. The node repeats a failed attempt.
+    pub(super) fn propose_horizon(&mut self, group: ReplicaGroupId, offset: i64) {
+        self.touch(group);
+        self.guarded(group, |replica, _| {
+            if let Some(leader) = &mut replica.leader {
+                // Queued appends must precede this entry.
+                let raft = &mut replica.raft;
+                let _ = leader.propose(raft).and_then(|()| raft.propose_horizon(offset));
+            }
+            Ok(())
+        });
+    }
+
     pub(super) fn clean_done(&mut self, job: CleanJob) {
         let done = self.store.borrow_mut().clean_done(job);
         match done {

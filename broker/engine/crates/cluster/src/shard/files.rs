@@ -3,7 +3,7 @@
 
 use headrace_log::FileJob;
 
-use super::{catching_panics, Input, Shard};
+use super::{Input, Shard};
 use crate::image::ReplicaGroupId;
 
 /// Returns the group whose files `input` may create, rewrite or remove.
@@ -50,8 +50,7 @@ impl Shard {
                 replica.waits_for_files = false;
             }
             if let Err(error) = result {
-                let refetching = catching_panics(|| self.refetch_after_conflict(group, &error));
-                refetching.unwrap_or_else(|reason| self.fence(group, reason));
+                self.refetch_after_conflict(group, &error);
             }
             // Immediately, so that housekeeping never sees a reset log with the old state.
             self.process_group(group);

@@ -102,7 +102,12 @@ impl PartitionHandle {
         self.shared.reader.compacted_offset()
     }
 
-    /// Returns the offset up to which all members are known to be compacted.
+    /// Returns the replicated offset up to which all members have compacted.
+    pub(crate) fn horizon(&self) -> i64 {
+        self.shared.horizon.load(Ordering::Acquire)
+    }
+
+    /// Returns the offset below which this replica may drop tombstones.
     pub(crate) fn tombstones_from(&self) -> i64 {
         self.shared.tombstones_from.load(Ordering::Acquire)
     }

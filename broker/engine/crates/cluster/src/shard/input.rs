@@ -1,6 +1,6 @@
 //! A shard's input queue and its messages.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::Arc;
@@ -10,18 +10,19 @@ use bytes::Bytes;
 use headrace_env::Threads;
 use headrace_log::{CheckpointJob, CleanJob, FileJob, InspectJob, LogEntry, RepairJob};
 use headrace_raft::{ConfState, Membership, RaftMessage};
+use headrace_recovery::{LogPosition, Peers};
 use headrace_rpc::credits::Credit;
 use tokio::sync::oneshot;
 use uuid::Uuid;
 
 use super::machine::StateMachine;
 use super::outbox::CatchUpJob;
+use super::ForcedRecoveryOrder;
 use crate::error::PartitionError;
-use crate::image::{NodeId, ReplicaGoal, ReplicaGroupId};
+use crate::image::{ForcedRecovery, NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
-use crate::policy::{ForElection, LogPosition};
 use crate::queue::{queue, CanWait, Receiver, Sender, TrySendError};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
@@ -51,6 +52,9 @@ pub struct ReplicaSettings {
     pub config: PartitionConfig,
     /// The target membership.
     pub goal: Option<ReplicaGoal>,
+    /// The racks of the replicas that have one, during a reassignment.
+    pub racks: BTreeMap<NodeId, String>,
+    pub recoveries: Vec<ForcedRecovery>,
     pub tiering: Tiering,
 }
 
@@ -79,10 +83,8 @@ pub struct NewReplica {
     /// The replica is joining an existing group. It neither votes nor campaigns until it has caught
     /// up, because an earlier replica on this node may have acknowledged entries.
     pub joining: bool,
-    /// There is no other replica from which to recover lost entries.
-    pub sole_member: bool,
-    /// The node has not registered since startup, so `sole_member` may be based on stale metadata.
-    pub provisional: bool,
+    /// Unknown until the node has registered, because its metadata may be stale.
+    pub peers: Peers,
 }
 
 /// The outcome of [`Input::Open`].
@@ -124,6 +126,8 @@ pub enum Input {
         group: ReplicaGroupId,
         /// The replica was reassigned, so its log is emptied but its term and vote are kept.
         moved: bool,
+        /// Records that these have given up are quarantined instead of deleted.
+        recoveries: Vec<ForcedRecovery>,
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
     /// A topic's configuration or placement changed.
@@ -137,7 +141,8 @@ pub enum Input {
     },
     /// Returns replication progress. Leader only.
     Progress { group: ReplicaGroupId, reply: oneshot::Sender<Result<Progress, PartitionError>> },
-    /// Changes membership, if this replica is leader and no other change is in progress.
+    /// Changes membership, if this replica is leader, no other change is in progress and the group
+    /// keeps its quorum.
     Membership { group: ReplicaGroupId, change: Membership },
     /// The nodes that must not hold leadership.
     Draining(BTreeSet<NodeId>),
@@ -188,6 +193,8 @@ pub enum Input {
         change: Bytes,
         reply: oneshot::Sender<Result<i64, PartitionError>>,
     },
+    /// Proposes a tombstone horizon, if this replica is the leader.
+    Horizon { group: ReplicaGroupId, offset: i64 },
     /// A journal round's write and fsync finished.
     RoundDone { seq: u64, result: Result<(), String> },
     /// A checkpoint finished.
@@ -219,31 +226,14 @@ pub enum Input {
     /// Returns where an open replica's log ends, for [`Input::CompareLogs`].
     LogPosition { group: ReplicaGroupId, reply: oneshot::Sender<Option<LogPosition>> },
     /// Supplies an incomplete replica with the positions of all others.
-    CompareLogs {
-        group: ReplicaGroupId,
-        initial_members: ConfState,
-        others: Vec<LogPosition>,
-        /// The term and index of the last entry that a salvage would keep, after a rescue.
-        salvage_end: Option<(u64, u64)>,
-        /// After a salvage, the replica must be reopened.
-        reply: oneshot::Sender<ForElection>,
-    },
-    /// Entries of another replica, for a damaged log whose group has no leader.
-    Backfill {
-        group: ReplicaGroupId,
-        entries: Vec<LogEntry>,
-        /// That replica's commit index.
-        committed: u64,
-        /// Receives whether the log has grown.
-        reply: oneshot::Sender<bool>,
-    },
+    CompareLogs { group: ReplicaGroupId, assignment: ReplicaGoal, others: Vec<LogPosition> },
     /// Entries of another replica, for a damaged log that is about to be salvaged.
     Rescued {
         group: ReplicaGroupId,
         entries: Vec<LogEntry>,
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },
-    /// Closes a replica and quarantines its log from `index`, before a forced recovery.
+    /// Before a forced recovery, closes a replica and makes the entry at `index` count as lost.
     Quarantine {
         group: ReplicaGroupId,
         index: u64,
@@ -255,12 +245,10 @@ pub enum Input {
         /// Receives `None` if the log does not exist.
         reply: oneshot::Sender<Option<InspectJob>>,
     },
-    /// Forces a replica to become its group's only member; see [`super::recovery`].
+    /// Forces a replica to become its group's only member.
     ForceSingleMember {
         group: ReplicaGroupId,
-        initial_members: ConfState,
-        /// The highest term seen by any other replica.
-        above_term: u64,
+        order: ForcedRecoveryOrder,
         /// Completes once the replica can be reopened.
         reply: oneshot::Sender<Result<(), PartitionError>>,
     },

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use headrace_log::Store;
 use headrace_raft::{GroupReady, PeerId, RaftMessage, Status};
+use headrace_recovery::Health;
 
 use super::leadership::Change;
 use super::replica::{Replica, Timing, Unsynced};
@@ -92,8 +93,7 @@ impl Shard {
         }
         self.events.extend(done.events.into_iter().flatten());
         if done.needs_refetch {
-            let refetch = || self.refetch_after_conflict(group, &"an earlier entry is unreadable");
-            super::catching_panics(refetch).unwrap_or_else(|reason| self.fence(group, reason));
+            self.refetch_after_conflict(group, &"an earlier entry is unreadable");
         }
     }
 
@@ -152,7 +152,7 @@ impl Shard {
                 while replica.unsynced.front().is_some_and(|u| u.round != 0 && u.round <= seq) {
                     let Some(unsynced) = replica.unsynced.pop_front() else { break };
                     replica.raft.persisted(unsynced.token);
-                    match replica.lost_log || replica.waits_for_files {
+                    match replica.health != Health::Whole || replica.waits_for_files {
                         true => replica.withheld.extend(unsynced.messages),
                         false => outbox.send(group, unsynced.messages),
                     }
@@ -195,7 +195,7 @@ fn process(
     let event = replica.publish(&status, node);
     replica.acknowledge(&status);
     if !is_blocked {
-        replica.finish_recovery(&mut store.borrow_mut())?;
+        replica.update_health(&mut store.borrow_mut()).map_err(|e| e.to_string())?;
     }
     if !waits(replica) {
         outbox.send(replica.group, std::mem::take(&mut replica.withheld));

@@ -7,9 +7,10 @@
 use std::collections::BTreeSet;
 
 use headrace_raft::{ConfState, Membership, PeerId, Role};
+use headrace_recovery::{self as recovery, keeps_quorum, Reassignment};
 
 use super::replica::Replica;
-use super::Shard;
+use super::{Shard, ShardConfig};
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::{node_of, peer_of};
@@ -31,39 +32,30 @@ enum Step {
     SaveState,
 }
 
-/// Returns the next step. New replicas are learners until they catch up. Voters are removed only
-/// after all new replicas vote, starting with those that lag.
-fn next_step(
-    members: &ConfState,
-    goal: &[NodeId],
-    local_id: NodeId,
-    in_sync: &[NodeId],
-    is_caught_up: impl Fn(PeerId) -> bool,
-) -> Option<Step> {
-    let change = |change: Membership| Some(Step::Change(change));
-    let target: BTreeSet<PeerId> = goal.iter().map(|&node| peer_of(node)).collect();
-    if let Some(&peer) = members.learners.iter().find(|peer| !target.contains(peer)) {
-        return change(Membership::Remove(peer));
-    }
-    if let Some(&peer) = target.iter().find(|&&peer| !members.contains(peer)) {
-        return change(Membership::AddLearner(peer));
-    }
-    if let Some(&peer) = members.learners.iter().find(|&&peer| is_caught_up(peer)) {
-        return change(Membership::AddVoter(peer));
-    }
-    if !members.learners.is_empty() {
-        return None;
-    }
-    let leaving = members.voters.iter().filter(|peer| !target.contains(peer));
-    let others = leaving.clone().filter(|&&peer| peer != peer_of(local_id));
-    if let Some(&peer) = others.min_by_key(|&&peer| (in_sync.contains(&node_of(peer)), peer)) {
-        return change(Membership::Remove(peer));
-    }
-    let successor = goal.iter().find(|node| in_sync.contains(node));
-    leaving.count().checked_sub(1).and(successor).map(|&node| Step::TransferLeadership(node))
+/// What a leader needs to judge its members.
+struct Readiness<'a> {
+    config: &'a ShardConfig,
+    draining: &'a BTreeSet<NodeId>,
+    now_ms: i64,
 }
 
-fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Option<Step> {
+impl Readiness<'_> {
+    /// Whether a member responds, has caught up and can vote. A voter that is giving up its
+    /// leaderships is about to stop, or its disk is full.
+    fn is_ready(&self, replica: &Replica, peer: PeerId) -> bool {
+        let Some(in_sync) = &replica.in_sync else { return false };
+        let Some(status) = replica.raft.peers().find(|p| p.peer == peer) else { return false };
+        let within = |at: Option<i64>, limit_ms| at.is_some_and(|at| self.now_ms - at <= limit_ms);
+        let (last_contact_ms, caught_up_ms) = in_sync.times_ms(peer);
+        node_of(peer) == self.config.node
+            || (within(last_contact_ms, self.config.lease_ms())
+                && within(caught_up_ms, self.config.replica_lag_ms)
+                && !status.recovering
+                && !(status.voter && self.draining.contains(&node_of(peer))))
+    }
+}
+
+fn step_of(replica: &Replica, readiness: &Readiness<'_>) -> Option<Step> {
     let goal = replica.settings.goal.as_ref()?;
     let in_sync = replica.in_sync.as_ref()?;
     let logged_version = replica.app.borrow().goal_version;
@@ -76,31 +68,29 @@ fn step_of(replica: &Replica, local_id: NodeId, now_ms: i64, lag_ms: i64) -> Opt
     if replica.has_members(&goal.nodes) {
         return Some(Step::Finalize);
     }
-    let is_recent =
-        |time_ms: Option<i64>| time_ms.is_some_and(|time_ms| now_ms - time_ms <= lag_ms);
-    let is_caught_up = |peer| {
-        let (last_contact_ms, caught_up_ms) = in_sync.times_ms(peer);
-        is_recent(last_contact_ms) && is_recent(caught_up_ms)
+    let (members, rack) =
+        (replica.raft.members(), |peer| replica.settings.racks.get(&node_of(peer)));
+    let reassignment = Reassignment {
+        members,
+        target: &goal.nodes.iter().copied().map(peer_of).collect::<Vec<_>>(),
+        leader: peer_of(readiness.config.node),
+        is_ready: &|peer| readiness.is_ready(replica, peer),
+        may_take_over: &|peer| in_sync.may_take_over(node_of(peer), readiness.now_ms),
+        shares_rack: &|a, b| rack(a).is_some() && rack(a) == rack(b),
     };
-    let members = replica.raft.members();
-    let is_state_at_risk = replica.machine.is_none() && !replica.positions.is_start_saved();
-    let is_only_other_voter = |peer| members.voters.len() == 2 && members.voters.contains(&peer);
-    match next_step(members, &goal.nodes, local_id, in_sync.nodes(), is_caught_up)? {
-        Step::Change(Membership::Remove(peer)) if is_state_at_risk && is_only_other_voter(peer) => {
-            Some(Step::SaveState)
+    let change = match reassignment.next_step()? {
+        recovery::Step::Change(change) => change,
+        recovery::Step::TransferLeadership(to) => {
+            return Some(Step::TransferLeadership(node_of(to)))
         }
-        // That voter may have the only intact copy of a corrupt batch.
-        Step::Change(Membership::Remove(peer))
-            if is_only_other_voter(peer) && replica.log.has_untried_repairs() =>
-        {
-            None
-        }
-        Step::TransferLeadership(first) if !in_sync.may_take_over(first, now_ms) => {
-            let other = goal.nodes.iter().find(|&&node| in_sync.may_take_over(node, now_ms));
-            other.map(|&node| Step::TransferLeadership(node))
-        }
-        step => Some(step),
+    };
+    let leaves_one_voter = matches!(change, Membership::Remove(peer)
+        if members.voters.len() == 2 && members.voters.contains(&peer));
+    if leaves_one_voter && replica.machine.is_none() && !replica.positions.is_start_saved() {
+        return Some(Step::SaveState);
     }
+    // The other voter may have the only intact copy of a corrupt batch.
+    (!leaves_one_voter || !replica.log.has_untried_repairs()).then_some(Step::Change(change))
 }
 
 fn log_proposal(group: ReplicaGroupId, change: Membership, goal: u64) {
@@ -122,9 +112,10 @@ fn log_proposal(group: ReplicaGroupId, change: Membership, goal: u64) {
 impl Shard {
     /// Takes the next step of every reassignment whose group this node leads.
     pub(super) fn change_members(&mut self, now_ms: i64) {
-        let (local_id, lag_ms) = (self.config.node, self.config.replica_lag_ms);
+        let local_id = self.config.node;
+        let readiness = Readiness { config: &self.config, draining: &self.draining, now_ms };
         let step = |(&group, replica): (&ReplicaGroupId, &Replica)| {
-            Some((group, step_of(replica, local_id, now_ms, lag_ms)?))
+            Some((group, step_of(replica, &readiness)?))
         };
         let steps: Vec<(ReplicaGroupId, Step)> = self.replicas.iter().filter_map(step).collect();
         for (group, step) in steps {
@@ -160,12 +151,19 @@ impl Shard {
         }
     }
 
+    /// Every change of a partition's or the controller's members passes through here.
     pub(super) fn propose_membership(
         &mut self,
         group: ReplicaGroupId,
         change: Membership,
         goal: u64,
     ) {
+        let Some(replica) = self.replicas.get(&group) else { return };
+        let (config, draining, now_ms) = (&self.config, &self.draining, self.now.monotonic_ms);
+        let is_ready = |peer| Readiness { config, draining, now_ms }.is_ready(replica, peer);
+        if !keeps_quorum(replica.raft.members(), change, &is_ready) {
+            return;
+        }
         self.guarded(group, |replica, _| {
             // Queued appends must precede this entry.
             if let Some(leader) = &mut replica.leader {
@@ -224,55 +222,5 @@ impl Shard {
             high_watermark: log.end_offset_at(status.commit),
             members,
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn members(voters: &[NodeId], learners: &[NodeId]) -> ConfState {
-        let peers = |nodes: &[NodeId]| nodes.iter().map(|&node| peer_of(node)).collect();
-        ConfState { voters: peers(voters), learners: peers(learners) }
-    }
-
-    /// Returns node 0's next step, given the ISR and the learners that have caught up.
-    fn step(
-        (voters, learners): (&[NodeId], &[NodeId]),
-        goal: &[NodeId],
-        in_sync: &[NodeId],
-        caught_up: &[NodeId],
-    ) -> Option<Step> {
-        let is_caught_up = |peer| caught_up.contains(&node_of(peer));
-        next_step(&members(voters, learners), goal, 0, in_sync, is_caught_up)
-    }
-
-    #[test]
-    fn learners_are_promoted_before_voters_are_removed() {
-        use Membership::*;
-        let change = |change| Some(Step::Change(change));
-        let all = &[0, 1, 2, 3, 4][..];
-        let (add, vote, remove) = (
-            |node| change(AddLearner(peer_of(node))),
-            |node| change(AddVoter(peer_of(node))),
-            |node| change(Remove(peer_of(node))),
-        );
-        let old: (&[NodeId], &[NodeId]) = (&[0, 1, 2], &[]);
-        assert_eq!(step(old, &[0, 3, 4], all, &[]), add(3));
-        assert_eq!(step((&[0, 1, 2], &[3]), &[0, 3, 4], all, &[3]), add(4));
-        assert_eq!(step((&[0, 1, 2], &[3, 4]), &[0, 3, 4], all, &[4]), vote(4));
-        assert_eq!(step((&[0, 1, 2, 4], &[3]), &[0, 3, 4], all, &[]), None, "3 lags");
-        assert_eq!(step((&[0, 1, 2, 3, 4], &[]), &[0, 3, 4], &[0, 1, 3, 4], &[]), remove(2));
-        assert_eq!(step((&[0, 1, 3, 4], &[]), &[0, 3, 4], all, &[]), remove(1));
-        assert_eq!(step((&[0, 3, 4], &[]), &[0, 3, 4], all, &[]), None, "done");
-    }
-
-    #[test]
-    fn removed_leader_transfers_first_and_canceled_learner_is_removed() {
-        let current: (&[NodeId], &[NodeId]) = (&[0, 1], &[]);
-        assert_eq!(step(current, &[1], &[0, 1], &[]), Some(Step::TransferLeadership(1)));
-        assert_eq!(step(current, &[1], &[0], &[]), None, "no successor is in sync");
-        let removal = Membership::Remove(peer_of(5));
-        assert_eq!(step((&[0, 1], &[5]), &[0, 1], &[0, 1], &[]), Some(Step::Change(removal)));
     }
 }

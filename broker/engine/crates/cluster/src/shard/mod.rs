@@ -4,11 +4,9 @@
 //! and [`Shard::run_iteration`] returns outgoing frames, journal rounds and events. It is driven by
 //! a thread in `runtime`, or by the simulator.
 
-mod backfill;
 mod boot;
 mod compaction;
 mod deletion;
-mod election;
 mod files;
 mod flow;
 mod handle;
@@ -24,13 +22,10 @@ mod positions;
 mod producer_limit;
 mod quiescence;
 mod recovery;
-mod rejoin;
-mod repair;
 mod replica;
 mod retention;
 mod source;
 mod space;
-mod startup;
 mod state;
 mod throttle;
 mod tiering;
@@ -61,6 +56,7 @@ pub use input::{
 pub use machine::StateMachine;
 pub use outbox::CatchUpJob;
 pub use outbox::Frame;
+pub use recovery::ForcedRecoveryOrder;
 pub(crate) use state::GroupState;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};
@@ -236,6 +232,7 @@ pub struct Shard {
     metrics: Arc<Metrics>,
     /// The time of the latest input.
     now: Moment,
+    opened_ms: i64,
     next_balance_ms: i64,
     next_members_ms: i64,
     next_incomplete_report_ms: i64,
@@ -253,7 +250,7 @@ pub struct Shard {
     /// A repair job waiting to be dispatched.
     repair: Option<RepairJob>,
     /// A segment that waits for another replica's entries.
-    pending_repair: Option<repair::PendingRepair>,
+    pending_repair: Option<recovery::PendingRepair>,
     age_checks: housekeeping::AgeChecks,
 }
 
@@ -281,7 +278,9 @@ impl Shard {
             }
             Input::Unreachable { node } => self.unreachable(node),
             Input::Open { replica, on_open } => on_open(self.open_replica(*replica)),
-            Input::Remove { group, moved, reply } => drop(reply.send(self.remove(group, moved))),
+            Input::Remove { group, moved, recoveries, reply } => {
+                let _ = reply.send(self.retire(group, moved, &recoveries));
+            }
             Input::Configure { group, settings } => self.configure(group, settings),
             Input::Transfer { group, to, reply } => drop(reply.send(self.transfer(group, to))),
             Input::Progress { group, reply } => drop(reply.send(self.progress(group))),
@@ -303,6 +302,7 @@ impl Shard {
                 self.delete_records(group, before_offset, reply);
             }
             Input::Tier { group, epoch, change, reply } => self.tier(group, epoch, change, reply),
+            Input::Horizon { group, offset } => self.propose_horizon(group, offset),
             Input::RoundDone { seq, result } => self.round_done(seq, result),
             Input::CheckpointDone(job) => self.checkpoint_done(*job),
             Input::FilesDone(job) => self.files_done(job),
@@ -317,21 +317,17 @@ impl Shard {
                 let _ = reply.send(self.acknowledge_losses(group));
             }
             Input::State { group, state } => self.receive_state(group, state),
-            Input::LogPosition { group, reply } => drop(reply.send(self.report_position(group))),
-            Input::CompareLogs { group, initial_members, others, salvage_end, reply } => {
-                reply.send(self.compare_logs(group, &initial_members, &others, salvage_end)).ok();
-            }
-            Input::Backfill { group, entries, committed, reply } => {
-                let _ = reply.send(self.backfill(group, entries, committed));
+            Input::LogPosition { group, reply } => drop(reply.send(self.log_position(group))),
+            Input::CompareLogs { group, assignment, others } => {
+                self.compare_logs(group, &assignment, others);
             }
             Input::Rescued { group, entries, reply } => {
                 drop(reply.send(self.add_rescued(group, &entries)))
             }
             Input::Quarantine { group, index, reply } => drop(reply.send(self.cut(group, index))),
             Input::InspectLog { group, reply } => drop(reply.send(self.inspect(group))),
-            Input::ForceSingleMember { group, initial_members, above_term, reply } => {
-                self.count(group, crate::policy::ForcedRecovery);
-                let _ = reply.send(self.force_single_member(group, &initial_members, above_term));
+            Input::ForceSingleMember { group, order, reply } => {
+                let _ = reply.send(self.force_single_member(group, &order));
             }
             Input::StatesSaved(indices) => self.states_saved(indices),
             // The driver performs the shutdown.
@@ -434,7 +430,7 @@ impl Shard {
         let (peer, now_ms) = (peer_of(from), self.now.monotonic_ms);
         let mut growth_bytes = 0u64;
         for (group, message) in messages {
-            if !self.has_space_for(group, &message.body) || self.restarts_copy(group, &message) {
+            if !self.has_space_for(group, &message.body) || !self.admits(group, &message) {
                 continue;
             }
             if message == quiescence::WAKE_UP {

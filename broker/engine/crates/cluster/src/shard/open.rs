@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use headrace_env::Env;
 use headrace_log::{HardState, LogMeta, RecoveryReport, Store, StoreConfig, StoreError};
-use headrace_raft::{ConfState, GroupConfig, LostLog, PersistedState, RaftGroup};
+use headrace_raft::{ConfState, GroupConfig, PersistedState, RaftGroup};
+use headrace_recovery::{Health, Peers};
 
 use super::boot::BootMarker;
 use super::compaction::Cleaner;
@@ -18,9 +19,9 @@ use super::input::{NewReplica, OpenResult, ReplicaSettings};
 use super::machine::StateMachine;
 use super::positions::Positions;
 use super::quiescence::{wake_ups, Quiescence};
+use super::recovery::StoredState;
 use super::replica::{AppState, Replica};
 use super::source::LogSource;
-use super::startup::StoredState;
 use super::state::{read_states, GroupState};
 use super::throttle::ReplicaThrottle;
 use super::{catching_panics, Outbox, Shard, ShardConfig, ShardEvent};
@@ -39,6 +40,10 @@ const MAX_INFLIGHT_MESSAGES: usize = 32;
 const MAX_COMMITTED_BYTES: u64 = 4 << 20;
 /// How long a new group's preferred leader campaigns without waiting for an election timeout.
 const EAGER_CAMPAIGN_MS: i64 = 3_000;
+/// In election timeouts: how long after startup the node may still be opening its stored replicas,
+/// and how long each of them waits for all voters. That lets a running replica campaign first.
+const STARTUP_TIMEOUTS: i64 = 20;
+const PATIENCE_TIMEOUTS: usize = 3;
 
 impl Shard {
     /// Opens the store in `config.dir`. Replicas are opened separately.
@@ -87,6 +92,7 @@ impl Shard {
             poisoned: None,
             metrics,
             now: env.clock.moment(),
+            opened_ms: env.clock.moment().monotonic_ms,
             next_balance_ms: 0,
             next_members_ms: 0,
             next_incomplete_report_ms: 0,
@@ -126,7 +132,7 @@ impl Shard {
         if let Some(reason) = &self.poisoned {
             return Err(PartitionError::Storage(reason.clone()));
         }
-        let (partition, provisional) = (new.name.clone(), new.provisional);
+        let (partition, provisional) = (new.name.clone(), new.peers == Peers::Unknown);
         let settings = new.settings.clone();
         let replica = catching_panics(|| self.build_replica(new)).map_err(|reason| {
             // A provisional attempt is repeated once the node has registered.
@@ -158,19 +164,16 @@ impl Shard {
         let group = new.group;
         // Stale metadata still names deleted partitions, whose saved state would pass for damage.
         let is_new = self.store.borrow().log(group).is_none();
-        if new.provisional && is_new {
+        if new.peers == Peers::Unknown && is_new {
             return Err("it has no log; waiting for the current metadata".into());
         }
         self.store
             .borrow_mut()
             .create_log(group, meta, new.settings.log.clone())
             .map_err(|e| e.to_string())?;
-        let lost_log = self.check_stored(&new)?;
-        let StoredState { state, applied, is_complete } = self.stored_state(group, &new.members)?;
-        if new.machine.is_some() && !is_complete {
-            self.discard_if_replicated(&new).map_err(|e| e.to_string())?;
-            return Err("the snapshot at the log start and its backup are both lost".into());
-        }
+        let health = self.check_stored(&new).map_err(|e| e.to_string())?;
+        let stored = self.stored_state(group, &new.members).map_err(|e| e.to_string())?;
+        let StoredState { state, applied, .. } = stored;
         let machine = new.machine.map(|machine| restored(machine, &state)).transpose()?;
         let aborted = Arc::new(AbortedTxns::default());
         let app = AppState::open(&state, machine.is_some(), aborted.clone())?;
@@ -178,9 +181,12 @@ impl Shard {
         let hard = self.store.borrow().hard_state(group);
         let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
         let source = LogSource { log: log.clone(), app: app.clone() };
-        let mut config = self.raft_config(group, &new.name, &new.settings, lost_log);
+        let mut config = self.raft_config(group, &new.name, &new.settings, health);
+        if self.now.monotonic_ms - self.opened_ms < STARTUP_TIMEOUTS * self.config.election_ms() {
+            config.patience_ticks = PATIENCE_TIMEOUTS * self.config.election_ticks;
+        }
         // A log caches nothing before its creation is durable.
-        config.in_doubt &= !is_new || lost_log.is_some();
+        config.in_doubt &= !is_new || health != Health::Whole;
         let mut raft = self.open_raft(config, source, state.members.clone(), applied)?;
         if state.members.voters == [peer_of(self.config.node)] {
             // The only voter need not wait for an election timeout.
@@ -216,8 +222,8 @@ impl Shard {
             positions,
             eager_until_ms: if eager { self.now.monotonic_ms + EAGER_CAMPAIGN_MS } else { 0 },
             limits: self.config.limits(),
-            lost_log: lost_log.is_some(),
-            copied_after: 0,
+            health,
+            copied_horizon: 0,
             throttle_state: ReplicaThrottle::new(self.config.throttle.clone()),
         };
         self.events.extend(replica.publish(&replica.raft.status(), self.config.node));
@@ -229,8 +235,9 @@ impl Shard {
         group: ReplicaGroupId,
         name: &Arc<str>,
         settings: &ReplicaSettings,
-        lost_log: Option<LostLog>,
+        health: Health,
     ) -> GroupConfig {
+        let lost_log = health.lost_log();
         // Writes acknowledged from the page cache may have been lost to a power cut or log damage.
         let in_doubt =
             settings.config.write_caching && (self.boot.cache_lost || lost_log.is_some());
@@ -248,6 +255,7 @@ impl Shard {
             in_doubt,
             // Numbers in Raft messages have fewer than 64 bits.
             incarnation: self.random.next_u64() >> 16,
+            patience_ticks: 0,
         }
     }
 
@@ -268,21 +276,21 @@ impl Shard {
         Ok(raft)
     }
 
-    /// Gives a running replica a new Raft peer, which knows whether its log is still incomplete.
+    /// Changes the health of a running replica that is idle, by giving it a new Raft peer.
     pub(super) fn restart_raft(
         &mut self,
         group: ReplicaGroupId,
-        lost_log: Option<LostLog>,
+        health: Health,
     ) -> Result<(), String> {
         let replica = &self.replicas[&group];
-        let config = self.raft_config(group, &replica.name, &replica.settings, lost_log);
+        let config = self.raft_config(group, &replica.name, &replica.settings, health);
         let source = LogSource { log: replica.log.clone(), app: replica.app.clone() };
         let applied = replica.positions.applied.min(replica.log.last_index());
         let raft = self.open_raft(config, source, replica.raft.members().clone(), applied)?;
         let commit = self.store.borrow().hard_state(group).commit;
         let replica = self.replicas.get_mut(&group).expect("looked up above");
         replica.positions = Positions::open(replica.log.start().index, &raft.status(), commit, 0);
-        (replica.raft, replica.lost_log) = (raft, true);
+        (replica.raft, replica.health) = (raft, health);
         replica.withheld.clear();
         self.wake_peers(group);
         self.touch(group);
@@ -292,11 +300,7 @@ impl Shard {
     /// Removes a replica. If it `moved`, its term and vote are kept and its log is marked as lost,
     /// so that a future replica on this node cannot vote against entries that this one
     /// acknowledged.
-    pub(super) fn remove(
-        &mut self,
-        group: ReplicaGroupId,
-        moved: bool,
-    ) -> Result<(), PartitionError> {
+    pub(super) fn remove(&mut self, group: ReplicaGroupId, moved: bool) -> Result<(), StoreError> {
         if let Some(mut replica) = self.take_replica(group) {
             if moved {
                 self.saved.insert(group, replica.state());
@@ -317,8 +321,11 @@ impl Shard {
         if store.log(group).is_none() {
             return Ok(());
         }
-        let removed = if moved { store.begin_discard(group) } else { store.remove_log(group) };
-        removed.map_err(|e| PartitionError::Storage(e.to_string()))
+        if moved {
+            store.begin_discard(group)
+        } else {
+            store.remove_log(group)
+        }
     }
 
     /// Stops all replicas and closes the store, so that the next startup needs no replay. No

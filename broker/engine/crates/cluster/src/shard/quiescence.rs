@@ -152,7 +152,7 @@ impl Shard {
         let local_id = peer_of(self.config.node);
         for replica in self.replicas.values().filter(|replica| replica.machine.is_none()) {
             let is_voter = replica.raft.members().voters.contains(&local_id);
-            if (replica.lost_log || !is_voter) && replica.raft.status().leader.is_none() {
+            if (replica.raft.lost_log() || !is_voter) && replica.raft.status().leader.is_none() {
                 self.outbox.send(replica.group, wake_ups(&replica.settings, self.config.node));
             }
         }

@@ -13,6 +13,7 @@ use headrace_raft::{
     Committed, ConfState, InstallSnapshot, Payload, PeerId, RaftGroup, RaftMessage, Role, Status,
     Token,
 };
+use headrace_recovery::Health;
 use headrace_tier::{Change, TierState};
 use headrace_wire::batch::BatchHeader;
 
@@ -45,6 +46,8 @@ pub(crate) struct AppState {
     producers: Option<Producers>,
     /// Records below this offset are deleted.
     deleted_before: i64,
+    /// Tombstones below this offset may be gone.
+    pub horizon: i64,
     pub tier: TierState,
     /// Shared with readers.
     aborted: Arc<AbortedTxns>,
@@ -62,13 +65,13 @@ impl AppState {
         has_machine: bool,
         aborted: Arc<AbortedTxns>,
     ) -> Result<AppState, String> {
-        let (producers, deleted_before, tier) = match has_machine {
-            true => (None, 0, TierState::default()),
+        let (producers, deleted_before, horizon, tier) = match has_machine {
+            true => (None, 0, 0, TierState::default()),
             false => {
                 let saved = snapshot::decode(&state.payload);
                 let saved = saved.ok_or("the saved producer state is corrupt")?;
                 aborted.replace(saved.aborted);
-                (Some(saved.producers), saved.deleted_before, saved.tier)
+                (Some(saved.producers), saved.deleted_before, saved.horizon, saved.tier)
             }
         };
         Ok(AppState {
@@ -77,6 +80,7 @@ impl AppState {
             goal_version: state.goal_version,
             producers,
             deleted_before,
+            horizon,
             tier,
             aborted,
         })
@@ -85,7 +89,8 @@ impl AppState {
     /// Serializes the partition state. Returns `None` for a group with a state machine.
     pub fn payload(&self) -> Option<Bytes> {
         let producers = self.producers.as_ref()?;
-        Some(snapshot::encode(producers, &self.aborted.all(), self.deleted_before, &self.tier))
+        let aborted = self.aborted.all();
+        Some(snapshot::encode(producers, &aborted, self.deleted_before, self.horizon, &self.tier))
     }
 
     pub fn state(&self, members: &ConfState, payload: Bytes) -> GroupState {
@@ -205,10 +210,9 @@ pub(crate) struct Replica {
     /// The deadline for campaigning without waiting for an election timeout.
     pub eager_until_ms: i64,
     pub limits: InflightLimits,
-    /// The log is incomplete and still catching up.
-    pub lost_log: bool,
-    /// The leader's commit index when the log was last seen empty.
-    pub copied_after: u64,
+    pub health: Health,
+    /// The leader's tombstone horizon when the log was last seen empty.
+    pub copied_horizon: i64,
     pub throttle_state: ReplicaThrottle,
 }
 
@@ -308,26 +312,6 @@ impl Replica {
         begun.map_err(|e| e.to_string())
     }
 
-    /// Starts clearing the markers of an incomplete log once it has caught up.
-    ///
-    /// # Errors
-    /// If the store fails. The replica must then be fenced.
-    pub fn finish_recovery(&mut self, store: &mut Store) -> Result<(), String> {
-        if !self.lost_log && self.raft.lost_log() {
-            tracing::error!(
-                partition = &*self.name,
-                "the log is stale; refetching from the leader"
-            );
-            self.lost_log = true;
-        }
-        if !self.lost_log || self.waits_for_files || self.raft.lost_log() || self.raft.in_doubt() {
-            return Ok(());
-        }
-        tracing::info!(partition = &*self.name, "log fully recovered");
-        (self.lost_log, self.waits_for_files) = (false, true);
-        store.begin_mark_recovered(self.group).map_err(|e| e.to_string())
-    }
-
     /// Stages entries and the hard state, which become durable with the next journal round.
     ///
     /// # Errors
@@ -364,6 +348,7 @@ impl Replica {
                 (Payload::Start(offset), None) => {
                     app.deleted_before = app.deleted_before.max(*offset);
                 }
+                (Payload::Horizon(offset), None) => app.horizon = app.horizon.max(*offset),
                 (Payload::Tier(change), None) => {
                     // Skipping the entry would make this replica differ. The panic fences it.
                     let change = Change::decode(change).expect("an unknown tier change");
@@ -498,6 +483,7 @@ impl Replica {
         let epoch = i32::try_from(status.term).unwrap_or(i32::MAX);
         let serving = status.established && self.leader.is_some();
         self.shared.publish_offsets(self.offsets(epoch, serving));
+        self.shared.horizon.store(self.app.borrow().horizon, Ordering::Release);
         let leader = status.leader.map(node_of).filter(|&leader| leader != local_id || serving);
         let in_sync = self.in_sync.as_ref().map_or(&[][..], IsrTracker::nodes);
         let members = self.raft.members();

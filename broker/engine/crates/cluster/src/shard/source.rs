@@ -60,6 +60,10 @@ impl EntrySource for LogSource {
         self.log.is_cached(index)
     }
 
+    fn horizon(&self) -> i64 {
+        self.app.borrow().horizon
+    }
+
     fn end_offset_at(&self, index: u64) -> Option<i64> {
         self.log.try_end_offset_at(index)
     }

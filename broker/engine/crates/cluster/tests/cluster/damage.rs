@@ -27,7 +27,7 @@ fn shard_dir(cluster: &Cluster, node: usize, group: u64) -> PathBuf {
     cluster.data_dir(node).join(format!("shard-{}", group % 2))
 }
 
-fn files(cluster: &Cluster, node: usize, group: u64, extension: &str) -> Vec<PathBuf> {
+pub fn files(cluster: &Cluster, node: usize, group: u64, extension: &str) -> Vec<PathBuf> {
     let dir = shard_dir(cluster, node, group).join(format!("groups/{group:016x}"));
     let has_extension = |path: &PathBuf| path.extension().is_some_and(|e| e == extension);
     disk().files(&dir).into_iter().filter(has_extension).collect()
@@ -338,38 +338,6 @@ fn salvaging_an_abort_marker_changes_no_transaction() {
 }
 
 #[test]
-fn a_node_restored_from_an_old_copy_catches_up() {
-    simulate(async {
-        let mut cluster = Cluster::started(3).await;
-        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
-        let follower = (cluster.leader(group).await + 1) % 3;
-        let dir = cluster.data_dir(follower);
-        write_values(&cluster, group, 5).await;
-        cluster.stop(follower).await;
-        let read = |path: PathBuf| {
-            let file = disk().open(&path, OpenMode::Read).expect("exists");
-            (path, file.read_vec_at(file.len().expect("a length") as usize, 0).expect("is read"))
-        };
-        let copy: Vec<_> = disk().files(&dir).into_iter().map(read).collect();
-        cluster.start(follower);
-        replica(&cluster, follower, group).await;
-        write_values(&cluster, group, 5).await;
-        cluster.caught_up(group).await;
-        cluster.stop(follower).await;
-        disk().files(&dir).iter().for_each(|path| disk().remove_file(path).expect("exists"));
-        for (path, bytes) in copy {
-            let file = disk().open(&path, OpenMode::Create).expect("is created");
-            file.write_all_at(&bytes, 0).expect("is written");
-        }
-        cluster.start(follower);
-        replica(&cluster, follower, group).await;
-        cluster.caught_up(group).await;
-        assert_eq!(read_values(cluster.node(follower), group).len(), 10);
-        cluster.stop_all().await;
-    });
-}
-
-#[test]
 fn a_topic_deleted_just_before_a_crash_does_not_pass_for_a_damaged_one() {
     simulate(async {
         let mut cluster = Cluster::started(3).await;
@@ -391,10 +359,8 @@ fn a_topic_deleted_just_before_a_crash_does_not_pass_for_a_damaged_one() {
     });
 }
 
-/// Makes node 0 the only replica of the topic `t`, as `headrace partition recover` does.
 async fn force_recovery(cluster: &Cluster, group: u64) {
-    reassign(cluster, 0, "t", vec![0]).await;
-    cluster.node(0).force_single_member(group, 0, 0).await.expect("is recovered");
+    cluster.node(0).recover(group, 0).await.expect("is recovered");
 }
 
 #[test]
@@ -538,7 +504,7 @@ async fn overruled_replica_starts_over(written_since: usize) {
     [0, 2].into_iter().for_each(|node| cluster.start(node));
     sleep(SETTLE).await;
     force_recovery(&cluster, group).await;
-    wait_for_reassignment(&cluster, "t", group, &[0]).await;
+    wait_for_reassignment(&cluster, "t", group, &[0, 2]).await;
     reassign(&cluster, 0, "t", vec![0, 1, 2]).await;
     for _ in 0..written_since {
         cluster.append(group, batch("new")).await;
@@ -547,6 +513,7 @@ async fn overruled_replica_starts_over(written_since: usize) {
     sleep(SETTLE).await;
     assert_eq!(read_values(cluster.node(1), group), read_values(cluster.node(0), group));
     assert!(!files(&cluster, 1, group, "aside").is_empty(), "the overruled records are kept");
+    assert_eq!(cluster.losses(group).await, [(10, 30)].into());
     cluster.stop_all().await;
 }
 
@@ -572,7 +539,7 @@ fn a_node_that_missed_a_controller_recovery_rejoins_after_a_restart() {
         flip(find(&cluster, 1, 0, b"second-topic"));
         (0..2).for_each(|node| cluster.start(node));
         sleep(SETTLE).await;
-        cluster.node(0).force_single_member(0, 0, 0).await.expect("is recovered");
+        cluster.node(0).recover(0, 0).await.expect("is recovered");
         cluster.start(2);
         let error = cluster.until("the request to restart", |c| c.node(2).fatal_error()).await;
         assert!(error.contains("forced recovery"), "{error}");

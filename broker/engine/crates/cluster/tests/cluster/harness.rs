@@ -1,5 +1,6 @@
 //! Clusters of simulated nodes, and a client of their partitions.
 
+use std::collections::BTreeSet;
 use std::ops::Deref;
 use std::path::PathBuf;
 use std::rc::Rc;
@@ -211,6 +212,26 @@ impl Cluster {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+    }
+
+    /// Recovers a group without a leader from the recommended replica, and returns that node.
+    pub async fn recover(&self, group: ReplicaGroupId) -> i32 {
+        let node = self.up().next().expect("a node is up");
+        assert!(node.progress(group).await.is_err(), "group {group} has a leader");
+        let mut ranks = Vec::new();
+        for id in self.up().filter_map(Node::node_id) {
+            let log = node.inspect_log(group, id).await.expect("responds");
+            ranks.extend(log.map(|log| (log.rank(), id)));
+        }
+        let (_, source) = ranks.into_iter().max().expect("a replica has entries");
+        node.recover(group, source).await.expect("is recovered");
+        source
+    }
+
+    /// Returns the offset ranges that any node reports as lost in a group.
+    pub async fn losses(&self, group: ReplicaGroupId) -> BTreeSet<(i64, i64)> {
+        let losses = self.up().next().expect("a node is up").lost_offsets().await;
+        losses.into_iter().filter(|loss| loss.group == group).flat_map(|l| l.ranges).collect()
     }
 
     /// Returns all committed values of a group, from its leader.

@@ -19,7 +19,7 @@ use crate::harness::{batch, new_address, read_values, read_values_except, start,
 pub const ALL: AppendOptions = AppendOptions::new(Acks::All);
 
 /// Returns the configuration of a non-seed node.
-fn non_seed_config(cluster: &Cluster, name: &str) -> NodeConfig {
+pub fn non_seed_config(cluster: &Cluster, name: &str) -> NodeConfig {
     let address = new_address();
     NodeConfig {
         data_dir: cluster.dir.join(name),
@@ -302,13 +302,18 @@ pub async fn reassign(cluster: &Cluster, index: usize, topic: &str, replicas: Ve
     assert_eq!(reply, ControllerReply::Reassignments(vec![None]));
 }
 
+pub async fn wait_for_voters(cluster: &Cluster, group: u64, count: usize) {
+    let has_voters = |node: &Node| node.leader(group).is_some_and(|l| l.in_sync.len() == count);
+    cluster.until("the voters", |c| c.up().all(has_voters).then_some(())).await;
+}
+
 /// Waits until exactly these nodes host the topic's first partition.
 pub async fn wait_for_reassignment(cluster: &Cluster, topic: &str, group: u64, replicas: &[i32]) {
     cluster
         .until("the replicas to have moved", |c| {
             let converged = |node: &Node| {
                 let image = node.image();
-                let p = image.partition(topic, 0).expect("exists");
+                let Some(p) = image.partition(topic, 0) else { return false };
                 let hosts = node.partition(group).is_some();
                 let assigned = node.node_id().is_some_and(|id| replicas.contains(&id));
                 !p.is_reassigning() && p.replicas == replicas && hosts == assigned
@@ -651,8 +656,10 @@ fn the_only_voter_loses_its_journal_during_a_reassignment() {
         lose_journals(&cluster, voter);
         reassign(&cluster, (voter + 1) % 3, "t", vec![0, 1, 2]).await;
         cluster.start(voter);
+        tokio::time::sleep(WAIT).await;
+        cluster.recover(group).await;
         cluster.append(group, batch("after")).await;
-        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+        wait_for_voters(&cluster, group, 3).await;
         assert_eq!(cluster.read_all(group).await, ["before", "after"]);
         cluster.stop_all().await;
     });
@@ -678,8 +685,10 @@ fn the_only_voter_loses_a_batch_during_a_reassignment() {
         truncate_segment(&cluster, voter, group);
         reassign(&cluster, (voter + 1) % 3, "t", vec![0, 1, 2]).await;
         cluster.start(voter);
+        tokio::time::sleep(WAIT).await;
+        cluster.recover(group).await;
         assert_eq!(cluster.append(group, batch("after")).await.base_offset, 2);
-        wait_for_reassignment(&cluster, "t", group, &[0, 1, 2]).await;
+        wait_for_voters(&cluster, group, 3).await;
         cluster.caught_up(group).await;
         for node in cluster.up() {
             assert_eq!(read_values_except(node, group, Some(1)), ["before", "after"]);

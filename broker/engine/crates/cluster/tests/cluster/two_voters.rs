@@ -1,23 +1,17 @@
-//! A partition with two voters, one of which is incomplete during a reassignment.
+//! A partition with two voters, one of which is incomplete during a reassignment. It stays offline,
+//! and a forced recovery then keeps every record that any replica has.
 
-use std::path::Path;
 use std::time::Duration;
 
 use headrace_cluster::Isolation;
 use headrace_env::{Disk, OpenMode};
-use headrace_raft::Membership;
 use headrace_sim_runtime::scenario::{disk, network, simulate};
-use headrace_wire::records::batches;
 use tokio::time::{sleep, timeout};
 
 use crate::damage::{find, flip, write_values, SETTLE, SMALL_SEGMENTS};
 use crate::harness::{batch, read_values_except, Cluster};
 use crate::membership::{lose_journals, reassign, truncate_segment, wait_for_reassignment, ALL};
-
-fn read(path: &Path) -> Vec<u8> {
-    let file = disk().open(path, OpenMode::Read).unwrap();
-    file.read_vec_at(file.len().unwrap() as usize, 0).unwrap()
-}
+use crate::operations::read;
 
 enum Fault {
     CutSegment,
@@ -64,19 +58,20 @@ async fn loses_an_uncommitted_batch(fault: Fault, reaches_learner: bool, expecte
     }
     network().heal();
     [leader, follower, added].into_iter().for_each(|node| cluster.start(node));
+    sleep(SETTLE).await;
+    cluster.recover(group).await;
     cluster.append(group, batch("after")).await;
-    wait_for_reassignment(&cluster, "t", group, &target).await;
     assert_eq!(cluster.read_all(group).await, expected);
     cluster.stop_all().await;
 }
 
 #[test]
-fn the_other_voter_leads_if_no_replica_has_the_lost_batch() {
+fn the_other_voter_is_recommended_if_no_replica_has_the_lost_batch() {
     simulate(loses_an_uncommitted_batch(Fault::CutSegment, false, &["before", "after"]));
 }
 
 #[test]
-fn the_damaged_voter_copies_the_lost_batch_from_a_learner() {
+fn a_learner_that_has_the_lost_batch_is_recommended() {
     simulate(loses_an_uncommitted_batch(
         Fault::CutSegment,
         true,
@@ -85,8 +80,12 @@ fn the_damaged_voter_copies_the_lost_batch_from_a_learner() {
 }
 
 #[test]
-fn a_voter_that_is_still_joining_votes_although_a_learner_is_ahead() {
-    simulate(loses_an_uncommitted_batch(Fault::PowerLoss, true, &["before", "after"]));
+fn a_voter_that_is_still_joining_does_not_vote() {
+    simulate(loses_an_uncommitted_batch(
+        Fault::PowerLoss,
+        true,
+        &["before", "uncommitted", "after"],
+    ));
 }
 
 /// The returning replica still considers itself a voter, but the other one has committed alone.
@@ -172,11 +171,8 @@ async fn last_voter_loses_its_log(deleted_before: i64) -> (Cluster, u64, usize) 
 /// Returns the stopped cluster, the group, the last voter and the removed one, whose log is too
 /// short to win an election.
 async fn last_voter_commits_alone() -> (Cluster, u64, usize, usize) {
-    commit_alone_after(Cluster::started(3).await, 60).await
-}
-
-async fn commit_alone_after(mut cluster: Cluster, count: usize) -> (Cluster, u64, usize, usize) {
-    let (group, voter) = interrupt_removal(&cluster, count, 0).await;
+    let mut cluster = Cluster::started(3).await;
+    let (group, voter) = interrupt_removal(&cluster, 60, 0).await;
     let is_removed = |&node: &_| node != voter && cluster.node(node).partition(group).is_some();
     let removed = (0..3).find(is_removed).expect("keeps its replica");
     let partition = cluster.node(voter).partition(group).expect("is hosted");
@@ -187,9 +183,15 @@ async fn commit_alone_after(mut cluster: Cluster, count: usize) -> (Cluster, u64
     (cluster, group, voter, removed)
 }
 
+async fn recover_from(cluster: &Cluster, group: u64, node: usize) {
+    sleep(SETTLE).await;
+    assert!(cluster.node(0).progress(group).await.is_err(), "it has a leader");
+    cluster.node(0).recover(group, node as i32).await.expect("is recovered");
+}
+
 /// Only the record that the removed voter never had may be lost.
-async fn assert_continues_alone(cluster: &Cluster, group: u64, voter: usize) {
-    sleep(2 * SETTLE).await;
+async fn assert_recovers(cluster: &Cluster, group: u64, voter: usize) {
+    recover_from(cluster, group, voter).await;
     cluster.append(group, batch("after")).await;
     wait_for_reassignment(cluster, "t", group, &[voter as i32]).await;
     assert_eq!(read_values_except(cluster.node(voter), group, Some(61)).len(), 62);
@@ -204,7 +206,7 @@ async fn repairs_older_segments(cut_at: &str) {
         flip(locate(value));
     }
     cluster.start_all();
-    assert_continues_alone(&cluster, group, voter).await;
+    assert_recovers(&cluster, group, voter).await;
     cluster.stop_all().await;
 }
 
@@ -218,49 +220,6 @@ fn the_last_voter_repairs_older_segments_if_its_log_is_the_longer_one() {
     simulate(repairs_older_segments("only copy"));
 }
 
-/// Every segment of `count` records needs a repair. The same shard holds `unrepairable` records of
-/// another topic, whose segments are corrupt on all replicas.
-async fn waits_for_queued_repairs(count: usize, unrepairable: usize) {
-    let cluster = Cluster::started(3).await;
-    let others = cluster.create_topic(0, "other", 2, 3, &SMALL_SEGMENTS).await;
-    for &other in &others {
-        write_values(&cluster, other, unrepairable + 30).await;
-    }
-    let (mut cluster, group, voter, _) = commit_alone_after(cluster, count).await;
-    let other = others.into_iter().find(|other| other % 2 == group % 2).expect("shares the shard");
-    let corrupt = |node, group, count| {
-        for n in (3..count).step_by(10) {
-            flip(find(&cluster, node, group, format!("value-{n:03}-").as_bytes()));
-        }
-    };
-    (0..3).for_each(|node| corrupt(node, other, unrepairable));
-    corrupt(voter, group, count - 20);
-    let (segment, position) = find(&cluster, voter, group, b"only copy");
-    disk().tamper(&segment, |bytes| bytes.truncate(position));
-    cluster.start_all();
-    let other = cluster.until("the other topic", |c| c.node(voter).partition(other)).await;
-    for offset in (3..unrepairable as i64).step_by(10) {
-        other.read_replica(offset, 1, Isolation::ReadUncommitted).expect_err("is corrupt");
-    }
-    drop(other);
-    sleep(Duration::from_secs(300)).await;
-    cluster.append(group, batch("after")).await;
-    wait_for_reassignment(&cluster, "t", group, &[voter as i32]).await;
-    let values = read_values_except(cluster.node(voter), group, Some(count as i64 + 1));
-    assert_eq!(values.len(), count + 2);
-    cluster.stop_all().await;
-}
-
-#[test]
-fn the_last_voter_waits_for_the_repair_of_many_segments() {
-    simulate(waits_for_queued_repairs(900, 0));
-}
-
-#[test]
-fn the_last_voter_waits_for_repairs_behind_those_of_another_topic() {
-    simulate(waits_for_queued_repairs(60, 240));
-}
-
 #[test]
 fn the_last_voter_gives_up_a_batch_that_is_corrupt_on_both_replicas() {
     simulate(async {
@@ -271,8 +230,9 @@ fn the_last_voter_gives_up_a_batch_that_is_corrupt_on_both_replicas() {
             flip(find(&cluster, node, group, b"value-015"));
         }
         cluster.start_all();
-        sleep(4 * SETTLE).await;
+        recover_from(&cluster, group, voter).await;
         assert_eq!(cluster.append(group, batch("after")).await.base_offset, 62);
+        assert_eq!(cluster.losses(group).await, [(15, 16), (61, 62)].into());
         cluster.stop_all().await;
     });
 }
@@ -320,96 +280,11 @@ fn the_other_voter_is_removed_although_a_batch_is_corrupt_on_both() {
     simulate(shrinks_with_known_corruption(false));
 }
 
-/// Cuts the last voter's log and corrupts offset 15. The removed voter cannot read the segment
-/// that holds `unreadable`.
-async fn start_with_read_error(
-    unreadable: &str,
-    quarantines_suffix: bool,
-) -> (Cluster, u64, usize, usize) {
-    let (mut cluster, group, voter, removed) = last_voter_commits_alone().await;
-    let (segment, position) = find(&cluster, voter, group, b"newest");
-    disk().tamper(&segment, |bytes| bytes.truncate(position + 8));
-    let (segment, position) = find(&cluster, voter, group, b"value-015");
-    if quarantines_suffix {
-        disk().remove_file(&segment.with_extension("idx")).expect("exists");
-    }
-    flip((segment, position));
-    let (unreadable, _) = find(&cluster, removed, group, unreadable.as_bytes());
-    cluster.start_all();
-    cluster.until("the removed voter", |c| c.node(removed).partition(group)).await;
-    disk().set_unreadable(Some(&unreadable));
-    (cluster, group, voter, removed)
-}
-
-#[test]
-fn the_last_voter_salvages_its_log_if_the_other_one_stays_unreadable() {
-    simulate(async {
-        let (mut cluster, group, voter, _) = start_with_read_error("value-035", true).await;
-        sleep(Duration::from_secs(90)).await;
-        assert_continues_alone(&cluster, group, voter).await;
-        cluster.stop_all().await;
-    });
-}
-
-#[test]
-fn the_last_voter_keeps_leader_epochs_if_the_other_log_is_briefly_unreadable() {
-    simulate(async {
-        let (mut cluster, group, voter, removed) = start_with_read_error("value-035", true).await;
-        let last_record = |node| {
-            let partition = cluster.node(node).partition(group).expect("is hosted");
-            partition.read_replica(59, 1, Isolation::ReadUncommitted).expect("is read").batches
-        };
-        sleep(SETTLE).await;
-        let original = last_record(removed);
-        disk().set_unreadable(None);
-        assert_continues_alone(&cluster, group, voter).await;
-        assert_eq!(last_record(voter), original);
-        cluster.stop_all().await;
-    });
-}
-
-/// The network heals just before the wait for repairs would have ended.
-#[test]
-fn the_last_voter_waits_for_repairs_again_after_a_network_partition() {
-    simulate(async {
-        let (mut cluster, group, voter, removed) = start_with_read_error("value-015", false).await;
-        sleep(Duration::from_secs(20)).await;
-        network().cut((voter as u8, removed as u8));
-        network().cut((removed as u8, voter as u8));
-        disk().set_unreadable(None);
-        sleep(Duration::from_secs(50)).await;
-        network().heal();
-        assert_continues_alone(&cluster, group, voter).await;
-        cluster.stop_all().await;
-    });
-}
-
-/// The log is cut inside the removal, and has older corruption that no read has met.
-#[test]
-fn the_last_voter_repairs_and_copies_its_log_before_it_continues_alone() {
-    simulate(async {
-        let (mut cluster, group, voter, _) = last_voter_commits_alone().await;
-        let (segment, _) = find(&cluster, voter, group, b"newest");
-        let bytes = read(&segment);
-        let end = bytes.windows(7).position(|value| value == b"newest\0").expect("is found") + 7;
-        let mut entries = batches(bytes[end..].to_vec().into()).map(|entry| entry.unwrap().1);
-        let removal =
-            entries.find(|entry| Membership::from_batch(entry).is_some()).expect("follows");
-        disk().tamper(&segment, |bytes| bytes.truncate(end + 1));
-        flip(find(&cluster, voter, group, b"value-010"));
-        cluster.start_all();
-        assert_continues_alone(&cluster, group, voter).await;
-        // A salvage would have changed its leader epoch.
-        find(&cluster, voter, group, &removal);
-        cluster.stop_all().await;
-    });
-}
-
-/// The removed voter's log starts too late for a backfill.
 #[test]
 fn the_last_voter_rescues_entries_beyond_its_known_log_end() {
     simulate(async {
         let (mut cluster, group, voter) = last_voter_loses_its_log(50).await;
+        recover_from(&cluster, group, voter).await;
         assert_eq!(cluster.append(group, batch("after")).await.base_offset, 61);
         find(&cluster, voter, group, b"newest");
         cluster.stop_all().await;
@@ -424,10 +299,7 @@ fn an_emptied_partition_keeps_its_offsets_when_recovered_from_the_removed_voter(
         sleep(4 * SETTLE).await;
         let is_removed = |&node: &_| node != voter && cluster.node(node).partition(group).is_some();
         let removed = (0..3).find(is_removed).expect("keeps its replica") as i32;
-        let log = async |node| cluster.node(0).inspect_log(group, node).await.unwrap().unwrap();
-        assert!(log(removed).await.rank() > log(voter as i32).await.rank());
-        reassign(&cluster, 0, "t", vec![removed]).await;
-        cluster.node(0).force_single_member(group, removed, 0).await.expect("is recovered");
+        assert_eq!(cluster.recover(group).await, removed);
         assert_eq!(cluster.append(group, batch("after")).await.base_offset, 61);
         cluster.stop_all().await;
     });

@@ -201,7 +201,8 @@ impl<'a> Plan<'a> {
         existing.or(fits.then_some(best)).ok_or(Obstacle::NoSpace)
     }
 
-    /// Sets a partition's replication factor. A decrease keeps the preferred leader.
+    /// Sets a partition's replication factor. A decrease removes the replicas of nodes that are out
+    /// of service first, and otherwise keeps the preferred leader.
     pub fn resize(&mut self, index: usize, factor: usize) {
         if self.budget == 0 || !self.partitions[index].is_idle() {
             return;
@@ -212,7 +213,9 @@ impl<'a> Plan<'a> {
                 let Some(node) = self.layout.best_replica(item, replicas) else { return };
                 self.edit(index, |replicas| replicas.push(node));
             } else if replicas.len() > factor {
-                let Some(position) = self.layout.worst_replica(item, replicas, 1) else { return };
+                let unfit = replicas.iter().rposition(|&node| !self.layout.nodes[node].can_receive);
+                let worst = unfit.or_else(|| self.layout.worst_replica(item, replicas, 1));
+                let Some(position) = worst else { return };
                 self.edit(index, |replicas| _ = replicas.remove(position));
             } else {
                 return;

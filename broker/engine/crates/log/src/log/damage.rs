@@ -25,6 +25,8 @@ const UNKNOWN_END: LogEnd = LogEnd { index: 0, term: UNKNOWN_TERM, offset: 0 };
 pub(crate) const DAMAGE_FILE: &str = "damage";
 /// Records the offset ranges that are permanently lost, then the term of the last salvage, if any.
 const MISSING_FILE: &str = "missing";
+/// Records the offset ranges that were given up at the end of the log, and are used again.
+const OVERRULED_FILE: &str = "overruled";
 /// Records the log's last term before a forced salvage, which restamps the entries that it appends.
 const MIN_TERM_FILE: &str = "min-term.aside";
 /// Extension of quarantined segments. Their names include a generation number, because a log can be
@@ -37,7 +39,7 @@ const QUARANTINE_INDEX_SUFFIX: &str = "aside-idx";
 
 /// Whether a file must be kept when the log is reset.
 pub(crate) fn survives_reset(name: &str) -> bool {
-    [DAMAGE_FILE, MISSING_FILE].contains(&name)
+    [DAMAGE_FILE, MISSING_FILE, OVERRULED_FILE].contains(&name)
         || name.ends_with(QUARANTINE_SUFFIX)
         || name.ends_with(QUARANTINE_INDEX_SUFFIX)
 }
@@ -65,7 +67,7 @@ pub(crate) struct DamagedSuffix {
 }
 
 impl Log {
-    /// Loads the `damage` and `missing` files.
+    /// Loads the `damage`, `missing` and `overruled` files.
     pub(crate) fn read_damage(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
         if disk.exists(&self.dir.join(DAMAGE_FILE)) {
             // Even an unreadable marker shows that the log is damaged.
@@ -81,7 +83,39 @@ impl Log {
             });
             (self.missing, self.salvage_term) = (Some(ranges), salvage_term);
         }
+        if disk.exists(&self.dir.join(OVERRULED_FILE)) {
+            let decoded = self.read_file(disk, OVERRULED_FILE)?.map(decode_missing);
+            // Even a corrupt file shows that something was given up.
+            self.overruled = decoded.and_then(Result::ok).map_or(vec![(0, 0)], |file| file.0);
+        }
         Ok(())
+    }
+
+    /// Durably replaces the `overruled` file.
+    pub(crate) fn set_overruled(
+        &mut self,
+        disk: &dyn Disk,
+        ranges: OffsetRanges,
+    ) -> Result<(), StoreError> {
+        let path = self.dir.join(OVERRULED_FILE);
+        match ranges.is_empty() {
+            true => disk.remove_file(&path).map_err(StoreError::io("remove", &path))?,
+            false => {
+                self.metadata_file(OVERRULED_FILE, encode_missing(&ranges, None)).write(disk)?
+            }
+        }
+        self.overruled = ranges;
+        disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))
+    }
+
+    /// Moves the segments that have entries from `index` onward out of the log, for an operator.
+    pub(crate) fn set_aside(&mut self, disk: &dyn Disk, index: u64) -> Result<(), StoreError> {
+        let first = self.with(|state| {
+            state.segments.iter().find(|s| s.next_index() > index).map(|s| s.header.base_index)
+        });
+        let Some(first) = first else { return Ok(()) };
+        self.quarantine_from(disk, first, self.end())?;
+        retire_quarantined(disk, &self.dir)
     }
 
     /// Adds permanently lost offset ranges to the `missing` file. The caller syncs the directory.
@@ -236,10 +270,12 @@ pub(crate) fn min_term(disk: &dyn Disk, dir: &Path) -> Result<Option<u64>, Store
     Ok(MetadataFile::read(disk, &path)?.and_then(|mut data| codec::u64(&mut data).ok()).or(Some(0)))
 }
 
-/// Durably removes the quarantined files and the damage marker.
+/// Durably removes the quarantined files and the damage marker. Retired files stay.
 pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-    for name in names.iter().filter(|name| survives_reset(name) && *name != MISSING_FILE) {
+    let is_kept =
+        |name: &str| [MISSING_FILE, OVERRULED_FILE].contains(&name) || name.contains(RETIRED_INFIX);
+    for name in names.iter().filter(|name| survives_reset(name) && !is_kept(name)) {
         let path = dir.join(name);
         disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;
     }

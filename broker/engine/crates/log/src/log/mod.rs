@@ -56,6 +56,8 @@ pub struct Log {
     pub(crate) damage: Option<LogEnd>,
     /// Offset ranges that are permanently lost. `None` if the log was never salvaged or filled.
     pub(crate) missing: Option<Vec<(i64, i64)>>,
+    /// Offset ranges that were given up at the end of the log.
+    pub(crate) overruled: Vec<(i64, i64)>,
     /// The term that the last salvage began. Releases before 0.4.0 did not record it.
     pub(crate) salvage_term: Option<u64>,
 }
@@ -129,6 +131,7 @@ impl Log {
             durably_named: Weak::new(),
             damage: None,
             missing: None,
+            overruled: Vec::new(),
             salvage_term: None,
         };
         log.read_damage(disk)?;

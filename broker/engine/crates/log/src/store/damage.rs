@@ -20,12 +20,37 @@ impl Store {
 
     /// Returns all lost offset ranges, including those that retention has passed since.
     pub fn unacknowledged_losses(&self, id: LogId) -> Vec<(i64, i64)> {
-        self.logs.get(&id).and_then(|log| log.missing.clone()).unwrap_or_default()
+        let Some(log) = self.logs.get(&id) else { return Vec::new() };
+        log.missing.iter().flatten().chain(&log.overruled).copied().collect()
+    }
+
+    /// Durably reports that the records in `range` were given up, although their offsets are used
+    /// again. An empty range stands for any records from its offset onward.
+    pub fn record_overruled(&mut self, id: LogId, range: (i64, i64)) -> Result<(), StoreError> {
+        self.check_usable()?;
+        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        if log.overruled.contains(&range) {
+            return Ok(());
+        }
+        let written = log.set_overruled(&*self.disk, [&log.overruled[..], &[range]].concat());
+        self.poison_on_io_error(written)
+    }
+
+    /// Keeps the segments with the entries from `index` onward, before a log is discarded.
+    pub fn set_aside(&mut self, id: LogId, index: u64) -> Result<(), StoreError> {
+        self.mark_lost(id)?;
+        let log = self.logs.get_mut(&id).ok_or(StoreError::UnknownLog(id))?;
+        let moved = log.set_aside(&*self.disk, index);
+        self.poison_on_io_error(moved)
     }
 
     /// Durably forgets a log's lost offset ranges.
     pub fn acknowledge_losses(&mut self, id: LogId) -> Result<(), StoreError> {
         self.check_usable()?;
+        if let Some(log) = self.logs.get_mut(&id).filter(|log| !log.overruled.is_empty()) {
+            let removed = log.set_overruled(&*self.disk, Vec::new());
+            self.poison_on_io_error(removed)?;
+        }
         let Some(log) = self.logs.get_mut(&id) else { return Ok(()) };
         let Some(missing) = &mut log.missing else { return Ok(()) };
         missing.clear();

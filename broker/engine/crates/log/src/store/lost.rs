@@ -81,6 +81,12 @@ impl Store {
         self.files.push(id, self.done_round, Task::WriteMarker(self.lost_marker(id)));
     }
 
+    /// Marks a log as lost, blocking until that is durable.
+    pub(super) fn mark_lost(&mut self, id: LogId) -> Result<(), StoreError> {
+        self.check_usable()?;
+        self.poison_on_io_error(write_marker(&*self.disk, &self.lost_marker(id)))
+    }
+
     /// Removes the marker, blocking until that is durable.
     pub fn unmark_lost(&mut self, id: LogId) -> Result<(), StoreError> {
         self.poison_on_io_error(remove_marker(&*self.disk, &self.lost_marker(id)))

@@ -140,6 +140,7 @@ pub struct InspectJob {
     pub(super) log: LogReader,
     pub(super) commit: u64,
     pub(super) damage: Option<LogEnd>,
+    is_lost: bool,
     term: u64,
     pub(super) confirmed_term: u64,
     salvage_term: Option<u64>,
@@ -170,6 +171,7 @@ impl InspectJob {
             newest_ms: newest.map_or(-1, |newest| newest.timestamp_ms),
             last_term: end.term,
             is_damaged: self.damage.is_some(),
+            is_end_known: !self.is_lost && self.damage.is_none_or(|end| end.term != UNKNOWN_TERM),
             lost: Vec::new(),
         };
         if let Some(damage) = self.damage {
@@ -222,6 +224,7 @@ impl Store {
             commit: log.hard.commit,
             term: log.hard.term,
             damage: log.damage,
+            is_lost: self.is_marked_lost(id),
             salvage_term: log.salvage_term,
             missing: self.missing(id),
         })

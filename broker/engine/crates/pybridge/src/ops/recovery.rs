@@ -22,6 +22,17 @@ pub struct InspectReplicas {
     nodes: Vec<NodeId>,
 }
 
+/// The replica from which a group is recovered. Without `topic`, that of the controller.
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RecoverySource {
+    topic: Option<String>,
+    #[serde(default)]
+    partition: i32,
+    /// If this node has no replica, the partition starts empty.
+    node_id: NodeId,
+}
+
 /// The replica that becomes the only member. Without `topic`, that of the controller.
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
@@ -87,6 +98,13 @@ pub async fn inspect_replicas(
         }
     }
     to_json(&logs)
+}
+
+/// Returns the new replicas, once the first of them is about to become the leader.
+pub async fn recover(context: &Context, args: RecoverySource) -> Outcome<Vec<NodeId>> {
+    let group = group(context, args.topic.as_deref(), args.partition)?;
+    let refused = |reason| Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id));
+    to_json(&context.node.recover(group, args.node_id).await.map_err(refused)?)
 }
 
 /// Returns once the replica has been reopened and is about to become the leader.

@@ -17,6 +17,8 @@ use crate::{PeerId, RaftGroup};
 /// How many election timeouts a candidate in doubt leaves to peers that may have longer logs: three
 /// to return, two until their randomized timeout has expired, and one for their election.
 const DEFERRAL_TIMEOUTS: usize = 6;
+/// A follower has recovered once it answers this many heartbeats without a doubt.
+const RECOVERING_HEARTBEATS: usize = 3;
 
 /// The last index that each peer has reported as cached in the current term.
 #[derive(Debug, Default)]
@@ -169,6 +171,7 @@ impl RaftGroup {
                 self.cached.record(term, from, index.min(last_index))
             }
             Body::Doubt { incarnation } if is_leader => {
+                self.recovering.insert(from, RECOVERING_HEARTBEATS * self.config.heartbeat_ticks);
                 let body = Body::LogEnd { incarnation, last_index };
                 self.extension_messages.push((from, RaftMessage { term, body }));
             }
@@ -182,10 +185,10 @@ impl RaftGroup {
         }
     }
 
-    /// Requests the leader's last index, if this peer may have lost entries and has no response for
-    /// `term`.
-    pub(crate) fn request_log_end(&mut self, leader: PeerId, term: u64) {
-        if (self.in_doubt || self.lost_log()) && self.leader_end.is_none_or(|end| end.0 != term) {
+    /// Answers a heartbeat with a request for the leader's last index, for as long as this peer may
+    /// lack entries.
+    pub(crate) fn report_doubt(&mut self, leader: PeerId, term: u64) {
+        if self.in_doubt || self.lost_log() {
             let body = Body::Doubt { incarnation: self.config.incarnation };
             self.extension_messages.push((leader, RaftMessage { term, body }));
         }

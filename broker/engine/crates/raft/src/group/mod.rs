@@ -6,6 +6,7 @@
 //! `messages_after_persist`. README.md has the full contract.
 
 mod cached;
+mod first_election;
 pub(crate) mod lost;
 mod membership;
 pub(crate) mod replicate;
@@ -20,12 +21,13 @@ use raft::eraftpb::{Entry, EntryType, Message, MessageType};
 use raft::{Config, ProgressState, RawNode, ReadOnlyOption, SnapshotStatus, StateRole};
 
 use self::cached::{Ballots, CachedIndexes};
+use self::first_election::FirstElection;
 use self::lost::{LogRecovery, LostLog};
 use self::replicate::Pipeline;
 use crate::entry::{Membership, Payload};
 use crate::message::{Body, RaftMessage};
 use crate::source::{Adapter, ConfState, EntrySource, SourceError};
-use crate::{logger, timeout, PeerId};
+use crate::{logger, may_lead, timeout, PeerId};
 
 #[derive(Clone, Debug)]
 pub struct GroupConfig {
@@ -54,6 +56,8 @@ pub struct GroupConfig {
     pub in_doubt: bool,
     /// Differs each time the peer is opened, so that responses to an earlier one are ignored.
     pub incarnation: u64,
+    /// How long the first candidacy waits for all voters instead of a majority, or 0.
+    pub patience_ticks: usize,
 }
 
 /// The persisted state from which a group is opened.
@@ -145,6 +149,8 @@ pub struct PeerStatus {
     /// Whether appends are pipelined, rather than probing or waiting for a snapshot.
     pub replicating: bool,
     pub voter: bool,
+    /// Whether the member has recently said that it may lack entries. It cannot vote as usual.
+    pub recovering: bool,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -184,6 +190,9 @@ pub struct RaftGroup {
     /// acknowledged. It is requested only after a loss.
     leader_end: Option<(u64, u64)>,
     pub(crate) ballots: Ballots,
+    first_election: Option<FirstElection>,
+    /// For how many more ticks each follower counts as recovering.
+    recovering: BTreeMap<PeerId, usize>,
     /// See [`RaftGroup::take_cache_loss`].
     has_cache_loss: bool,
     pub(crate) extension_messages: Vec<(PeerId, RaftMessage)>,
@@ -238,7 +247,7 @@ impl RaftGroup {
         let adapter = Adapter::new(source, hard_state, durable.members);
         let raw = RawNode::new(&raft_config, adapter, &logger::logger(config.name.clone()))?;
         let lost = config.lost_log.map(LogRecovery::new);
-        let in_doubt = config.in_doubt;
+        let (in_doubt, patience_ticks) = (config.in_doubt, config.patience_ticks);
         Ok(RaftGroup {
             raw,
             config,
@@ -252,6 +261,8 @@ impl RaftGroup {
             in_doubt,
             leader_end: None,
             ballots: Ballots::default(),
+            first_election: (patience_ticks > 0).then(|| FirstElection::new(patience_ticks)),
+            recovering: BTreeMap::new(),
             has_cache_loss: false,
             extension_messages: Vec::new(),
             pipelines: BTreeMap::new(),
@@ -289,6 +300,7 @@ impl RaftGroup {
             cached: self.cached.get(self.raw.raft.term, peer).max(progress.matched),
             replicating: progress.state == ProgressState::Replicate,
             voter: prs.conf().voters().contains(peer),
+            recovering: self.recovering.contains_key(&peer),
         })
     }
 
@@ -351,7 +363,13 @@ impl RaftGroup {
         // raft-rs reads the unapplied entries, which a snapshot may just have replaced.
         let is_readable =
             !self.raw.store().unreadable.get() && log.applied + 1 >= log.first_index();
-        !self.lost_log() && self.is_membership_restored && is_readable && !awaits_sync
+        let is_eligible =
+            raft.state == StateRole::Leader || may_lead(log.last_term(), raft.term + 1);
+        !self.lost_log()
+            && self.is_membership_restored
+            && is_readable
+            && !awaits_sync
+            && is_eligible
     }
 
     /// Whether a power loss may have discarded entries that this peer acknowledged.
@@ -369,6 +387,14 @@ impl RaftGroup {
         self.update_recovery();
         self.paused = false;
         self.ballots.tick();
+        self.recovering.retain(|_, ticks| {
+            *ticks -= 1;
+            *ticks > 0
+        });
+        self.first_election.take_if(|first| {
+            first.patience_ticks = first.patience_ticks.saturating_sub(1);
+            self.raw.raft.leader_id != 0
+        });
         if !self.prepare_campaign() {
             // Do not campaign, but let the leader's lease expire so that this peer can vote.
             self.raw.raft.election_elapsed += 1;
@@ -461,7 +487,7 @@ impl RaftGroup {
                 if commit > self.raw.raft.raft_log.last_index() {
                     self.lost.get_or_insert_default();
                 }
-                self.request_log_end(from, message.term)
+                self.report_doubt(from, message.term)
             }
             _ => {}
         }
@@ -479,16 +505,21 @@ impl RaftGroup {
             return;
         }
         match message.body {
-            Body::VoteResponse { pre, reject: false, .. } => {
-                for (from, vote) in self.count_vote(pre, from, message) {
-                    self.step_raft(from, vote);
-                }
+            Body::VoteResponse { pre: true, reject: false, .. } => {
+                self.step_pre_vote(from, message)
             }
+            Body::VoteResponse { reject: false, .. } => self.step_vote(false, from, message),
             Body::AppendResponse { .. } | Body::HeartbeatResponse { .. } => {
                 self.step_response(from, message)
             }
             Body::Append { .. } | Body::Snapshot { .. } => self.step_entries(from, message),
             _ => self.step_raft(from, message),
+        }
+    }
+
+    fn step_vote(&mut self, pre: bool, from: PeerId, vote: RaftMessage) {
+        for (from, vote) in self.count_vote(pre, from, vote) {
+            self.step_raft(from, vote);
         }
     }
 
@@ -534,6 +565,11 @@ impl RaftGroup {
     /// Proposes a change to the partition's uploaded records and returns the entry's index.
     pub fn propose_tier(&mut self, change: Bytes) -> Result<u64, ProposeError> {
         self.propose_entries(vec![Payload::Tier(change).into_entry(0, 0)])
+    }
+
+    /// Proposes a new tombstone horizon and returns the entry's index.
+    pub fn propose_horizon(&mut self, offset: i64) -> Result<u64, ProposeError> {
+        self.propose_entries(vec![Payload::Horizon(offset).into_entry(0, 0)])
     }
 
     /// Proposes an empty entry and returns its index. Once it commits, this peer is known to have
@@ -721,8 +757,10 @@ impl RaftGroup {
         let mut out: Vec<_> = messages.into_iter().filter_map(RaftMessage::from_raft).collect();
         self.shorten_probes(&mut out);
         for (_, message) in &mut out {
-            if let Body::VoteResponse { doubtful, .. } = &mut message.body {
-                *doubtful = self.in_doubt();
+            match &mut message.body {
+                Body::VoteResponse { doubtful, .. } => *doubtful = self.in_doubt(),
+                Body::Append { horizon, .. } => *horizon = self.raw.store().source.horizon(),
+                _ => {}
             }
         }
         out

@@ -217,7 +217,8 @@ impl RaftGroup {
             pipeline.in_flight.push_back(last);
         }
         (pipeline.sent_commit, pipeline.needs_check) = (commit, false);
-        let body = Body::Append { index, log_term, commit, entries };
+        let horizon = raft.store().source.horizon();
+        let body = Body::Append { index, log_term, commit, horizon, entries };
         sink.send(peer, pipeline.traffic, RaftMessage { term: raft.term, body });
         Some(())
     }

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use headrace_cluster::DAMAGE_ACTIONS;
+use headrace_cluster::recovery::{Action, COUNTED_ACTIONS, OTHER_LABELS};
 
 use crate::plan::{Event, Plan};
 use crate::run::Report;
@@ -114,8 +114,9 @@ impl Totals {
 
     /// Returns what no run of one cluster has exercised.
     pub fn missed_goals(&self) -> Vec<String> {
-        let actions =
-            DAMAGE_ACTIONS.into_iter().filter(|action| *action != single::FORBIDDEN_ACTION);
+        let actions = COUNTED_ACTIONS.into_iter().filter_map(Action::label);
+        let actions = actions.chain(OTHER_LABELS[..3].iter().copied());
+        let actions = actions.filter(|action| *action != single::FORBIDDEN_ACTION);
         let goals = actions.chain(single::GOALS).chain(storage::GOALS).map(str::to_owned);
         let goals = goals.chain(Event::ALL.map(Event::goal));
         goals.filter(|goal| !self.reached.contains_key(goal)).collect()

@@ -62,10 +62,10 @@ pub(super) fn check_log(client: &Client, shard: &Shard, compact: bool) -> Result
     if !sequences.windows(2).all(follows) {
         return Err(format!("sequences are not in order: {sequences:?}"));
     }
-    // Every record and every marker took one offset, and only a salvage takes any others. A retried
-    // marker may be written again, as in Apache Kafka.
+    // Every record and every marker took one offset. A retried marker may be written again, as in
+    // Apache Kafka.
     let (produced, markers) = (i64::from(client.record_count()), client.markers);
-    if !(markers..=client.markers_sent).contains(&(end - produced - client.filled_offsets)) {
+    if !(markers..=client.markers_sent).contains(&(end - produced)) {
         return Err(format!("{produced} records, {markers} markers, but the log ends at {end}"));
     }
     check_transactions(shard, group, start)

@@ -1,6 +1,5 @@
 //! What write caching may acknowledge before a sync, and the reports of its losses.
 
-use headrace_cluster::ForElection;
 use headrace_raft::Membership;
 use headrace_wire::marker::Marker;
 
@@ -116,7 +115,7 @@ fn one_of_two(node: usize) -> NewReplica {
 }
 
 #[test]
-fn a_damaged_log_that_resumes_after_a_power_loss_reports_its_end() {
+fn a_damaged_log_does_not_vote_for_one_that_has_lost_its_cache() {
     let mut shards = with_one_record(one_of_two);
     for value in ["kept", "lost"] {
         let mut response = shards.append(0, batch(value));
@@ -138,13 +137,9 @@ fn a_damaged_log_that_resumes_after_a_power_loss_reports_its_end() {
     let (reply, mut position) = oneshot::channel();
     shards.handle(1, Input::LogPosition { group: GROUP, reply });
     let others = vec![position.try_recv().expect("completed").expect("open")];
-    let ((reply, mut decision), initial_members) = (oneshot::channel(), one_of_two(0).members);
-    let salvage_end = None;
-    shards.handle(
-        0,
-        Input::CompareLogs { group: GROUP, initial_members, others, salvage_end, reply },
-    );
-    assert_eq!(decision.try_recv(), Ok(ForElection::Resume));
+    let assignment = ReplicaGoal { nodes: vec![0, 1], version: 0 };
+    shards.handle(0, Input::CompareLogs { group: GROUP, assignment, others });
     shards.tick(&[0, 1], 200);
-    assert_eq!((shards.offsets(0).high_watermark, shards.cache_losses), (2, vec![2]));
+    assert_eq!([0, 1].map(|node| shards.offsets(node).is_leader), [false; 2]);
+    assert_eq!(shards.offsets(0).log_end, 2, "it has the last copy of a record");
 }

@@ -107,9 +107,9 @@ fn a_new_only_replica_leads_again_with_the_state_of_its_snapshot() {
             disk.remove_file(&log_dir().join(name)).expect("exists");
         }
         restart_without_journal(&mut shards, 2);
-        let stale = NewReplica { joining: true, provisional: true, ..assigned(2, &[2], 1) };
+        let stale = NewReplica { joining: true, peers: Peers::Unknown, ..assigned(2, &[2], 1) };
         try_open(&mut shards, 2, stale).expect_err("waits for the current metadata");
-        let current = NewReplica { sole_member: true, ..assigned(2, &[2], 1) };
+        let current = NewReplica { peers: Peers::None, ..assigned(2, &[2], 1) };
         try_open(&mut shards, 2, current).expect("opens");
         shards.tick(&[2], 100);
         let Offsets { is_leader, log_start, high_watermark, .. } = shards.offsets(2);

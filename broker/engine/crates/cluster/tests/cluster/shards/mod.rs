@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_cluster::image::ReplicaGoal;
+use headrace_cluster::recovery::Peers;
 use headrace_cluster::shard::{
     Frame, Input, NewReplica, ReplicaSettings, Shard, ShardConfig, ShardEvent,
 };
@@ -89,6 +90,8 @@ fn replica(node: usize) -> NewReplica {
         follower_reads: false,
     };
     let settings = ReplicaSettings {
+        racks: Default::default(),
+        recoveries: Vec::new(),
         preferred: None,
         log: LogConfig::default(),
         config,
@@ -105,8 +108,7 @@ fn replica(node: usize) -> NewReplica {
         machine: None,
         campaign: node == 0,
         joining: false,
-        sole_member: false,
-        provisional: false,
+        peers: Peers::Some,
     }
 }
 
@@ -394,7 +396,7 @@ fn a_log_that_is_too_corrupt_to_truncate_is_fetched_again() {
 fn removal_waits_for_a_truncation() {
     let (mut shards, mut job) = truncating();
     let (reply, mut removed) = oneshot::channel();
-    shards.handle(0, Input::Remove { group: GROUP, moved: true, reply });
+    shards.handle(0, Input::Remove { group: GROUP, moved: true, recoveries: Vec::new(), reply });
     assert_eq!(removed.try_recv(), Err(TryRecvError::Empty));
     job.run();
     shards.handle(0, Input::FilesDone(job));
@@ -406,7 +408,15 @@ fn rejoining() -> Shards {
     let mut shards = Shards::new();
     shards.append(0, batch("x"));
     shards.settle();
-    shards.handle(2, Input::Remove { group: GROUP, moved: true, reply: oneshot::channel().0 });
+    shards.handle(
+        2,
+        Input::Remove {
+            group: GROUP,
+            moved: true,
+            recoveries: Vec::new(),
+            reply: oneshot::channel().0,
+        },
+    );
     let replica = Box::new(NewReplica { joining: true, ..replica(2) });
     shards.handle(2, Input::Open { replica, on_open: Box::new(drop) });
     assert!(shards.nodes[2].1.status(GROUP).is_none(), "the old log is still there");
@@ -769,7 +779,15 @@ fn stale_messages_do_not_let_a_lost_log_elect_a_lagging_replica() {
     shards.settle();
     response.try_recv().expect("completed").expect("appended");
     shards.holding = Some(0);
-    shards.handle(2, Input::Remove { group: GROUP, moved: true, reply: oneshot::channel().0 });
+    shards.handle(
+        2,
+        Input::Remove {
+            group: GROUP,
+            moved: true,
+            recoveries: Vec::new(),
+            reply: oneshot::channel().0,
+        },
+    );
     shards.handle(2, Input::Open { replica: Box::new(uncached(2)), on_open: Box::new(drop) });
     shards.settle();
 
@@ -777,7 +795,7 @@ fn stale_messages_do_not_let_a_lost_log_elect_a_lagging_replica() {
     for body in [
         Body::Heartbeat { commit: 0 },
         Body::LogEnd { incarnation: 7, last_index: 1 },
-        Body::Append { index: 0, log_term: 0, commit: 1, entries },
+        Body::Append { index: 0, log_term: 0, commit: 1, horizon: 0, entries },
     ] {
         shards.deliver(0, 2, RaftMessage { term: 1, body });
         shards.settle();

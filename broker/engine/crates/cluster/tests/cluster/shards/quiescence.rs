@@ -54,7 +54,10 @@ fn quiescent_followers_replace_a_leader_whose_shard_stays_alive() {
         |shards| quarantine_last_entry(shards, 0),
         |shards| {
             let reply = oneshot::channel().0;
-            shards.handle(0, Input::Remove { group: GROUP, moved: true, reply });
+            shards.handle(
+                0,
+                Input::Remove { group: GROUP, moved: true, recoveries: Vec::new(), reply },
+            );
         },
     ];
     let has_leader = |shards: Shards| (1..3).any(|node| shards.offsets(node).is_leader);

@@ -1,23 +1,22 @@
-//! Repairs mid-log corruption, detected by a read or a scrub, as `policy.rs` decides.
+//! Repairs corruption in the middle of a log, which a read or a scrub has found.
 
 use std::ops::Range;
 
 use headrace_log::{Gap, LogEntry, RepairJob, RepairStatus, Unreadable};
-use headrace_raft::LostLog;
+use headrace_recovery::{decide, Action, Cause, Health, Observation, Peers};
 use headrace_wire::batch::BatchHeader;
 
-use super::replica::Replica;
-use super::{catching_panics, Shard, ShardEvent};
-use crate::error::PartitionError;
+use super::Failure;
 use crate::image::ReplicaGroupId;
-use crate::policy::{self, Cause, Decision, ForGaps, ForPrefix, LogHealth, Peers};
+use crate::shard::replica::Replica;
+use crate::shard::{Shard, ShardEvent};
 
 /// How long to wait for the missing entries before retrying.
 const FETCH_TIMEOUT_MS: i64 = 5_000;
 
 /// A segment that waits for entries, or for its next attempt.
 #[derive(Debug)]
-pub(super) struct PendingRepair {
+pub(in crate::shard) struct PendingRepair {
     job: Box<RepairJob>,
     /// The requested entries.
     gaps: Vec<Gap>,
@@ -30,7 +29,7 @@ fn indexes(gaps: &[Gap]) -> Vec<Range<u64>> {
 
 impl Shard {
     /// Starts checking a segment, if one is due and no check is running.
-    pub(super) fn begin_repair(&mut self, now_ms: i64) {
+    pub(in crate::shard) fn begin_repair(&mut self, now_ms: i64) {
         let timed_out = |pending: &PendingRepair| now_ms - pending.since_ms >= FETCH_TIMEOUT_MS;
         if let Some(pending) = self.pending_repair.take_if(|pending| timed_out(pending)) {
             self.store.borrow_mut().repair_failed(&pending.job);
@@ -40,52 +39,28 @@ impl Shard {
         }
     }
 
-    pub(super) fn repair_done(&mut self, job: Box<RepairJob>) {
+    pub(in crate::shard) fn repair_done(&mut self, job: Box<RepairJob>) {
         let group = job.log_id();
         let done = self.store.borrow_mut().repair_done(job);
         self.report_losses(group);
-        let handled = match done {
-            Ok(RepairStatus::Done) => Ok(()),
-            Ok(RepairStatus::NeedsEntries(job, unreadable)) => self.handle_gaps(job, unreadable),
-            Err(error) => Err(error.to_string()),
-        };
-        handled.unwrap_or_else(|reason| self.poison(reason));
-    }
-
-    /// Counts a decision of the damage policy, and returns it.
-    pub(super) fn count<D: Decision>(&self, group: ReplicaGroupId, decision: D) -> D {
-        decision.action().inspect(|action| self.metrics.record_damage_action(group, action));
-        decision
-    }
-
-    /// Tells the node about a replica's lost offsets, if it has any.
-    pub(super) fn report_losses(&mut self, group: ReplicaGroupId) {
-        let ranges = self.store.borrow().unacknowledged_losses(group);
-        self.events.extend((!ranges.is_empty()).then_some(ShardEvent::Losses { group, ranges }));
-    }
-
-    pub(super) fn acknowledge_losses(
-        &mut self,
-        group: ReplicaGroupId,
-    ) -> Result<(), PartitionError> {
-        let written = self.store.borrow_mut().acknowledge_losses(group);
-        written.map_err(|error| PartitionError::Storage(error.to_string()))?;
-        self.events.push(ShardEvent::Losses { group, ranges: Vec::new() });
-        Ok(())
+        drop(self.perform(group, |shard| match done? {
+            RepairStatus::Done => Ok(()),
+            RepairStatus::NeedsEntries(job, unreadable) => shard.handle_gaps(job, unreadable),
+        }));
     }
 
     fn handle_gaps(
         &mut self,
         mut job: Box<RepairJob>,
         unreadable: Unreadable,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let (group, Unreadable { mut gaps, is_io_error }) = (job.log_id(), unreadable);
         let since_ms = self.now.monotonic_ms;
         // Entries that nothing needs any more are not worth fetching.
         for Gap { indexes, offsets } in gaps.iter().rev() {
-            if self.decide_prefix(group, indexes.end, offsets.end, false) == ForPrefix::Trim {
-                self.count(group, ForPrefix::Trim);
-                self.trim_log(group, indexes.end - 1, offsets.end)?;
+            if self.decide_prefix(group, indexes.end, offsets.end, false) == Action::TrimPrefix {
+                self.count(group, Action::TrimPrefix);
+                self.trim_log(group, indexes.end - 1, offsets.end).map_err(Failure::StopShard)?;
                 break;
             }
         }
@@ -101,17 +76,17 @@ impl Shard {
         let peers = replica.map_or(Peers::Unknown, |replica| self.peers_of(replica));
         let cause = if is_io_error { Cause::IoError } else { Cause::Corruption };
         let has_machine = replica.is_some_and(|replica| replica.machine.is_some());
-        match self.count(group, policy::for_gaps(peers, cause, has_machine)) {
-            ForGaps::GiveUp => {
+        match self.decide(group, Observation::Gaps { peers, cause, has_machine }) {
+            Action::WriteFillers => {
                 job.give_up(replica.map(|r| r.app.borrow().abort_markers()).unwrap_or_default());
                 self.repair = Some(*job);
                 return Ok(());
             }
-            ForGaps::Wait => gaps.clear(),
-            ForGaps::Fetch => {
+            Action::FetchEntries => {
                 self.step_down_if_tail_unreadable(group, &gaps);
                 self.events.push(ShardEvent::RepairNeeded { group, gaps: indexes(&gaps) });
             }
+            _ => gaps.clear(),
         }
         self.pending_repair = Some(PendingRepair { job, gaps, since_ms });
         Ok(())
@@ -123,7 +98,7 @@ impl Shard {
         let alone = [self.config.node];
         let is_assigned_alone =
             replica.settings.goal.as_ref().is_none_or(|goal| goal.nodes == alone);
-        match replica.has_members(&alone) && is_assigned_alone && !replica.lost_log {
+        match replica.has_members(&alone) && is_assigned_alone && replica.health == Health::Whole {
             true => Peers::None,
             false => Peers::Some,
         }
@@ -136,12 +111,13 @@ impl Shard {
         index: u64,
         offset: i64,
         is_stalled: bool,
-    ) -> ForPrefix {
-        let Some(replica) = self.replicas.get(&group) else { return ForPrefix::Wait };
+    ) -> Action {
+        let Some(replica) = self.replicas.get(&group) else { return Action::WaitForDeletion };
         // A state machine's snapshot replaces all of its applied entries.
         let is_deleted =
             replica.machine.is_some() || offset <= replica.app.borrow().unneeded_before();
-        policy::for_prefix(index <= replica.positions.applied + 1, is_deleted, is_stalled)
+        let is_applied = index <= replica.positions.applied + 1;
+        decide(replica.health, Observation::OldGaps { is_applied, is_deleted, is_stalled })
     }
 
     /// Whether the next committed entry to apply is unreadable. This may read from the disk.
@@ -164,7 +140,7 @@ impl Shard {
     }
 
     /// Handles entries fetched from another replica.
-    pub(super) fn receive_entries(
+    pub(in crate::shard) fn receive_entries(
         &mut self,
         group: ReplicaGroupId,
         gaps: &[Range<u64>],
@@ -185,22 +161,20 @@ impl Shard {
         if let Some((index, offset)) = supplied_from.filter(|(index, _)| *index > gaps[0].start) {
             let decision = self.decide_prefix(group, index, offset, self.is_stalled(group));
             // A replica that has not answered matters only if the omitted entries are needed.
-            if is_partial && decision != ForPrefix::Trim {
+            if is_partial && decision != Action::TrimPrefix {
                 tracing::warn!(group, ?gaps, "cannot repair log until all other replicas respond");
                 self.pending_repair = Some(pending);
                 return;
             }
-            let outcome = match self.count(group, decision) {
-                ForPrefix::Trim => self.trim_log(group, index - 1, offset),
-                ForPrefix::Refetch => {
-                    let refetching = catching_panics(|| self.refetch_unapplied(group));
-                    refetching.unwrap_or_else(|reason| self.fence(group, reason));
-                    return self.store.borrow_mut().repair_failed(&pending.job);
+            let performed = self.perform(group, |shard| match shard.count(group, decision) {
+                Action::TrimPrefix => {
+                    shard.trim_log(group, index - 1, offset).map_err(Failure::StopShard)
                 }
-                ForPrefix::Wait => return self.store.borrow_mut().repair_failed(&pending.job),
-            };
-            if let Err(reason) = outcome {
-                return self.poison(reason);
+                Action::FetchSnapshot => shard.refetch_unapplied(group),
+                _ => Ok(()),
+            });
+            if decision != Action::TrimPrefix || performed.is_err() {
+                return self.store.borrow_mut().repair_failed(&pending.job);
             }
         }
         pending.job.fill(entries, self.store.borrow().start(group).index + 1);
@@ -209,7 +183,7 @@ impl Shard {
 
     /// Cuts the log before an entry that cannot be read and applied, so that the leader sends it or
     /// a snapshot. Does nothing while the replica is busy, because the repair is retried.
-    fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), String> {
+    fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), Failure> {
         if self.idle_follower(group).is_none_or(|replica| replica.raft.members().voters.len() < 2) {
             return Ok(());
         }
@@ -224,37 +198,21 @@ impl Shard {
 
     /// Cuts the log before the corruption that has prevented its truncation at a conflict. The
     /// unreadable entries cannot be repaired, because the leader has replaced some of them.
-    pub(super) fn refetch_after_conflict(
+    pub(in crate::shard) fn refetch_after_conflict(
         &mut self,
         group: ReplicaGroupId,
         error: &dyn std::fmt::Display,
-    ) -> Result<(), String> {
+    ) {
         // A busy replica repeats the truncation, and so returns here.
-        let Some(replica) = self.idle_follower(group) else { return Ok(()) };
-        let Some(index) = replica.raft.conflict_index() else { return Ok(()) };
+        let Some(replica) = self.idle_follower(group) else { return };
+        let Some(index) = replica.raft.conflict_index() else { return };
         let partition = replica.name.clone();
-        tracing::error!(%partition, %error, "cannot truncate the log; refetching from the leader");
-        self.count(group, policy::at_open(Peers::Some, LogHealth::Damaged, true));
-        let quarantined = self.store.borrow_mut().quarantine_from(group, index - 1);
-        quarantined.map_err(|e| e.to_string())?;
-        self.refetch_quarantined(group)
-    }
-
-    /// Makes a replica step down, and returns it if its log can be cut now.
-    pub(super) fn idle_follower(&mut self, group: ReplicaGroupId) -> Option<&Replica> {
-        self.replicas.get_mut(&group)?.raft.step_down();
-        self.touch(group);
-        let replica = &self.replicas[&group];
-        let is_busy = replica.leader.is_some()
-            || !replica.unsynced.is_empty()
-            || self.store.borrow().has_file_tasks(group);
-        (!is_busy).then_some(replica)
-    }
-
-    pub(super) fn refetch_quarantined(&mut self, group: ReplicaGroupId) -> Result<(), String> {
-        let store = self.store.borrow();
-        let end = store.damage(group).filter(|_| !store.is_marked_lost(group));
-        drop(store);
-        self.restart_raft(group, Some(LostLog { end: end.map(|end| (end.term, end.index)) }))
+        if self.decide(group, Observation::TruncationBlocked) == Action::RefetchLog {
+            tracing::error!(%partition, %error, "cannot truncate the log; refetching from the leader");
+            drop(self.perform(group, |shard| {
+                shard.store.borrow_mut().quarantine_from(group, index - 1)?;
+                shard.refetch_quarantined(group)
+            }));
+        }
     }
 }

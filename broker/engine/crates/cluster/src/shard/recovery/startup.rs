@@ -1,24 +1,25 @@
-//! Determines what a replica's stored log and state prove, and applies the damage policy to that.
+//! Determines what a replica's stored log and state prove, before it opens.
 
 use bytes::Bytes;
-use headrace_log::{HardState, LogEntry, LogStart, StoreError};
-use headrace_raft::{ConfState, LostLog, Membership, PeerId};
+use headrace_log::{HardState, LogEntry, LogReader, LogStart, StoreError};
+use headrace_raft::{ConfState, Membership, PeerId};
+use headrace_recovery::{decide, Action, Health, Observation, Peers};
 use headrace_wire::batch::BatchHeader;
 
-use super::input::NewReplica;
-use super::replica::scan_after;
-use super::state::GroupState;
-use super::{Shard, ShardEvent};
+use super::{stored_health, Failure};
 use crate::image::ReplicaGroupId;
 use crate::partition::in_sync::peer_of;
 use crate::partition::snapshot;
-use crate::policy::{self, AtOpen, LogHealth, Peers};
+use crate::shard::input::NewReplica;
+use crate::shard::replica::scan_after;
+use crate::shard::state::GroupState;
+use crate::shard::{Shard, ShardEvent};
 
 /// Read size when checking that entries are readable.
 const CHECK_BYTES: u64 = 4 << 20;
 
 /// The state from which a replica starts.
-pub(super) struct StoredState {
+pub(in crate::shard) struct StoredState {
     /// It is committed, and so remains valid even if it is ahead of the log.
     pub state: GroupState,
     /// The index after which Raft delivers entries.
@@ -29,101 +30,83 @@ pub(super) struct StoredState {
 }
 
 impl Shard {
-    /// Prepares a log for opening. Returns how it is incomplete, if it is. That condition persists
-    /// across restarts until the replica catches up.
-    pub(super) fn check_stored(&mut self, new: &NewReplica) -> Result<Option<LostLog>, String> {
+    /// Prepares a log for opening, and returns its health.
+    pub(in crate::shard) fn check_stored(&mut self, new: &NewReplica) -> Result<Health, Failure> {
         let (group, partition) = (new.group, &*new.name);
         let stored = self.stored_state(group, &new.members)?;
         // A state machine has a snapshot at its log start, and fails to open without it.
         let has_state = stored.is_complete || new.machine.is_some();
-        let (peers, is_lost) = (self.peers_at_open(new), self.store.borrow().is_marked_lost(group));
-        if has_state || peers == Peers::None {
+        if has_state || new.peers == Peers::None {
             let now_ms = self.now.monotonic_ms;
-            let since_ms = *self.unreadable_since_ms.entry(group).or_insert(now_ms);
-            let retries = policy::retries_read_at_open(peers, now_ms - since_ms);
+            let for_ms = now_ms - *self.unreadable_since_ms.entry(group).or_insert(now_ms);
+            let reads_fail = Observation::ReadsFail { peers: new.peers, for_ms };
+            let retries = decide(self.health(group), reads_fail) == Action::RetryEntries;
             self.check_unapplied(group, partition, stored.applied, retries)?;
             self.unreadable_since_ms.remove(&group);
             self.check_fillers(new, stored.applied)?;
         }
-        // Only a snapshot is ahead of a whole log. Any other state is evidence of lost entries.
-        if !is_lost && self.saved.get(&group) == Some(&stored.state) {
+        if self.health(group) != Health::Lost {
+            // Only a snapshot is ahead of a whole log. Any other state is evidence of lost entries.
             let snapshot = GroupState::decode(self.store.borrow().start(group).app);
-            if snapshot.map_or(0, |snapshot| snapshot.index) < stored.state.index {
+            let is_saved = self.saved.get(&group) == Some(&stored.state);
+            if is_saved && snapshot.map_or(0, |snapshot| snapshot.index) < stored.state.index {
                 self.expect_entries_of(group, &stored.state)?;
             }
-        }
-        if !is_lost {
             self.expect_committed_entries(group)?;
         }
-        let damage = self.store.borrow().damage(group);
-        let log = match (is_lost, damage) {
-            (true, _) => LogHealth::Lost,
-            (false, Some(_)) => LogHealth::Damaged,
-            (false, None) => LogHealth::Whole,
-        };
-        let peers = match (peers, log) {
-            (Peers::None, LogHealth::Damaged) if self.has_grown(new)? => Peers::Some,
-            _ => peers,
-        };
-        let decision = policy::at_open(peers, log, has_state);
-        // A replica that joins its group is not damaged.
-        if !(is_lost && has_state) {
-            self.count(group, decision);
-        }
-        match decision {
-            AtOpen::Serve if has_state => Ok(None),
-            AtOpen::Serve => {
-                tracing::error!(partition, "the saved state is lost; replaying the remaining log");
-                Ok(None)
+        let retry = |reason: &str| Err(Failure::Retry(reason.into()));
+        let peers = self.peers_at_open(new)?;
+        match self.decide(group, Observation::Opening { peers, has_state }) {
+            Action::WaitForAssignment => {
+                return retry("it is damaged; waiting for the current replica assignment");
             }
-            AtOpen::Wait => Err("it is damaged; waiting for the current replica assignment".into()),
-            AtOpen::FetchState => {
+            Action::FetchState => {
                 self.events.push(ShardEvent::StateNeeded { group });
-                Err("its saved state is lost; waiting for another replica to supply it".into())
+                return retry("its saved state is lost; waiting for another replica to supply it");
             }
-            AtOpen::Refetch => {
-                let end = damage.filter(|_| !is_lost);
-                if end.is_some() {
-                    tracing::warn!(
-                        partition,
-                        ?end,
-                        "the log is damaged; refetching from the leader"
-                    );
-                }
-                Ok(Some(LostLog { end: end.map(|end| (end.term, end.index)) }))
+            Action::RefetchLog => {
+                let end = self.store.borrow().damage(group);
+                tracing::warn!(partition, ?end, "the log is damaged; refetching from the leader");
             }
-            AtOpen::Salvage => self.salvage_only_replica(new).map(|()| None),
+            Action::Salvage => self.salvage_only_replica(new)?,
+            _ if has_state => {}
+            _ => tracing::error!(partition, "the saved state is lost; replaying the remaining log"),
         }
+        if new.machine.is_some() && !self.stored_state(group, &new.members)?.is_complete {
+            self.discard_if_replicated(new)?;
+            return retry("the snapshot at the log start and its backup are both lost");
+        }
+        Ok(stored_health(&self.store.borrow(), group))
     }
 
     /// Quarantines and empties the log of a state machine that has lost its snapshot, so that the
     /// next attempt to open it gets one from the leader. A possible only replica is left as it is.
-    pub(super) fn discard_if_replicated(&self, new: &NewReplica) -> Result<(), StoreError> {
-        if new.sole_member && new.members.voters == [peer_of(self.config.node)] {
+    fn discard_if_replicated(&self, new: &NewReplica) -> Result<(), StoreError> {
+        let is_founder = new.members.voters == [peer_of(self.config.node)];
+        let peers = if is_founder { new.peers } else { Peers::Some };
+        if self.decide(new.group, Observation::SnapshotLost { peers }) != Action::StartOver {
             return Ok(());
         }
-        self.count(new.group, policy::at_open(Peers::Some, LogHealth::Damaged, false));
         tracing::warn!(partition = &*new.name, "the snapshot is lost; copying the log again");
         let mut store = self.store.borrow_mut();
         store.quarantine_from(new.group, 0)?;
         store.begin_discard(new.group)
     }
 
-    fn peers_at_open(&self, new: &NewReplica) -> Peers {
-        match (new.provisional, new.sole_member) {
-            (true, _) => Peers::Unknown,
-            (false, true) => Peers::None,
-            (false, false) => Peers::Some,
-        }
-    }
-
     /// The controller has no assignment: only its log shows that the cluster has grown.
-    fn has_grown(&self, new: &NewReplica) -> Result<bool, String> {
-        let is_member = |peers: OtherPeers| peers.into_values().any(|is_member| is_member);
-        Ok(new.machine.is_some() && is_member(self.other_peers(new.group, &new.members)?))
+    fn peers_at_open(&self, new: &NewReplica) -> Result<Peers, Failure> {
+        if new.peers != Peers::None || new.machine.is_none() {
+            return Ok(new.peers);
+        }
+        let has_grown = self.other_peers(new.group, &new.members)?.into_values().any(|is| is);
+        Ok(if has_grown { Peers::Some } else { Peers::None })
     }
 
-    fn salvage_only_replica(&mut self, new: &NewReplica) -> Result<(), String> {
+    pub(super) fn log(&self, group: ReplicaGroupId) -> Result<LogReader, StoreError> {
+        Ok(self.store.borrow().log(group).ok_or(StoreError::UnknownLog(group))?.reader())
+    }
+
+    fn salvage_only_replica(&mut self, new: &NewReplica) -> Result<(), Failure> {
         let (group, partition) = (new.group, &*new.name);
         self.salvage(group, &new.members)?;
         if !self.other_peers(group, &new.members)?.is_empty() {
@@ -141,11 +124,11 @@ impl Shard {
     }
 
     /// Restores what is readable of a damaged log, so that it covers its saved state.
-    pub(super) fn salvage(
+    pub(in crate::shard) fn salvage(
         &mut self,
         group: ReplicaGroupId,
         initial_members: &ConfState,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let state = self.stored_state(group, initial_members)?.state;
         self.expect_entries_of(group, &state)?;
         let saved = snapshot::decode(&state.payload).unwrap_or_default();
@@ -155,50 +138,51 @@ impl Shard {
         // Without the journal and the last segments, only the state knows the latest epoch.
         if state.term > hard.term {
             let hard = HardState { term: state.term, vote: 0, ..hard };
-            store.stage(group, Vec::new(), Some(hard)).map_err(|e| e.to_string())?;
+            store.stage(group, Vec::new(), Some(hard))?;
         }
         let salvaged = store.salvage(group, &markers, saved.unneeded_before());
-        salvaged.map_err(|e| e.to_string())
+        salvaged.map_err(Failure::from)
     }
 
     /// Marks a log as damaged if it ends before `state`, and is not known to have reached it.
-    fn expect_entries_of(&self, group: ReplicaGroupId, state: &GroupState) -> Result<(), String> {
+    fn expect_entries_of(&self, group: ReplicaGroupId, state: &GroupState) -> Result<(), Failure> {
         let mut store = self.store.borrow_mut();
-        let last_index = store.log(group).ok_or("log not found")?.last_index();
+        let last_index = store.log(group).ok_or(StoreError::UnknownLog(group))?.last_index();
         if state.index <= last_index.max(store.damage(group).map_or(0, |end| end.index)) {
             return Ok(());
         }
         tracing::error!(group, last_index, state.index, "the log ends before its saved state");
         let offset = snapshot::decode(&state.payload).map_or(0, |saved| saved.end_offset());
-        store.mark_incomplete(group, state.index, offset).map_err(|e| e.to_string())
+        store.mark_incomplete(group, state.index, offset).map_err(Failure::from)
     }
 
     /// Marks a log as damaged if it ends before its commit index, because it has lost that marker.
-    fn expect_committed_entries(&self, group: ReplicaGroupId) -> Result<(), String> {
+    fn expect_committed_entries(&self, group: ReplicaGroupId) -> Result<(), Failure> {
         let mut store = self.store.borrow_mut();
-        let log = store.log(group).ok_or("log not found")?;
+        let log = store.log(group).ok_or(StoreError::UnknownLog(group))?;
         let (last_index, commit) = (log.last_index(), log.hard_state().commit);
         if commit <= last_index || store.damage(group).is_some() {
             return Ok(());
         }
         tracing::error!(group, last_index, commit, "the log ends before its commit index");
         let offset = log.end_offset();
-        store.mark_incomplete(group, commit, offset).map_err(|e| e.to_string())
+        store.mark_incomplete(group, commit, offset).map_err(Failure::from)
     }
 
     /// Returns the newest state that is consistent with the log.
-    pub(super) fn stored_state(
+    pub(in crate::shard) fn stored_state(
         &self,
         group: ReplicaGroupId,
         initial_members: &ConfState,
-    ) -> Result<StoredState, String> {
+    ) -> Result<StoredState, Failure> {
         let store = self.store.borrow();
-        let log = store.log(group).ok_or("log not found")?;
+        let log = store.log(group).ok_or(StoreError::UnknownLog(group))?;
         let (start, last_index) = (log.start(), log.last_index());
         let at_start = match start.app.is_empty() {
             true => GroupState { members: initial_members.clone(), ..GroupState::default() },
-            false => GroupState::decode(start.app.clone())
-                .map_err(|e| format!("the snapshot at the log start is corrupt: {e}"))?,
+            false => GroupState::decode(start.app.clone()).map_err(|e| {
+                Failure::Fence(format!("the snapshot at the log start is corrupt: {e}"))
+            })?,
         };
         let in_log = |state: &GroupState| log.term_at(state.index) == Some(state.term);
         // A replica that a forced recovery has overruled can leave a state of another history.
@@ -227,14 +211,14 @@ impl Shard {
     }
 
     /// Returns the state of a partition's open replica, for [`Shard::receive_state`].
-    pub(super) fn encoded_state(&self, group: ReplicaGroupId) -> Option<Bytes> {
+    pub(in crate::shard) fn encoded_state(&self, group: ReplicaGroupId) -> Option<Bytes> {
         let replica = self.replicas.get(&group).filter(|replica| replica.machine.is_none())?;
         Some(replica.state().encode())
     }
 
     /// Stores another replica's state at the log start of one that has none. Ignores a state that
     /// is not needed, or that does not reach the log start.
-    pub(super) fn receive_state(&mut self, group: ReplicaGroupId, state: Bytes) {
+    pub(in crate::shard) fn receive_state(&mut self, group: ReplicaGroupId, state: Bytes) {
         let is_closed = !self.replicas.contains_key(&group) && !self.fenced.contains_key(&group);
         let stored = self.stored_state(group, &ConfState::default());
         let start = self.store.borrow().start(group);
@@ -251,15 +235,15 @@ impl Shard {
     /// Marks the log as damaged from the first unreadable entry after `applied`. Such entries
     /// cannot be repaired individually, because other replicas may have replaced them with a
     /// snapshot. If the caller `retries`, an I/O error is returned instead.
-    pub(super) fn check_unapplied(
+    pub(in crate::shard) fn check_unapplied(
         &self,
         group: ReplicaGroupId,
         partition: &str,
         applied: u64,
         retries: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), Failure> {
         let mut store = self.store.borrow_mut();
-        let log = store.log(group).ok_or("log not found")?.reader();
+        let log = store.log(group).ok_or(StoreError::UnknownLog(group))?.reader();
         let (mut index, end) = (applied + 1, log.last_index() + 1);
         while index < end {
             // Fall back to single entries to find the first unreadable one.
@@ -267,11 +251,11 @@ impl Shard {
             match read.or_else(|_| log.entries(index, index + 1, 1)) {
                 Ok(entries) if !entries.is_empty() => index += entries.len() as u64,
                 Err(error @ StoreError::Io { .. }) if retries => {
-                    return Err(error.to_string());
+                    return Err(Failure::Retry(error.to_string()));
                 }
                 _ => {
                     tracing::error!(partition, index, "an entry cannot be read");
-                    return store.quarantine_from(group, index).map_err(|e| e.to_string());
+                    return store.quarantine_from(group, index).map_err(Failure::from);
                 }
             }
         }
@@ -282,24 +266,24 @@ impl Shard {
     ///
     /// A repair writes fillers for the entries that a new snapshot covers. If a crash or a lost
     /// journal then takes that snapshot, skipping them would make the replicas differ.
-    fn check_fillers(&self, new: &NewReplica, applied: u64) -> Result<(), String> {
-        let has_peers = new.machine.is_some() && (!new.sole_member || self.has_grown(new)?);
+    fn check_fillers(&self, new: &NewReplica, applied: u64) -> Result<(), Failure> {
+        let has_peers = new.machine.is_some() && self.peers_at_open(new)? == Peers::Some;
         if !has_peers || self.store.borrow().was_salvaged(new.group) {
             return Ok(());
         }
         let mut store = self.store.borrow_mut();
-        let log = store.log(new.group).ok_or("log not found")?.reader();
+        let log = store.log(new.group).ok_or(StoreError::UnknownLog(new.group))?.reader();
         let (mut next, end) = (applied + 1, log.last_index() + 1);
         let is_filler = |e: &&LogEntry| BatchHeader::parse(&e.batch).is_ok_and(|h| h.is_filler());
         while next < end {
-            let entries = log.entries(next, end, CHECK_BYTES).map_err(|e| e.to_string())?;
+            let entries = log.entries(next, end, CHECK_BYTES)?;
             if let Some(&LogEntry { index, .. }) = entries.iter().find(is_filler) {
                 tracing::error!(
                     partition = &*new.name,
                     index,
                     "an entry and its snapshot are lost"
                 );
-                return store.quarantine_from(new.group, index).map_err(|e| e.to_string());
+                return store.quarantine_from(new.group, index).map_err(Failure::from);
             }
             next += entries.len().max(1) as u64;
         }
@@ -308,7 +292,7 @@ impl Shard {
 
     /// Starts marking the log of a replica that joins an existing group as lost. The replica must
     /// not be opened before the file task has finished.
-    pub(super) fn mark_if_joining(&mut self, new: &NewReplica) {
+    pub(in crate::shard) fn mark_if_joining(&mut self, new: &NewReplica) {
         let (group, mut store) = (new.group, self.store.borrow_mut());
         let is_new = store.log(group).is_none_or(|log| log.last_index() == 0)
             && store.hard_state(group) == HardState::default()
@@ -321,21 +305,22 @@ impl Shard {
     }
 
     /// Returns the other peers in the saved state and the subsequent log.
-    pub(super) fn other_peers(
+    pub(in crate::shard) fn other_peers(
         &self,
         group: ReplicaGroupId,
         initial_members: &ConfState,
-    ) -> Result<OtherPeers, String> {
+    ) -> Result<OtherPeers, Failure> {
         let state = self.stored_state(group, initial_members)?.state;
         let members = [state.members.voters, state.members.learners].concat();
         let mut peers: OtherPeers = members.into_iter().map(|peer| (peer, true)).collect();
-        let log = self.store.borrow().log(group).ok_or("log not found")?.reader();
+        let log = self.log(group)?;
         scan_after(&log, state.index, |batch| {
             if let Some(change) = Membership::from_batch(batch) {
                 peers.insert(change.peer(), !matches!(change, Membership::Remove(_)));
             }
             Ok(())
-        })?;
+        })
+        .map_err(Failure::Retry)?;
         peers.remove(&peer_of(self.config.node));
         Ok(peers)
     }

@@ -1,0 +1,160 @@
+//! Replicas whose log the leader's does not continue: a forced recovery has overruled it, its node
+//! or another one was restored from an older copy, or it has missed tombstones that are gone.
+
+use headrace_log::{LogReader, UNKNOWN_TERM};
+use headrace_raft::{recovery_number, Body, RaftMessage};
+use headrace_recovery::{decide, Action, EntryId, Health, Observation};
+
+use super::Failure;
+use crate::error::PartitionError;
+use crate::image::{ForcedRecovery, ReplicaGroupId};
+use crate::shard::replica::Replica;
+use crate::shard::{Shard, ShardEvent};
+
+impl Shard {
+    /// Returns whether Raft may process `message`. A leader repeats what is dropped here.
+    pub(in crate::shard) fn admits(
+        &mut self,
+        group: ReplicaGroupId,
+        message: &RaftMessage,
+    ) -> bool {
+        let has_entries = matches!(message.body, Body::Append { .. } | Body::Snapshot { .. });
+        let is_fenced =
+            recovery_number(message.term) == 0 || self.fence_history(group, message.term);
+        // Other messages only make the replica adopt the later term.
+        !has_entries || (is_fenced && !self.starts_over(group, message))
+    }
+
+    /// Returns whether the replica durably belongs to the history of `term`, or does not vote.
+    fn fence_history(&mut self, group: ReplicaGroupId, term: u64) -> bool {
+        let Some(replica) = self.replicas.get(&group) else { return true };
+        let (health, last_term) = (replica.health, self.last_term(group, &replica.log));
+        if decide(health, Observation::Message { last_term, term }) == Action::Continue {
+            return recovery_number(last_term) >= recovery_number(term)
+                || !self.store.borrow().has_file_tasks(group);
+        }
+        if let Some(replica) = self.idle_follower(group) {
+            let partition = &*replica.name;
+            tracing::warn!(partition, "a forced recovery has overruled this replica");
+            self.count(group, Action::StopVoting);
+            self.store.borrow_mut().begin_mark_lost(group);
+            let restart = |shard: &mut Shard| shard.restart_raft(group, Health::Lost);
+            drop(self.perform(group, |shard| restart(shard).map_err(Failure::Fence)));
+        }
+        false
+    }
+
+    /// Returns the highest term that a log is known to have reached.
+    fn last_term(&self, group: ReplicaGroupId, log: &LogReader) -> u64 {
+        let damage = self.store.borrow().damage(group).filter(|end| end.term != UNKNOWN_TERM);
+        log.last_term().max(damage.map_or(0, |end| end.term))
+    }
+
+    /// Returns whether an append or a snapshot shows that the log cannot be continued.
+    fn starts_over(&mut self, group: ReplicaGroupId, message: &RaftMessage) -> bool {
+        let Some(replica) = self.replicas.get_mut(&group) else { return false };
+        let divergence = replica.raft.divergence(message).filter(|&index| {
+            // Raft itself replaces uncommitted entries that have no records.
+            index <= replica.raft.status().commit
+                || replica.log.try_end_offset_at(index - 1) != Some(replica.log.end_offset())
+        });
+        let observation = match (divergence, &message.body) {
+            (Some(_), _) => Observation::Divergence,
+            (None, &Body::Append { horizon: horizon @ 1.., .. }) => {
+                let damage = self.store.borrow().damage(group).map_or(0, |end| end.offset);
+                Observation::Horizon { reached: replica.reached(message, horizon, damage), horizon }
+            }
+            _ => return false,
+        };
+        if decide(replica.health, observation) != Action::StartOver {
+            return false;
+        }
+        if let Some(replica) = self.idle_follower(group) {
+            let (partition, mut recoveries) = (&*replica.name, replica.settings.recoveries.clone());
+            tracing::warn!(partition, ?observation, "copying the leader's log again");
+            recoveries.retain(|recovery| recovery.number <= recovery_number(message.term));
+            self.count(group, Action::StartOver);
+            drop(self.perform(group, |shard| {
+                shard.keep_tail(group, &recoveries, divergence)?;
+                shard.remove(group, true)?;
+                shard.events.push(ShardEvent::Discarded { group });
+                Ok(())
+            }));
+        }
+        true
+    }
+
+    /// Removes a replica that the metadata no longer assigns to this node.
+    pub(in crate::shard) fn retire(
+        &mut self,
+        group: ReplicaGroupId,
+        moved: bool,
+        recoveries: &[ForcedRecovery],
+    ) -> Result<(), PartitionError> {
+        self.perform(group, |shard| {
+            shard.keep_tail(group, recoveries, None)?;
+            Ok(shard.remove(group, moved)?)
+        })
+    }
+
+    /// Before a log is discarded, reports and quarantines its records that the group has lost.
+    /// `divergence` serves only if none of the `recoveries` has overruled the log, because a
+    /// salvage changes the terms of entries that it keeps.
+    fn keep_tail(
+        &mut self,
+        group: ReplicaGroupId,
+        recoveries: &[ForcedRecovery],
+        divergence: Option<u64>,
+    ) -> Result<(), Failure> {
+        let Some(log) = self.store.borrow().log(group).map(|log| log.reader()) else {
+            return Ok(());
+        };
+        let number = recovery_number(self.last_term(group, &log));
+        let missed = || recoveries.iter().filter(|recovery| recovery.number > number);
+        let first_beyond = |recovery: &ForcedRecovery| {
+            let last = EntryId { term: recovery.last_term, index: recovery.last_index };
+            last.first_beyond(log.first_index()..=log.last_index(), |index| log.term_at(index))
+        };
+        let tail = match missed().next() {
+            Some(_) => missed().filter_map(first_beyond).min(),
+            None => divergence,
+        };
+        let tail_offset = tail.map(|index| log.try_end_offset_at(index - 1).unwrap_or(0));
+        let from = missed().map(|recovery| recovery.end_offset).chain(tail_offset).min();
+        let mut store = self.store.borrow_mut();
+        let upto = log.end_offset().max(store.damage(group).map_or(0, |end| end.offset));
+        let lost = from.filter(|&from| from < upto);
+        if let Some(from) = lost {
+            let (partition, dir) = (self.name_of(group), self.config.dir.display());
+            tracing::error!(partition, from, upto, %dir, "quarantining records that the group lost");
+            store.record_overruled(group, (from, upto))?;
+        }
+        let gaps = missed().filter_map(|recovery| recovery.first_gap);
+        if let Some(index) = gaps.chain(lost.and(tail)).min() {
+            store.set_aside(group, index)?;
+        }
+        drop(store);
+        self.report_losses(group);
+        Ok(())
+    }
+
+    pub(super) fn name_of(&self, group: ReplicaGroupId) -> String {
+        self.replicas.get(&group).map_or_else(|| format!("group {group}"), |r| r.name.to_string())
+    }
+}
+
+impl Replica {
+    /// Returns the offset below which this log reflects all deletions. A member has compacted its
+    /// log up to the horizon before that was set, even if damage has shortened the log since.
+    fn reached(&mut self, append: &RaftMessage, horizon: i64, damage_offset: i64) -> i64 {
+        let log = &self.log;
+        if log.last_index() < log.first_index() {
+            // A copy that begins now has none of the values that are deleted below the horizon.
+            self.copied_horizon = horizon;
+        }
+        let replaced = self.raft.first_replaced(append);
+        let end = replaced.and_then(|index| log.try_end_offset_at(index - 1));
+        let end = end.unwrap_or(log.end_offset().max(damage_offset));
+        end.max(self.copied_horizon).max(self.app.borrow().horizon)
+    }
+}
