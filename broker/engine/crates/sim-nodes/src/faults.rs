@@ -4,6 +4,7 @@ use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::atomic::Ordering;
 
+use headrace_cluster::{ControllerCommand, NodeId};
 use headrace_env::sim::BucketFault;
 use headrace_env::Clock;
 use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
@@ -14,7 +15,8 @@ use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES};
 use crate::plan::{Fault, Kind, Plan};
 use crate::scatter::ScatteredDamage;
 use crate::second_node::SecondNode;
-use crate::{timeline, triggers};
+use crate::snapshot::Restore;
+use crate::{routine, timeline, triggers};
 
 const HOUR_MS: i64 = 3_600_000;
 const REQUEST_STALLS_MS: u64 = 30_000;
@@ -30,6 +32,7 @@ enum Repair {
     Power(usize),
     Reads(usize),
     Bucket(usize),
+    Maintenance(NodeId),
 }
 
 pub struct Faults {
@@ -46,6 +49,9 @@ pub struct Faults {
     loses_last_journal: bool,
     pub second_node: SecondNode,
     scattered: ScatteredDamage,
+    restore: Option<Restore>,
+    /// Whether the plan lets partitions have fewer than three replicas.
+    has_small_groups: bool,
     /// When each node's last fault ends. A node that has lost data never counts as healthy again.
     disturbed_until_ms: Vec<u64>,
     /// The time at which all injected faults are over.
@@ -71,6 +77,8 @@ impl Faults {
             loses_last_journal: !hash(plan.seed, "last journal").is_multiple_of(4),
             second_node: SecondNode::after(unlucky_node, nodes),
             scattered: ScatteredDamage::default(),
+            restore: None,
+            has_small_groups: plan.has_small_groups(),
             disturbed_until_ms: vec![now_ms(); nodes],
             last_end_ms: 0,
             repairs: Vec::new(),
@@ -91,11 +99,14 @@ impl Faults {
             triggers::disarm();
         }
         self.repair(machines, network);
-        now_ms() < self.end_ms.max(self.last_end_ms) || !self.repairs.is_empty()
+        now_ms() < self.end_ms.max(self.last_end_ms)
+            || !self.repairs.is_empty()
+            || self.restore.is_some()
     }
 
     fn repair(&mut self, machines: &mut [Machine], network: &SimNetwork) {
         self.second_node.step(machines);
+        self.restore.take_if(|restore| !restore.step(machines));
         if self.second_node.is_damaged {
             self.disturbed_until_ms[self.second_node.index] = u64::MAX;
         }
@@ -117,6 +128,10 @@ impl Faults {
                 Repair::DiskHealth(node) if machines[node].sim.disk.power_is_off() => return true,
                 Repair::DiskHealth(node) => machines[node].sim.disk.heal(),
                 Repair::Bucket(node) => machines[node].bucket.set_fault(None, 1),
+                Repair::Maintenance(node_id) => routine::submit(
+                    machines,
+                    ControllerCommand::SetMaintenance { node_id, on: false },
+                ),
                 Repair::Reads(node) => {
                     machines[node].unreadable_from_ms = None;
                     machines[node].sim.disk.set_unreadable(None)
@@ -173,10 +188,31 @@ impl Faults {
                 self.second_node.damage_segments(machines);
             }
             Kind::DamageEverywhere => self.scatter_damage(machines, &hosts, end_ms),
+            Kind::RestoreSnapshot => {
+                self.restore =
+                    self.restore.take().or_else(|| Restore::begin(machines, node, end_ms))
+            }
+            Kind::Maintenance | Kind::Decommission | Kind::Replicate => {
+                self.operate(kind, machines, machines[node].id(), end_ms)
+            }
             _ => {
+                self.restore.take_if(|_| kind == Kind::ReplaceDisk);
                 let repair = disturb(fault, &mut machines[node], node == self.unlucky_node);
                 self.repairs.extend(repair.map(|repair| (end_ms, repair)));
             }
+        }
+    }
+
+    fn operate(&mut self, kind: Kind, machines: &[Machine], node_id: NodeId, end_ms: u64) {
+        match kind {
+            Kind::Maintenance => {
+                routine::submit(machines, ControllerCommand::SetMaintenance { node_id, on: true });
+                self.repairs.push((end_ms, Repair::Maintenance(node_id)));
+            }
+            Kind::Decommission => {
+                routine::submit(machines, ControllerCommand::Decommission { node_id, on: true })
+            }
+            _ => routine::replicate(machines, if self.has_small_groups { 2 } else { 3 }),
         }
     }
 
@@ -223,14 +259,20 @@ impl Faults {
         self.second_node.is_damaged = true;
     }
 
-    /// Returns whether two nodes have lost data, or another has had a fault since one was replaced.
+    /// Returns whether a node has lost data while a partition may have had fewer than three voters.
+    pub fn has_harmed_small_groups(&self) -> bool {
+        self.has_small_groups && self.disturbed_until_ms.contains(&u64::MAX)
+    }
+
+    /// Returns whether the faults went beyond what three replicas survive without an operator: two
+    /// nodes have lost data, or another has had a fault since one was replaced.
     pub fn may_need_operator(&self) -> bool {
         let mut hosts = self.disturbed_until_ms[..self.nodes].iter().enumerate();
         let is_other_fault = |(node, &ms): (usize, &u64)| {
             node != self.unlucky_node
                 && self.replaced_ms.is_some_and(|replaced_ms| ms > replaced_ms)
         };
-        self.second_node.is_damaged || hosts.any(is_other_fault)
+        self.second_node.is_damaged || hosts.any(is_other_fault) || self.has_harmed_small_groups()
     }
 
     /// Returns since when at most one node has been unhealthy or, with `by_rack`, at most one rack.
@@ -248,6 +290,7 @@ impl Faults {
         let all = 0..self.disturbed_until_ms.len();
         let (nodes, until_ms) = match kind {
             Kind::CutClient | Kind::BadBucket | Kind::BadBucketOnOneNode => return,
+            Kind::Maintenance | Kind::Decommission | Kind::Replicate => return,
             // The old ID never returns. The new one is another member of the same groups.
             Kind::ReplaceDisk => {
                 (self.disturbed_until_ms[node], self.replaced_ms) = (end_ms, Some(now_ms()));
@@ -270,7 +313,7 @@ impl Faults {
 }
 
 /// Returns both directions between a host and each of the others.
-fn routes(host: Host, others: &[Host]) -> Vec<(Host, Host)> {
+pub fn routes(host: Host, others: &[Host]) -> Vec<(Host, Host)> {
     others.iter().flat_map(|&other| [(host, other), (other, host)]).collect()
 }
 

@@ -7,11 +7,12 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_cluster::identity::IdentityError;
 use headrace_cluster::{
-    ControllerCommand, HostPort, Image, Listener, Node, NodeConfig, ReplicaGroupId,
-    VerificationStatus,
+    ControllerCommand, HostPort, Image, Listener, Node, NodeConfig, NodeId, ReplicaGroupId,
+    StartError, VerificationStatus,
 };
-use headrace_env::sim::{SimBuckets, SimEnv};
+use headrace_env::sim::{SimBuckets, SimDisk, SimEnv};
 use headrace_env::{Disk, Env, Random, Threads};
 use headrace_server::{Links, ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
 use headrace_sim_runtime::network::{ip, Host, SimNetwork};
@@ -23,8 +24,8 @@ use tokio::task::JoinHandle;
 use crate::bucket::{BucketAccess, Endpoint};
 use crate::damage::{PendingDamage, DATA_DIR};
 use crate::plan::{Event, Plan};
-use crate::timeline;
 use crate::triggers::{self, WatchedDisk};
+use crate::{routine, timeline};
 
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
@@ -108,6 +109,7 @@ pub struct Machine {
     needs_page_cache: bool,
     /// The metadata with which its last process ended.
     last_image: Arc<Image>,
+    last_id: NodeId,
 }
 
 impl Machine {
@@ -170,6 +172,7 @@ impl Machine {
             lost_page_cache: false,
             needs_page_cache: false,
             last_image: Arc::default(),
+            last_id: host.into(),
         }
     }
 
@@ -178,6 +181,36 @@ impl Machine {
         self.config.seeds.truncate(1);
         self.config.empty_seed_starts_cluster = true;
         self.sim.clock.advance_ms(now_ms() as u32);
+    }
+
+    /// Returns a new machine with this one's configuration. Its disk is empty.
+    pub fn copy_to(
+        &self,
+        host: Host,
+        plan: &Plan,
+        buckets: &SimBuckets,
+        keeps_address: bool,
+    ) -> Machine {
+        let mut copy = Machine::new(plan, (self.host, 0), &self.network, buckets);
+        copy.host = host;
+        copy.config.rpc_listen.host = ip(host).to_string();
+        if !keeps_address {
+            copy.config.rpc_advertised = copy.config.rpc_listen.clone();
+            copy.config.kafka_advertised[0].host = ip(host).to_string();
+        }
+        copy.sim.clock.advance_ms(now_ms() as u32);
+        copy
+    }
+
+    /// Gives a stopped machine another disk, without the faults of its old one.
+    pub fn replace_disk(&mut self, disk: SimDisk) {
+        self.sim.env.disk = Arc::new(disk.clone());
+        self.sim.disk = disk;
+    }
+
+    /// Returns the ID of the node that has last run on this host.
+    pub fn id(&self) -> NodeId {
+        self.node().and_then(Node::node_id).unwrap_or(self.last_id)
     }
 
     pub fn node(&self) -> Option<&Node> {
@@ -310,7 +343,12 @@ impl Machine {
         }
         // An only replica cannot survive the loss of both, in either order.
         let stop = if self.needs_page_cache { Stop::Kill } else { stop };
-        self.last_image = self.image();
+        (self.last_image, self.last_id) = (self.image(), self.id());
+        let failure = self.node().and_then(Node::failure);
+        if let Some(StartError::Identity(IdentityError::Decommissioned)) = failure.as_deref() {
+            timeline::reach(routine::REJOINED);
+            self.loses_everything = true;
+        }
         // Destructors must not reach the disk, and must reach the network only after a kill.
         self.sim.disk.cut_power_after(0);
         if stop == Stop::PowerLoss {

@@ -4,6 +4,7 @@ mod bucket;
 mod clients;
 mod damage;
 mod driver;
+mod epilogue;
 mod faults;
 mod generate;
 mod links;
@@ -14,10 +15,12 @@ mod plan;
 mod recorder;
 mod replicas;
 mod retention;
+mod routine;
 mod run;
 mod scatter;
 mod second_node;
 mod single;
+mod snapshot;
 mod storage;
 mod timeline;
 mod triggers;
@@ -189,7 +192,7 @@ fn search(has_link: bool, options: &Options) -> Result<bool, String> {
     let totals = options.driver.run(plans);
     let missed = if has_link { Vec::new() } else { totals.missed_goals() };
     if !missed.is_empty() {
-        println!("no run reached: {}", missed.join(", "));
+        println!("too few runs reached: {}", missed.join(", "));
     }
     totals.print();
     let is_covered = missed.is_empty() || totals.runs < COVERING_RUNS;

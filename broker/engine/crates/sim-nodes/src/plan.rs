@@ -56,6 +56,18 @@ pub struct Plan {
     pub clients: Vec<String>,
     pub operations: Vec<Operation>,
     pub faults: Vec<Fault>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub epilogue: Option<Epilogue>,
+}
+
+/// What happens once the cluster has recovered from the faults, while the clients still run.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", deny_unknown_fields)]
+pub enum Epilogue {
+    /// A copy of a running node starts on another host.
+    Clone { node: Host, keeps_address: bool },
+    /// Two of three nodes are given up, the third is recovered, and the two return.
+    LoseMajority { returns_apart: bool },
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
@@ -206,6 +218,8 @@ kinds! {
     DamageFiles,
     /// Empties a node's data directory, so that it rejoins under a new ID.
     ReplaceDisk,
+    /// Takes a snapshot of a node's disk, and restores it at the end if the others have caught up.
+    RestoreSnapshot,
     /// Corrupts those segments of the second node whose records a third one has.
     BitRotElsewhere,
     /// Also stops that node. If a third one catches up in time, any of its files are damaged.
@@ -216,6 +230,12 @@ kinds! {
     BadBucket,
     /// The same for the requests of one node.
     BadBucketOnOneNode,
+    /// Puts the node into maintenance mode.
+    Maintenance,
+    /// Decommissions the node. Its host then joins as a new node.
+    Decommission,
+    /// Changes a topic's replication factor, as `headrace cluster replicate` does.
+    Replicate,
 }
 
 impl Kind {
@@ -226,7 +246,8 @@ impl Kind {
 
     /// Whether the node may lose its only copy of anything.
     pub fn destroys_data(self) -> bool {
-        matches!(self, Kind::LoseJournal | Kind::BitRot | Kind::DamageFiles | Kind::ReplaceDisk)
+        let is_damage = matches!(self, Kind::LoseJournal | Kind::BitRot | Kind::DamageFiles);
+        is_damage || matches!(self, Kind::ReplaceDisk | Kind::RestoreSnapshot)
     }
 }
 
@@ -265,6 +286,12 @@ impl Plan {
         let has_timers = BUCKET_PROPERTIES.iter().all(|key| self.properties.contains_key(*key));
         let rule = format!("a bucket needs the properties {BUCKET_PROPERTIES:?}");
         require(self.bucket_at_ms.is_none() || has_timers, &rule)?;
+        let is_possible = match self.epilogue {
+            Some(Epilogue::Clone { node, .. }) => is_node(node),
+            Some(Epilogue::LoseMajority { .. }) => self.nodes.len() == 3,
+            None => true,
+        };
+        require(is_possible, "the epilogue needs its node, or exactly three to lose a majority")?;
         require((1..=20).contains(&self.step_ms), "step_ms must be 1 to 20")?;
         require(self.operations.len() <= MAX_OPERATIONS, "a plan can have 100 operations")?;
         let counts_from_one = |fault: &Fault| fault.on.is_none_or(|(_, nth)| nth > 0);
@@ -323,6 +350,13 @@ impl Plan {
     pub fn has_only_replicas(&self, node: Host) -> bool {
         self.operations.iter().any(|operation| {
             matches!(operation, Operation::Reassign { replicas: Some(all), .. } if *all == [node])
+        })
+    }
+
+    /// Returns whether a reassignment leaves a partition with fewer than three replicas.
+    pub fn has_small_groups(&self) -> bool {
+        self.operations.iter().any(|operation| {
+            matches!(operation, Operation::Reassign { replicas: Some(all), .. } if all.len() < 3)
         })
     }
 

@@ -9,12 +9,20 @@ use crate::machine::Machine;
 use crate::plan::{PROBE, VALIDATED};
 use crate::storage::Storage;
 use crate::world::{World, RECOVERY_LIMIT_MS};
-use crate::{placement, retention, timeline};
+use crate::{epilogue, placement, retention, routine, snapshot, timeline};
 
 const HEALED: &str = "a healed node";
 const EXPIRED: &str = "expired records";
 const CACHED: &str = "write caching";
-pub const GOALS: [&str; 3] = [HEALED, EXPIRED, CACHED];
+pub const GOALS: [&str; 7] = [
+    HEALED,
+    EXPIRED,
+    CACHED,
+    snapshot::RESTORED,
+    routine::REJOINED,
+    epilogue::GOALS[0],
+    epilogue::GOALS[1],
+];
 /// No run may reach this decision, because an intact copy of each record exists.
 pub const FORBIDDEN_ACTION: &str = "write_fillers";
 
@@ -55,6 +63,12 @@ pub fn run(world: &mut World) -> Result<String, String> {
     if timeline::coverage().1.contains(FORBIDDEN_ACTION) {
         return Err("a replica gave up records that another one has".to_owned());
     }
+    if !timeline::coverage().1.contains("forced_recovery") {
+        let reports = world.machines[0].spawn(|node| async move {
+            assert_eq!(node.lost_offsets().await, [], "a loss is reported although none occurred");
+        });
+        world.wait_for_clients(&[("loss reports", reports.ok_or("node 0 has stopped")?)])?;
+    }
     if plan.topics.keys().any(|topic| plan.setting(topic, "write.caching") == Some(true)) {
         timeline::reach(CACHED);
     }
@@ -81,6 +95,7 @@ fn run_workload(world: &mut World) -> Result<Faults, String> {
     }
     inject_faults(world, &mut faults)?;
     world.recover_offline_groups(&faults)?;
+    epilogue::run(world, (faults.second_node.index + 1) % plan.nodes.len())?;
     tracing::warn!("the faults have ended");
     world.recorder.end_faults();
     world.wait("the cluster did not recover", World::unhealthy_node)?;

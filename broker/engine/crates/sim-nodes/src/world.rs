@@ -17,10 +17,11 @@ use tokio::task::JoinHandle;
 use crate::clients::{self, Client};
 use crate::faults::Faults;
 use crate::machine::Machine;
+use crate::operator::Operator;
 use crate::plan::{Plan, VALIDATED};
 use crate::recorder::Recorder;
 use crate::witness::Witness;
-use crate::{operator, replicas, retention, timeline};
+use crate::{replicas, retention, routine, timeline};
 
 /// The limit for each phase without faults. It exceeds all timeouts and backoffs combined.
 pub const RECOVERY_LIMIT_MS: u64 = 120_000;
@@ -84,10 +85,11 @@ impl World {
             stopped.and_then(Machine::problem).or((now_ms() < until_ms).then(String::new))
         })?;
         let disk = &self.machines[usize::from(self.plan.unlucky_node)].sim.disk;
-        let task = faults
-            .second_node
-            .others(&self.machines)
-            .find_map(|machine| machine.spawn(|node| operator::run(node, disk.clone())));
+        let has_harmed_small_groups = faults.has_harmed_small_groups();
+        let operator =
+            |node| Operator { node, unlucky_disk: disk.clone(), has_harmed_small_groups };
+        let task = (faults.second_node.others(&self.machines))
+            .find_map(|machine| machine.spawn(|node| operator(node).run()));
         self.wait_for_clients(&[("forced recovery", task.expect("all nodes are running"))])
     }
 
@@ -271,7 +273,8 @@ impl World {
             node.image().partitions().find(is_unsettled).map(describe)
         };
         let mut nodes = self.machines.iter().filter_map(Machine::node);
-        self.unhealthy_node().or_else(|| nodes.find_map(unsettled))
+        let operation = routine::finish(&self.machines);
+        self.unhealthy_node().or_else(|| nodes.find_map(unsettled)).or(operation)
     }
 
     pub fn unhealthy_node(&self) -> Option<String> {

@@ -136,7 +136,7 @@ fn no_generated_plan_damages_a_replaced_disk() {
         command.args(["plan", &seed.to_string()]).env("HEADRACE_SIM_FAULTS", "ReplaceDisk,BitRot");
         let text = String::from_utf8(command.output().unwrap().stdout).unwrap();
         let later = text.split_once("\"ReplaceDisk\"").map_or("", |(_, later)| later);
-        let kinds = ["BitRot", "DamageFiles", "LoseJournal", "ReplaceDisk"];
+        let kinds = ["BitRot", "DamageFiles", "LoseJournal", "ReplaceDisk", "RestoreSnapshot"];
         assert!(!kinds.iter().any(|kind| later.contains(kind)), "{text}");
     }
 }

@@ -134,6 +134,11 @@ impl Node {
         self.inner.node_id()
     }
 
+    /// Tells this process from others with its identity. For tests.
+    pub fn incarnation(&self) -> u64 {
+        self.inner.incarnation
+    }
+
     pub fn data_dir(&self) -> &std::path::Path {
         &self.inner.config.data_dir
     }

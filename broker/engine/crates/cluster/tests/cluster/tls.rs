@@ -160,7 +160,7 @@ fn hello_of(node: &Node) -> Value {
     let info = image.node(id).expect("registered");
     json!({
         "purpose": "requests", "node_id": id, "node_uuid": info.uuid,
-        "cluster_uuid": image.cluster_uuid(), "rpc": info.rpc,
+        "cluster_uuid": image.cluster_uuid(), "rpc": info.rpc, "incarnation": node.incarnation(),
     })
 }
 

@@ -15,6 +15,8 @@ use crate::{single, storage};
 
 /// More failures than this usually have one cause.
 const MAX_FAILURES: usize = 10;
+/// A decision that fewer runs reach is not tested well enough to stay automatic.
+const MIN_DECISIONS: u64 = 30;
 
 pub struct Driver {
     /// No run starts after this time.
@@ -112,14 +114,16 @@ impl Totals {
         }
     }
 
-    /// Returns what no run of one cluster has exercised.
+    /// Returns the goals that no run of one cluster has reached, and the rare decisions.
     pub fn missed_goals(&self) -> Vec<String> {
         let actions = COUNTED_ACTIONS.into_iter().filter_map(Action::label);
         let actions = actions.chain(OTHER_LABELS[..3].iter().copied());
         let actions = actions.filter(|action| *action != single::FORBIDDEN_ACTION);
-        let goals = actions.chain(single::GOALS).chain(storage::GOALS).map(str::to_owned);
+        let is_rare = |action: &&str| self.reached.get(*action).is_none_or(|&n| n < MIN_DECISIONS);
+        let goals = single::GOALS.into_iter().chain(storage::GOALS).map(str::to_owned);
         let goals = goals.chain(Event::ALL.map(Event::goal));
-        goals.filter(|goal| !self.reached.contains_key(goal)).collect()
+        let missed = goals.filter(|goal| !self.reached.contains_key(goal));
+        actions.filter(is_rare).map(str::to_owned).chain(missed).collect()
     }
 
     pub fn print(&self) {

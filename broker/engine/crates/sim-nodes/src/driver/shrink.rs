@@ -107,6 +107,9 @@ impl Shrinker<'_> {
         if self.plan.bucket_at_ms.is_some() {
             self.adopt_first(vec![((), Plan { bucket_at_ms: None, ..self.plan.clone() })]);
         }
+        if self.plan.epilogue.is_some() {
+            self.adopt_first(vec![((), Plan { epilogue: None, ..self.plan.clone() })]);
+        }
         if self.plan.verifies {
             self.adopt_first(vec![((), Plan { verifies: false, ..self.plan.clone() })]);
         }

@@ -4,9 +4,10 @@
 use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{between, one_in, pick, sample};
 
-use crate::plan::{Event, Fault, Kind, Operation, Plan};
+use crate::plan::{Event, Fault, Kind, Operation, Plan, Scenario};
 
-const DAMAGE: &[Kind] = &[Kind::LoseJournal, Kind::BitRot, Kind::DamageFiles];
+const DAMAGE: &[Kind] =
+    &[Kind::LoseJournal, Kind::BitRot, Kind::DamageFiles, Kind::RestoreSnapshot];
 /// What interrupts a node in the middle of a step of recovery or of a reassignment.
 const INTERRUPTIONS: &[Kind] = &[Kind::Kill, Kind::PowerLoss, Kind::PowerLoss];
 
@@ -24,6 +25,7 @@ pub struct Model {
     /// Faults of one node hit only the unlucky one, so that a majority is often healthy.
     spares_majority: bool,
     has_replaced_disk: bool,
+    has_decommission: bool,
     faults: Vec<Fault>,
 }
 
@@ -45,6 +47,7 @@ impl Model {
             scatters,
             spares_majority: !scatters && one_in(4),
             has_replaced_disk: false,
+            has_decommission: false,
             faults: Vec::new(),
         };
         if has_bucket {
@@ -94,6 +97,8 @@ impl Model {
         // Long faults outlast session, request and transaction timeouts.
         let duration_ms = match kind {
             Kind::LongOutage => between(20_000, 45_000),
+            // Long enough for tombstones to expire.
+            Kind::RestoreSnapshot => between(100, 20_000),
             _ if one_in(if self.is_full { 3 } else { 12 }) => between(5_000, 25_000),
             _ => between(100, if self.is_full { 4_000 } else { 2_500 }),
         };
@@ -159,9 +164,13 @@ impl Model {
     fn add(&mut self, plan: &Plan, mut fault: Fault) -> Fault {
         fault.kind = self.survivable(plan, fault.kind);
         self.has_replaced_disk |= fault.kind == Kind::ReplaceDisk;
+        self.has_decommission |= fault.kind == Kind::Decommission;
         let is_second = matches!(fault.kind, Kind::BitRotElsewhere | Kind::DamageFilesElsewhere);
         if fault.kind.destroys_data() || (self.has_caching && fault.kind == Kind::PowerLoss) {
             fault.node = plan.unlucky_node;
+        } else if fault.kind == Kind::Decommission {
+            // A snapshot must not outlive its node's identity.
+            fault.node = (plan.unlucky_node + 1) % plan.nodes.len() as Host;
         } else if is_second {
             fault.node = (plan.unlucky_node + 1) % plan.nodes.len() as Host;
         }
@@ -190,7 +199,17 @@ impl Model {
             }
             // The old and the new node can both be voters, and so a majority of a group.
             _ if is_damage && self.has_replaced_disk => Kind::Kill,
-            Kind::ReplaceDisk if !self.keeps_three_replicas => Kind::Kill,
+            Kind::ReplaceDisk | Kind::RestoreSnapshot | Kind::Decommission
+                if !self.keeps_three_replicas =>
+            {
+                Kind::Kill
+            }
+            // Each of these takes a node ID away, and three must remain.
+            Kind::ReplaceDisk | Kind::Decommission if self.has_decommission => Kind::Kill,
+            Kind::Decommission if self.has_replaced_disk || plan.nodes.len() < 4 => {
+                Kind::Maintenance
+            }
+            Kind::Replicate if plan.scenario != Scenario::Cluster => Kind::Maintenance,
             Kind::BitRot | Kind::DamageFiles if plan.has_only_replicas(plan.unlucky_node) => {
                 Kind::ReadError
             }

@@ -12,7 +12,7 @@ use headrace_sim_runtime::system::{between, hash, one_in, pick, sample, Stream};
 
 use crate::clients;
 use crate::plan::{
-    Kind, Node, Operation, Plan, Scenario, EVENTS, PROBE, SCRATCH, TABLE, VALIDATED,
+    Epilogue, Kind, Node, Operation, Plan, Scenario, EVENTS, PROBE, SCRATCH, TABLE, VALIDATED,
 };
 use faults::Model;
 
@@ -99,7 +99,19 @@ pub fn cluster(seed: u64, added: &[Kind]) -> Plan {
     add_reassignments(&mut plan, reduction, period_ms);
     plan.operations.sort_by_key(Operation::at_ms);
     plan.faults = model.schedule(&plan);
+    plan.epilogue = draw_epilogue(&plan);
     plan
+}
+
+fn draw_epilogue(plan: &Plan) -> Option<Epilogue> {
+    // The survivor needs an intact replica of everything.
+    let is_scattered = plan.faults.iter().any(|fault| fault.kind == Kind::DamageEverywhere);
+    let can_survive = plan.nodes.len() == 3 && !plan.has_small_groups() && !is_scattered;
+    match between(0, 11) {
+        0 => Some(Epilogue::Clone { node: between(0, 2) as Host, keeps_address: one_in(2) }),
+        1 | 2 if can_survive => Some(Epilogue::LoseMajority { returns_apart: one_in(2) }),
+        _ => None,
+    }
 }
 
 /// Plans a run of two linked clusters.
@@ -158,6 +170,7 @@ fn empty_plan(seed: u64, nodes: u64) -> Plan {
         clients: Vec::new(),
         operations: Vec::new(),
         faults: Vec::new(),
+        epilogue: None,
     }
 }
 
