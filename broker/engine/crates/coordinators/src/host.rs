@@ -79,7 +79,7 @@ impl<M: StateMachine> ConfigSource<M> for ImageConfigSource {
     }
 }
 
-/// The cluster's time when the host started, plus elapsed monotonic time.
+/// The cluster's time when the host started or that time last stepped, plus elapsed monotonic time.
 struct HostClock {
     clock: Arc<dyn Clock>,
     start: Moment,
@@ -188,7 +188,7 @@ impl<M: StateMachine> HostTask<M> {
             max_batch_bytes,
             standby,
         } = params;
-        let clock = HostClock::start::<M>(clock, &settings).await;
+        let mut clock = HostClock::start::<M>(clock, &settings).await;
         let standby = match standby {
             Some(standby) => standby.take().await,
             None => None,
@@ -231,7 +231,7 @@ impl<M: StateMachine> HostTask<M> {
         let effects = active.coordinator.loaded(clock.now_ms());
         active.apply_effects(effects);
         self.ready.store(true, Ordering::Release);
-        let reason = self.serve(&mut active, &log, &mut settings, &clock).await;
+        let reason = self.serve(&mut active, &log, &mut settings, &mut clock).await;
         self.ready.store(false, Ordering::Release);
         let kind = M::KIND;
         tracing::info!(partition, epoch, %reason, "{kind} unloaded");
@@ -256,13 +256,12 @@ impl<M: StateMachine> HostTask<M> {
         active: &mut ActiveCoordinator<M>,
         log: &L,
         settings: &mut S,
-        clock: &HostClock,
+        clock: &mut HostClock,
     ) -> String {
         loop {
-            let now_ms = clock.now_ms();
-            if !active.refresh(settings, now_ms) {
+            let Some(now_ms) = active.refresh(settings, clock) else {
                 return CLOCK_STEPPED.to_owned();
-            }
+            };
             active.tick(now_ms);
             active.writer.flush(log, now_ms);
             let wait_ms = active.coordinator.next_tick_ms().saturating_sub(now_ms);
@@ -283,12 +282,11 @@ impl<M: StateMachine> HostTask<M> {
                 },
                 job = self.queue.recv() => {
                     let Some(job) = job else { return "request queue closed".to_owned() };
-                    let now_ms = clock.now_ms();
                     // The client may already have seen a metadata change made while this task was
                     // idle.
-                    if !active.refresh(settings, now_ms) {
+                    let Some(now_ms) = active.refresh(settings, clock) else {
                         return CLOCK_STEPPED.to_owned();
-                    }
+                    };
                     active.handle_job(now_ms, job);
                     for _ in 1..MAX_JOBS_PER_ITERATION {
                         let Ok(job) = self.queue.try_recv() else { break };
@@ -320,14 +318,22 @@ struct ActiveCoordinator<M: StateMachine> {
 }
 
 impl<M: StateMachine> ActiveCoordinator<M> {
-    /// Applies configuration changes. Returns false if the host's time is wrong. Its timers depend
-    /// on that time, so only a new host can correct it.
-    fn refresh(&mut self, settings: &mut impl ConfigSource<M>, now_ms: i64) -> bool {
-        let time = settings.cluster_time();
+    /// Applies configuration changes and steps of the cluster's time. Returns the time, or `None`
+    /// if it has stepped and only a new host can correct the coordinator's timers.
+    fn refresh(
+        &mut self,
+        settings: &mut impl ConfigSource<M>,
+        clock: &mut HostClock,
+    ) -> Option<i64> {
+        let (now_ms, time) = (clock.now_ms(), settings.cluster_time());
         if let Some(config) = settings.changed(time.is_confirmed) {
             self.coordinator.configure(config);
         }
-        !time.contradicts(now_ms)
+        if !time.contradicts(now_ms) {
+            return Some(now_ms);
+        }
+        clock.start.wall_ms += time.now_ms - now_ms;
+        self.coordinator.step_clock(now_ms, time.now_ms).then_some(time.now_ms)
     }
 
     fn handle_job(&mut self, now_ms: i64, job: Job<M>) {

@@ -44,6 +44,10 @@ pub(crate) trait StateMachine: Sized + Send + 'static {
     ) -> Vec<Effect<Self>>;
     fn next_tick_ms(&self) -> i64;
     fn tick(&mut self, now_ms: i64) -> Vec<Effect<Self>>;
+    /// Moves the timers after the clock was set. Returns false if that takes a reload instead.
+    fn step_clock(&mut self, _from_ms: i64, _to_ms: i64) -> bool {
+        false
+    }
     /// Fails all pending requests with `code`.
     fn resign(&mut self, code: ErrorCode) -> Vec<Effect<Self>>;
 

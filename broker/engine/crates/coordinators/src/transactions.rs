@@ -170,6 +170,11 @@ impl StateMachine for Coordinator {
         effects(Coordinator::tick(self, now_ms))
     }
 
+    fn step_clock(&mut self, from_ms: i64, to_ms: i64) -> bool {
+        Coordinator::step_clock(self, from_ms, to_ms);
+        true
+    }
+
     fn resign(&mut self, code: ErrorCode) -> Vec<Effect<Self>> {
         effects(Coordinator::resign(self, code))
     }

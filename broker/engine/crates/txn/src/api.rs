@@ -119,7 +119,7 @@ pub enum Response {
 /// Bounds the decision times of the commits whose markers are not all written.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Horizon {
-    /// Identifies this run of the coordinator, during which its clock never moves back.
+    /// Identifies this run of the coordinator, during which its clock never steps.
     pub loaded_ms: i64,
     /// Later decisions have at least this time.
     pub now_ms: i64,

@@ -106,7 +106,8 @@ pub struct Metadata {
     pub groups_below: u64,
     /// The Unix time at which the transaction started; -1 if there is none.
     pub start_ms: i64,
-    /// The Unix time of the last update.
+    /// The Unix time of the last update. While a transaction is open, it is `start_ms` plus the
+    /// time that coordinators have measured since, which excludes failovers and clock steps.
     pub update_ms: i64,
     /// The transaction version of the client that made the last update.
     pub client_version: i16,
@@ -140,6 +141,11 @@ impl Metadata {
             NO_PRODUCER_ID => self.producer(),
             id => Producer { id, epoch: 0 },
         }
+    }
+
+    /// Returns how long the open transaction had run when this state was written.
+    pub(crate) fn elapsed_ms(&self) -> i64 {
+        self.update_ms.saturating_sub(self.start_ms).max(0)
     }
 
     pub(crate) fn is_exhausted(&self) -> bool {

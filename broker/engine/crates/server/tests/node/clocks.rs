@@ -156,6 +156,55 @@ fn transaction_begun_before_a_correction_times_out_after_a_restart() {
     });
 }
 
+async fn describe(client: &mut Client) -> describe_transactions::TransactionState {
+    let request = DescribeTransactionsRequest { transactional_ids: vec![Str::from("id")] };
+    let code = |response: &DescribeTransactionsResponse| response.transaction_states[0].error_code;
+    call_with_retries(client, 0, &request, code).await.transaction_states.remove(0)
+}
+
+#[test]
+fn step_of_all_clocks_does_not_change_when_a_transaction_times_out() {
+    simulate(async {
+        let clock = SkewedClock::new(0);
+        let machines = [(); 3].map(|()| Machine::with_clock(clock.clone()));
+        let [broker, _second, _third] = TestBroker::start_three_on(machines).await;
+        create_on(&broker, &["t", TRANSACTION_STATE]).await;
+        let c = &mut broker.client().await;
+        let producer = init(c).await;
+        let since_ms = now_ms();
+        assert_eq!(write(c, producer, 0, "a").await, 0);
+        // Of the timeout of 60 s, 56 s pass in simulated time.
+        for ahead_ms in [2 * HOUR_MS, -2 * HOUR_MS, 30 * 24 * HOUR_MS, 0, HOUR_MS, 0, HOUR_MS] {
+            clock.set(ahead_ms);
+            tokio::time::sleep(Duration::from_secs(8)).await;
+            let state = describe(c).await;
+            assert_eq!(&*state.transaction_state, "Ongoing", "{ahead_ms}");
+            assert_since(state.transaction_start_time_ms - ahead_ms, since_ms, "start");
+            let list = ListTransactionsRequest { duration_filter: 60_000, ..Default::default() };
+            assert_eq!(c.call(1, &list).await.transaction_states.len(), 0, "{ahead_ms}");
+        }
+        tokio::time::sleep(Duration::from_secs(6)).await;
+        assert_eq!(&*describe(c).await.transaction_state, "CompleteAbort");
+    });
+}
+
+#[test]
+fn transaction_commits_after_a_restart_with_a_clock_that_stepped_ahead() {
+    simulate(async {
+        let clock = SkewedClock::new(0);
+        let broker = start_alone(&clock).await;
+        let c = &mut broker.client().await;
+        let producer = init(c).await;
+        assert_eq!(write(c, producer, 0, "a").await, 0);
+        let broker = broker.restart_after(|_, _| clock.set(2 * HOUR_MS)).await;
+        tokio::time::sleep(Duration::from_secs(10)).await;
+        let c = &mut broker.client().await;
+        assert_eq!(end(c, producer, true).await.0, 0);
+        assert_eq!(stable(c, 2).await.aborted_transactions, Some(Vec::new()));
+        broker.stop().await;
+    });
+}
+
 #[test]
 fn share_group_resets_by_duration_from_the_time_of_the_majority() {
     simulate(async {

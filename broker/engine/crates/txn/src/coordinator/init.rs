@@ -28,7 +28,7 @@ impl Coordinator {
         }
         if !self.transactions.contains_key(id) {
             let Some(fresh_id) = params.fresh_id else { return Some(Response::NeedsProducerId) };
-            let new = Transaction::new(Metadata::new(fresh_id));
+            let new = Transaction::new(Metadata::new(fresh_id), now_ms);
             self.transactions.insert(id.to_owned(), new);
         }
         let metadata = &self.transactions.get(id)?.metadata;

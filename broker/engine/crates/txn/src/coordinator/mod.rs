@@ -4,6 +4,7 @@
 //! most one write in flight, and requests queue behind it.
 
 mod end;
+mod idle;
 mod init;
 mod partitions;
 mod time;
@@ -19,6 +20,7 @@ use crate::api::{
 };
 use crate::records::{decode_key, encode_key, Record};
 use crate::state::{Metadata, State};
+use idle::LogClock;
 use writes::{Completion, PendingWrite};
 
 /// The maximum length of a transactional ID. Records store it with a 16-bit length.
@@ -31,6 +33,9 @@ const MAX_WAITING: usize = 64;
 struct Transaction {
     /// The durable state.
     metadata: Metadata,
+    /// When the open transaction started, or else when the ID was last updated, by this
+    /// coordinator's clock. Until loading ends, it is a reading of the [`LogClock`].
+    since_ms: i64,
     /// The in-flight write.
     pending: Option<PendingWrite>,
     waiting: VecDeque<(Token, Request)>,
@@ -41,10 +46,11 @@ struct Transaction {
 }
 
 impl Transaction {
-    fn new(metadata: Metadata) -> Self {
+    fn new(metadata: Metadata, since_ms: i64) -> Self {
         let waiting = VecDeque::new();
         Transaction {
             metadata,
+            since_ms,
             pending: None,
             waiting,
             retry_completion: false,
@@ -66,6 +72,8 @@ impl Transaction {
 /// Methods take the time in Unix milliseconds and return effects for the caller to apply. Every
 /// request gets exactly one response: immediately, after its own or the preceding write, or from
 /// [`Coordinator::resign`].
+///
+/// The time must advance with a monotonic clock, except through [`Coordinator::step_clock`].
 #[derive(Debug)]
 pub struct Coordinator {
     config: Config,
@@ -76,8 +84,10 @@ pub struct Coordinator {
     effects: Vec<Effect>,
     /// A lower bound on the next timeout or retry.
     next_timeout_ms: i64,
+    next_progress_ms: i64,
     next_expiry_ms: i64,
     loaded_ms: i64,
+    log_clock: LogClock,
 }
 
 impl Coordinator {
@@ -91,6 +101,8 @@ impl Coordinator {
             effects: Vec::new(),
             next_timeout_ms: i64::MAX,
             loaded_ms: now_ms,
+            log_clock: LogClock::default(),
+            next_progress_ms: now_ms.saturating_add(time::PROGRESS_INTERVAL_MS),
             next_expiry_ms: now_ms.saturating_add(time::EXPIRY_INTERVAL_MS),
         }
     }
@@ -211,7 +223,12 @@ impl Coordinator {
         match value {
             Some(value) => {
                 let metadata = Metadata::decode(value)?;
-                self.transactions.insert(id, Transaction::new(metadata));
+                let since_ms = match metadata.state {
+                    // Its update time can lag behind the wall clock.
+                    State::Ongoing => 0,
+                    _ => self.log_clock.advance(metadata.update_ms),
+                };
+                self.transactions.insert(id, Transaction::new(metadata, since_ms));
             }
             None => {
                 self.transactions.remove(&id);
@@ -220,17 +237,12 @@ impl Coordinator {
         Ok(())
     }
 
-    /// Finishes loading. Resends the markers of prepared transactions; open ones keep their
-    /// deadlines, but get at most one timeout from now.
+    /// Finishes loading. Resends the markers of prepared transactions; open ones get the part of
+    /// their timeout that remained at their last write.
     pub fn loaded(&mut self, now_ms: i64) -> Vec<Effect> {
         assert!(self.writes.is_empty(), "loading must precede all writes");
         self.loaded_ms = now_ms;
-        // Times in the future come from a clock that was ahead.
-        self.next_expiry_ms =
-            self.next_expiry_ms.min(now_ms.saturating_add(time::EXPIRY_INTERVAL_MS));
-        for txn in self.transactions.values_mut() {
-            txn.metadata.start_ms = txn.metadata.start_ms.min(now_ms);
-        }
+        self.resume_timers(now_ms);
         for id in self.ids_where(|txn| txn.metadata.state.is_prepared()) {
             self.write_markers(now_ms, &id);
         }

@@ -36,14 +36,16 @@ impl Coordinator {
         for (topic, indexes) in add.partitions {
             partitions.entry(topic).or_default().extend(indexes);
         }
+        let current = match is_new {
+            true => Metadata { start_ms: now_ms, update_ms: now_ms, ..metadata.clone() },
+            false => self.transactions[id].with_progress(now_ms),
+        };
         let next = Metadata {
             state: State::Ongoing,
             partitions,
             groups_below: add.groups_below,
-            start_ms: if is_new { now_ms } else { metadata.start_ms },
-            update_ms: now_ms,
             client_version: if add.transaction_v2 { TRANSACTION_V2 } else { 0 },
-            ..metadata.clone()
+            ..current
         };
         self.write(id, Some(next), Completion::Add { tokens })
     }

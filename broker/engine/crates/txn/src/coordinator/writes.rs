@@ -3,7 +3,7 @@
 use super::partitions::Add;
 use super::Coordinator;
 use crate::api::{Effect, Markers, Producer, Request, Response, Token, WriteError, WriteId};
-use crate::state::{Metadata, NO_EPOCH, TRANSACTION_V2};
+use crate::state::{Metadata, State, NO_EPOCH, TRANSACTION_V2};
 
 #[derive(Debug)]
 pub(super) struct PendingWrite {
@@ -18,7 +18,7 @@ pub(super) enum Completion {
     Init {
         token: Token,
     },
-    /// Queued requests can share one write.
+    /// Queued requests can share one write. Has no tokens if it only records the elapsed time.
     Add {
         tokens: Vec<Token>,
     },
@@ -70,6 +70,11 @@ impl Coordinator {
     ) {
         let Some(txn) = self.transactions.get_mut(id) else { return };
         let Some(next) = next else { return self.remove(now_ms, id) };
+        txn.since_ms = match (txn.metadata.state, next.state) {
+            (State::Ongoing, State::Ongoing) => txn.since_ms,
+            (_, State::Ongoing) => next.start_ms,
+            _ => now_ms,
+        };
         txn.metadata = next;
         txn.retry_completion = false;
         txn.marker_deadline_ms = None;
@@ -77,8 +82,7 @@ impl Coordinator {
         match completion {
             Completion::Init { token } => self.reply(Some(token), Response::Producer(producer)),
             Completion::Add { tokens } => {
-                let deadline_ms =
-                    txn.metadata.start_ms.saturating_add(i64::from(txn.metadata.timeout_ms));
+                let deadline_ms = txn.deadline_ms().unwrap_or(i64::MAX);
                 self.next_timeout_ms = self.next_timeout_ms.min(deadline_ms);
                 for token in tokens {
                     self.reply(Some(token), Response::Added);
@@ -157,7 +161,7 @@ impl Coordinator {
         self.effects.push(Effect::WriteMarkers(Markers {
             transactional_id: id.to_owned(),
             producer: txn.metadata.producer(),
-            commit: txn.metadata.state == crate::State::PrepareCommit,
+            commit: txn.metadata.state == State::PrepareCommit,
             transaction_v2: txn.metadata.client_version >= TRANSACTION_V2,
             partitions: txn.metadata.partitions.clone(),
             groups_below: txn.metadata.groups_below,

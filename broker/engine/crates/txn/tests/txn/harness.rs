@@ -100,6 +100,21 @@ impl Harness {
         self.apply(effects);
     }
 
+    /// Lets time pass, running every timer when it is due and completing its appends.
+    pub fn run_for(&mut self, duration_ms: i64) {
+        let end_ms = self.now_ms + duration_ms;
+        while self.coordinator.next_tick_ms() <= end_ms {
+            self.tick(self.coordinator.next_tick_ms().max(self.now_ms));
+            self.flush();
+        }
+        self.now_ms = end_ms;
+    }
+
+    pub fn step_clock(&mut self, by_ms: i64) {
+        self.coordinator.step_clock(self.now_ms, self.now_ms + by_ms);
+        self.now_ms += by_ms;
+    }
+
     /// Replaces the coordinator with one loaded from the log.
     pub fn fail_over(&mut self) {
         let effects = self.coordinator.resign(ErrorCode::NotCoordinator);

@@ -164,8 +164,10 @@ fn transaction_that_starts_in_the_future_gets_one_timeout_after_a_failover() {
 #[test]
 fn expiry_is_not_postponed_by_the_clock_at_which_the_replay_began() {
     let mut coordinator = Coordinator::new(Config::default(), 30 * 86_400_000);
+    let record = in_state(State::Empty, V2).0.log.remove(0);
+    coordinator.load(&record.key, record.value.as_deref()).expect("valid record");
     coordinator.loaded(0);
-    assert_eq!(coordinator.next_tick_ms(), Coordinator::new(Config::default(), 0).next_tick_ms());
+    assert_eq!(coordinator.tick(Config::default().id_expiration_ms).len(), 1, "a tombstone");
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! Random requests, timing, write failures and failovers. Checks that an acknowledged outcome never
-//! changes, no transaction gets both commit and abort markers, and none stays open.
+//! Random requests, timing, clock steps, write failures and failovers. Checks that an acknowledged
+//! outcome never changes, no transaction gets both commit and abort markers, and none stays open.
 
 use std::collections::BTreeMap;
 
@@ -18,6 +18,7 @@ enum Step {
     /// Completes the oldest marker write.
     Mark,
     Time(i64),
+    SetClock(i64),
     FailOver,
 }
 
@@ -30,6 +31,7 @@ fn step() -> impl Strategy<Value = Step> {
         1 => Just(Step::FailAppend),
         4 => Just(Step::Mark),
         1 => (1i64..600).prop_map(Step::Time),
+        1 => (-7_200_000i64..7_200_000).prop_map(Step::SetClock),
         1 => Just(Step::FailOver),
     ]
 }
@@ -134,6 +136,7 @@ proptest! {
                 Step::Mark if harness.markers.is_empty() => {}
                 Step::Mark => { harness.complete_markers(); }
                 Step::Time(ms) => harness.tick(harness.now_ms + ms),
+                Step::SetClock(by_ms) => harness.step_clock(*by_ms),
                 Step::FailOver => harness.fail_over(),
                 other => client.act(&mut harness, other),
             }
