@@ -12,6 +12,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::error::{unavailable, Result};
+use crate::fence;
 use crate::service::{millis, Service};
 
 /// How long a change of the metadata may wait for its backup.
@@ -125,6 +126,7 @@ impl Catalog {
         let saved = saved.map(|(backup, _)| backup).unwrap_or_default();
         let vanished = recorded(image, &store, cluster).filter(|&id| id > saved.id);
         let last = vanished.unwrap_or(saved.id);
+        fence::check(epoch.unsigned_abs(), &[last])?;
         let name = (epoch.unsigned_abs().max(last.term), last.revision);
         let (known, opened_ms) = (BTreeSet::new(), service.node().cluster_time().now_ms);
         let (foreign_ms, unused_since) = Default::default();
@@ -144,10 +146,16 @@ impl Catalog {
         })
     }
 
+    /// Returns the term in the names that this controller writes.
+    pub fn term(&self) -> u32 {
+        self.name.0
+    }
+
     /// Looks for backups that a copy of this cluster has written, and returns the value for
     /// [`Backup::contested_ms`]. The next backup outranks them.
     pub async fn find_copy(&mut self, service: &Service) -> Result<Option<i64>> {
         let listed = self.store.list_ids(&keys::backups(self.cluster)).await?;
+        fence::check(self.term(), &listed)?;
         let interval_ms = service.node().image().cluster().upload_interval_ms.max(HANDOVER_MS);
         let now_ms = service.node().cluster_time().now_ms;
         let is_recent = |ms: &i64| now_ms.abs_diff(*ms) / QUIET_INTERVALS < interval_ms as u64;

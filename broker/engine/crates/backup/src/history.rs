@@ -7,6 +7,7 @@ use headrace_cluster::PartitionError;
 use headrace_tier::{Manifest, ObjectId, Pointer};
 
 use crate::error::{unavailable, Result};
+use crate::fence;
 use crate::tracking::Replica;
 
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(30);
@@ -42,6 +43,7 @@ pub(crate) async fn find_fork(
 ) -> Result<Option<(Manifest, ObjectId)>> {
     let known = || replica.handle.uploaded().map(|u| u.manifest.id).unwrap_or_default();
     let ids = list_manifests(replica, archive).await?;
+    fence::check(epoch.unsigned_abs(), &ids)?;
     let revision = ids.iter().map(|id| id.revision).max().unwrap_or_default();
     for &id in ids.iter().rev() {
         if id.is_decided_by(known()) && !id.contradicts(known()) {

@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::error::{unavailable, Result};
 use crate::service::{backoff, lock, Service};
 use crate::tracking::{is_uploaded, Replica, Tracked};
-use crate::{audit, history, upload};
+use crate::{audit, fence, history, upload};
 
 /// A manifest is replaced only once it has been missing or corrupt this many times.
 const DAMAGED_READS_BEFORE_REPLACING: u32 = 3;
@@ -68,7 +68,9 @@ async fn step(service: &Service, replica: &Replica, epoch: i32) -> Result<()> {
         leave_fork(service, replica, &archive, epoch).await?;
         track(service, group, |tracked| tracked.checked_epoch = Some(epoch))?;
     }
-    if is_due {
+    // Until the bucket has a name from this history, it does not fence the earlier one.
+    let is_unclaimed = replica.uploaded().is_some_and(|u| fence::overrules(epoch, u.manifest.id));
+    if is_due || is_unclaimed {
         revise(service, replica, &archive, epoch).await?;
     }
     audit::evict(service, replica, &archive, epoch).await

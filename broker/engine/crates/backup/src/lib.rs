@@ -5,6 +5,7 @@ mod audit;
 mod catalog;
 mod checkpoint;
 mod error;
+mod fence;
 mod history;
 mod job;
 mod messages;

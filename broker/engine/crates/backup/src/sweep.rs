@@ -12,11 +12,11 @@ use tokio::sync::Mutex;
 use tokio::time::{sleep, Instant};
 use uuid::Uuid;
 
-use crate::audit;
 use crate::catalog::{self, Catalog};
 use crate::error::{unavailable, Result};
 use crate::service::{lock, millis, Service};
 use crate::tracking::{is_uploaded, Replica};
+use crate::{audit, fence};
 
 /// Deletes what was written for `base` or earlier revisions, and is not part of it. `base` has been
 /// committed for `remote.delete.delay.ms`, so no reader still uses an older one.
@@ -70,6 +70,10 @@ async fn sweep_partition(service: &Service, replica: &Replica, base: &Uploaded) 
     for directory in [vec![archive.keys.manifests()], audit::directories(&archive).await?].concat()
     {
         let ids = archive.store.list_ids(&directory).await?;
+        if let Err(error) = fence::check(id.term, &ids) {
+            lock(&service.tracked).entry(group).and_modify(|tracked| tracked.checked_epoch = None);
+            return Err(error);
+        }
         // The leader has overlooked another history, which may have records that this one lacks.
         let other = ids.iter().filter(|listed| listed.contradicts(id)).map(|id| id.revision).max();
         if other.is_some() || ids.iter().any(|listed| !listed.is_decided_by(id)) {
@@ -161,6 +165,8 @@ async fn sweep_cluster(
     // Listed first, so that the metadata knows every topic in the listing.
     let listed = store.list(&keys::topics(cluster)).await?;
     let image = service.current_image().await?;
+    let mut old = store.list_ids(&keys::backups(cluster)).await?;
+    fence::check(catalog.lock().await.term(), &old)?;
     let mut kept = catalog::restore_sources(&image);
     kept.extend(image.topics().map(|topic| topic.id));
     {
@@ -178,7 +184,6 @@ async fn sweep_cluster(
     for topic in topics.filter(|topic| !kept.contains(topic)) {
         delete_tree(service, &store, format!("{}/{topic}", keys::topics(cluster))).await?;
     }
-    let mut old = store.list_ids(&keys::backups(cluster)).await?;
     // One more is kept in case the base is damaged.
     old.retain(|id| *id < base.id);
     old.pop();

@@ -45,15 +45,15 @@ impl FollowingClock {
         FollowingClock { origin_ms: origin_ms(local), is_confirmed: false }
     }
 
-    /// Sets the clock. Returns whether its earlier, unconfirmed readings were too early.
+    /// Sets the clock. Returns whether it has jumped ahead, so that its readings look older than
+    /// they are.
     pub fn follow(&mut self, time: ClusterTime, local: Moment) -> bool {
         // Without a majority, another node's clock is no better than this one's.
         let wall_ms = if time.is_confirmed { time.now_ms } else { local.wall_ms };
         let origin_ms = origin_ms(Moment { wall_ms, ..local });
         let was_behind = origin_ms > self.origin_ms && !agree(origin_ms, self.origin_ms);
-        let was_wrong = was_behind && !self.is_confirmed;
         *self = FollowingClock { origin_ms, is_confirmed: time.is_confirmed };
-        was_wrong
+        was_behind
     }
 
     pub fn at(&self, local: Moment) -> Moment {

@@ -23,6 +23,7 @@ pub use controller::{ControllerCommand, ControllerReply};
 pub use error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
 pub use headrace_controller::{self as controller, image, MAX_REPLICATED_BATCH_BYTES};
 pub use headrace_log::FileRange;
+pub use headrace_raft::recovery_number;
 pub use headrace_recovery as recovery;
 pub use headrace_rpc::transport::RpcTls;
 pub use image::{HostPort, Image, Listener, NodeId, ReplicaGroupId};

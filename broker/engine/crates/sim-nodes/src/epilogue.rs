@@ -1,7 +1,7 @@
 //! Events that the cluster survives without a loss only if nothing else goes wrong at the time.
 
 use headrace_cluster::image::CONTROLLER_GROUP;
-use headrace_cluster::{Node, ReplicaGroupId};
+use headrace_cluster::{Node, Offsets, ReplicaGroupId};
 use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{between, now_ms};
 
@@ -72,7 +72,7 @@ fn lose_majority(world: &mut World, survivor: usize, returns_apart: bool) -> Res
     between_nodes.iter().filter(|_| returns_apart).for_each(|&route| world.network.cut(route));
     world.machines.iter_mut().for_each(|machine| machine.stopped_until_ms = 0);
     world.idle(between(0, 15_000));
-    between_nodes.iter().for_each(|&route| world.network.restore(route));
+    between_nodes.iter().filter(|_| returns_apart).for_each(|&route| world.network.restore(route));
     world.wait("the nodes did not rejoin", |world| {
         let has_rejoined = |m: &Machine| m.node().is_some_and(|n| n.controller_voters().len() == 3);
         let leader = world.machines[survivor].node()?.leader(CONTROLLER_GROUP);
@@ -92,9 +92,12 @@ fn lagging_group(machines: &[Machine], groups: &[ReplicaGroupId]) -> Option<Stri
     let lags = |group: &&ReplicaGroupId| {
         let replicas = machines.iter().filter_map(|machine| machine.node()?.partition(**group));
         let offsets = Vec::from_iter(replicas.map(|replica| replica.offsets()));
-        offsets.iter().any(|a| {
-            offsets.iter().any(|b| (a.log_end, a.log_start) != (b.high_watermark, b.log_start))
-        })
+        // Each replica of the controller trims its own log.
+        let start = |offsets: &Offsets| (**group != CONTROLLER_GROUP).then_some(offsets.log_start);
+        let has_all = |a: &Offsets| {
+            offsets.iter().all(|b| (a.high_watermark, start(a)) == (b.log_end, start(b)))
+        };
+        !offsets.iter().all(has_all)
     };
     groups.iter().find(lags).map(|group| format!("group {group}"))
 }

@@ -1,7 +1,7 @@
 //! Forces the recovery of offline groups, as docs/operate/recovery.md advises. The history must
 //! show no loss afterward.
 //!
-//! It does so only beyond the promise: if two replicas are damaged or gone, if a new voter had not
+//! It does so only beyond the promise: if two replicas are damaged, empty or gone, if a new voter had not
 //! finished joining when the replica that it replaces was gone, or if a voter was damaged during a
 //! reassignment from or to fewer than three replicas.
 
@@ -62,8 +62,7 @@ impl Operator {
             (self.unlucky_disk.files(Path::new(DATA_DIR)), format!("lost-log-{group}"));
         let is_joining = files.iter().any(|path| path.ends_with(&marker));
         let is_replacing = is_joining && replicas.iter().any(|id| !node.is_alive(*id));
-        let is_harmed =
-            |id: &&NodeId| !node.is_alive(**id) || logs.get(id).is_some_and(|log| log.is_damaged);
+        let is_harmed = |id: &&NodeId| logs.get(id).is_none_or(|log| log.is_damaged);
         // A reassignment ends for the controller before it does for every replica.
         let was_reassigned = node.image().group(group).is_some_and(|g| g.2.target_version > 0);
         replicas.iter().filter(is_harmed).count() >= 2

@@ -63,7 +63,9 @@ pub fn run(world: &mut World) -> Result<String, String> {
     if timeline::coverage().1.contains(FORBIDDEN_ACTION) {
         return Err("a replica gave up records that another one has".to_owned());
     }
-    if !timeline::coverage().1.contains("forced_recovery") {
+    // These cannot always tell whether the records that they lack had been deleted or committed.
+    if !["forced_recovery", "salvage"].iter().any(|action| timeline::coverage().1.contains(*action))
+    {
         let reports = world.machines[0].spawn(|node| async move {
             assert_eq!(node.lost_offsets().await, [], "a loss is reported although none occurred");
         });

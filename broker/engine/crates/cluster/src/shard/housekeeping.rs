@@ -169,10 +169,11 @@ impl Shard {
         }
     }
 
-    /// Keeps leaders from expiring producers that they stamped with a clock that was behind.
+    /// Keeps a step of the clock from expiring producers, whose retries would be stored twice.
     pub fn renew_producers(&mut self, wall_ms: i64) {
         for replica in self.replicas.values_mut() {
             replica.leader.iter_mut().for_each(|leader| leader.renew_producers(wall_ms));
+            replica.app.borrow_mut().renew_producers(wall_ms);
         }
     }
 

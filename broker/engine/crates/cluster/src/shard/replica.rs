@@ -144,6 +144,10 @@ impl AppState {
         self.producers.as_ref()?.first_unstable()
     }
 
+    pub fn renew_producers(&mut self, wall_ms: i64) {
+        self.producers.iter_mut().for_each(|producers| producers.renew(wall_ms));
+    }
+
     pub fn truncate_producers(&mut self, limit: usize) {
         self.producers.iter_mut().for_each(|producers| producers.truncate(limit));
     }
