@@ -86,6 +86,11 @@ pub fn decide(health: Health, observation: Observation<'_>) -> Action {
         // A forced recovery changes the members without a majority. A replica that has only part
         // of that change could form a majority with the other overruled ones.
         Observation::Message { last_term, term } => {
+            // After `VoteFor`, the replica votes as a log of the history that it has chosen.
+            let last_term = match health {
+                Health::Damaged { end: Some(end) } => last_term.max(end.term),
+                _ => last_term,
+            };
             match recovery_number(last_term) < recovery_number(term) && health != Health::Lost {
                 true => Action::StopVoting,
                 false => Action::Continue,
@@ -114,7 +119,10 @@ fn at_open(health: Health, peers: Peers, has_state: bool) -> Action {
 
 #[cfg(test)]
 mod tests {
+    use headrace_raft::first_term;
+
     use super::*;
+    use crate::EntryId;
 
     #[test]
     fn records_are_given_up_only_by_a_known_only_replica() {
@@ -131,6 +139,14 @@ mod tests {
             let gaps = Observation::Gaps { peers, cause, has_machine: false };
             assert_eq!(decide(health, gaps), Action::RetryEntries);
         }
+    }
+
+    #[test]
+    fn a_vote_for_a_recovered_log_is_overruled_only_by_the_next_recovery() {
+        let health = Health::Damaged { end: Some(EntryId { term: first_term(1, 1), index: 7 }) };
+        let message = |number| Observation::Message { last_term: 1, term: first_term(number, 2) };
+        assert_eq!(decide(health, message(1)), Action::Continue);
+        assert_eq!(decide(health, message(2)), Action::StopVoting);
     }
 
     fn both(peers: Peers) -> [(Peers, bool); 2] {
