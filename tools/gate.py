@@ -123,6 +123,16 @@ class Step:
         raise StepError(f"compiling: Cargo reported no program named {name}")
 
 
+def check_model(step: Step) -> None:
+    # CARGO_TEST compiles tests without optimization, and Cargo would reuse that program. A profile
+    # setting of its own gives this one another name.
+    setting = "profile.release.package.headrace-recovery.codegen-units=2"
+    cargo = f"nice cargo test --release --locked --no-run --config {setting}"
+    program = step.program(cargo, "headrace-recovery", "test", "model")
+    # One search at a time bounds the memory.
+    step.check(program, "--ignored", "--nocapture", "--test-threads=1")
+
+
 def simulate_nodes(arguments: str, step: Step) -> None:
     cargo = "nice cargo build --release --locked"
     program = step.program(cargo, "headrace-sim-nodes", "bin", "sim-nodes")
@@ -160,10 +170,11 @@ def drill(step: Step) -> None:
 
 # Each step's budget in minutes, and its function.
 STEPS: dict[str, tuple[int, Callable[[Step], None]]] = {
+    "model": (5, check_model),
     "plans": (10, partial(simulate_nodes, "replay broker/engine/crates/sim-nodes/plans")),
-    "nodes": (42, partial(simulate_nodes, "search")),
+    "nodes": (39, partial(simulate_nodes, "search")),
     "links": (8, partial(simulate_nodes, "search link")),
-    "shards": (25, simulate_shards),
+    "shards": (23, simulate_shards),
     "fuzz": (14, fuzz),
     "drill": (6, drill),
 }
@@ -172,8 +183,8 @@ STEPS: dict[str, tuple[int, Callable[[Step], None]]] = {
 def run_step(name: str, minutes: int, seed: int) -> tuple[bool, str]:
     """Run a step of a gate of `minutes`. Return whether it passed, and its result as text."""
     budget_minutes, function = STEPS[name]
-    # The drill is a fixed sequence of faults, which cannot be shortened.
-    scale = 1 if name == "drill" else minutes / GATE_MINUTES
+    # An exhaustive search and a fixed sequence of faults cannot be shortened.
+    scale = 1 if name in ("model", "drill") else minutes / GATE_MINUTES
     step = Step(name, round(60 * budget_minutes * scale), seed)
     say(f"\n== {name} ({step.seconds / 60:.1f} min after compiling; log: {step.log})")
     step.log.write_text("")

@@ -18,7 +18,7 @@ import pytest
 from devcluster import ROOT, has_exited
 from records import eventually
 
-STEPS = ["plans", "nodes", "links", "shards", "fuzz", "drill"]
+STEPS = ["model", "plans", "nodes", "links", "shards", "fuzz", "drill"]
 PROGRAM = """#!/bin/bash
 name=${0##*/}
 cd "$TREE"
@@ -29,7 +29,7 @@ if [ -e "$name.hangs" ]; then
   wait
 fi
 if [ "$name" = cargo ]; then
-  for program in sim-nodes seeds; do
+  for program in model sim-nodes seeds; do
     printf '{"reason":"","target":{"name":"%s"},"executable":"bin/%s"}\\n' $program $program
   done
 fi
@@ -42,7 +42,7 @@ def tree(tmp_path, monkeypatch) -> Path:
     for name in ("bin", "tools", "broker/engine"):
         (tmp_path / name).mkdir(parents=True)
     shutil.copy(ROOT / "tools/gate.py", tmp_path / "tools")
-    programs = ("cargo", "make", "sim-nodes", "seeds", "python")
+    programs = ("cargo", "make", "model", "sim-nodes", "seeds", "python")
     for name in (*(f"bin/{program}" for program in programs), "tools/fuzz"):
         (tmp_path / name).write_text(PROGRAM)
         (tmp_path / name).chmod(0o755)
@@ -107,7 +107,7 @@ def test_all_steps_share_one_fresh_seed_and_105_minutes(gate, monkeypatch):
     options = f"--first-seed {seed} --out build/gate/{{}} seed={seed}".format
     assert calls("sim-nodes") == [
         f"sim-nodes replay broker/engine/crates/sim-nodes/plans --seconds 600 {options('plans')}",
-        f"sim-nodes search --seconds 2520 {options('nodes')}",
+        f"sim-nodes search --seconds 2340 {options('nodes')}",
         f"sim-nodes search link --seconds 480 {options('links')}",
     ]
     assert calls("fuzz")[-1] == f"fuzz  seed={seed} 840"
@@ -122,9 +122,18 @@ def test_a_failed_step_does_not_stop_later_ones(gate):
     Path("sim-nodes.fails").write_text("always")
     status, output = gate("--minutes=12", "nodes", "fuzz")
     assert (status, summary(output)) == (1, {"nodes": "FAILED", "fuzz": "passed"})
-    assert " --seconds 252 " in calls("sim-nodes")[0]
+    assert " --seconds 234 " in calls("sim-nodes")[0]
     rerun = "PROPTEST_RNG_SEED=1000 make gate GATE=nodes GATE_MINUTES=12\n"
     assert rerun in output.partition("== summary")[2]
+
+
+def test_the_model_is_optimized_and_never_shortened(gate, monkeypatch):
+    monkeypatch.setenv("CARGO_TEST", "cargo unoptimized")
+    status, output = gate("--minutes=12", "model")
+    assert status == 0
+    assert calls("model") == ["model --ignored --nocapture --test-threads=1 seed=1000"]
+    assert calls("cargo")[0].startswith("cargo test --release --locked --no-run --config ")
+    assert "== model (5.0 min" in output
 
 
 def test_a_compile_error_fails_the_step_and_is_shown(gate):
@@ -137,7 +146,7 @@ def test_a_compile_error_fails_the_step_and_is_shown(gate):
 def test_shard_batches_fill_the_budget_with_consecutive_seeds(gate):
     assert gate("shards")[0] == 0
     batches = [call.removeprefix("seeds  seed=").split() for call in calls("seeds")]
-    assert batches == [["1000", "30"], ["1030", "500"], ["1530", "220"]]
+    assert batches == [["1000", "30"], ["1030", "500"], ["1530", "160"]]
 
 
 def test_a_rerun_of_the_shards_starts_with_the_failed_batch(gate):
@@ -151,7 +160,7 @@ def test_a_step_that_hangs_is_killed_with_its_children(gate):
     Path("sim-nodes.hangs").touch()
     status, output = gate("nodes", "fuzz")
     assert (status, summary(output)) == (1, {"nodes": "FAILED", "fuzz": "passed"})
-    assert "killed after 3120 s" in output
+    assert "killed after 2940 s" in output
     wait_until_the_child_exits()
 
 
