@@ -18,11 +18,12 @@ ALLOWED_DEPENDENCIES = {
     "tls": {"env"},
     "log": {"env", "wire"},
     "raft": {"log", "wire"},
+    "recovery": {"raft"},
     "bucket": {"env"},
     "tier": {"wire"},
     "controller": {"log", "tier", "wire"},
     "rpc": {"controller", "env", "tls"},
-    "cluster": {"controller", "env", "log", "raft", "rpc", "tier", "tls", "wire"},
+    "cluster": {"controller", "env", "log", "raft", "recovery", "rpc", "tier", "tls", "wire"},
     "groups": {"wire"},
     "txn": {"wire"},
     "transforms": {"wire"},
@@ -59,7 +60,7 @@ ALLOWED_DEPENDENCIES = {
         "wire",
     },
 }
-PURE = ("wire", "raft", "controller", "groups", "txn", "tier")
+PURE = ("wire", "raft", "recovery", "controller", "groups", "txn", "tier")
 SIDE_EFFECTS = re.compile(
     r"\b(std::(fs|net(?!::IpAddr)|thread)|SystemTime|Instant::now|tokio::|thread_rng|rand::rng\(\))"
 )

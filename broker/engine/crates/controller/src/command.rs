@@ -244,6 +244,9 @@ pub enum ControllerCommand {
         /// replicas. Older releases omit it.
         #[serde(default)]
         version: Option<u64>,
+        /// The recovery number of the leader's log.
+        #[serde(default)]
+        recovery: u64,
     },
     /// Precedes a forced recovery of a partition, and reserves its number. Reply: `Done`.
     RecordRecovery { group: ReplicaGroupId, recovery: crate::image::ForcedRecovery },

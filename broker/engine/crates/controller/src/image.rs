@@ -155,7 +155,7 @@ pub struct Partition {
     pub recoveries: Vec<ForcedRecovery>,
 }
 
-/// What a forced recovery has kept, so that other replicas can tell which of their records it lacks.
+/// What a forced recovery has kept. Other replicas compare their logs with it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ForcedRecovery {
     /// The recovery number of the history that it begins.
@@ -166,6 +166,8 @@ pub struct ForcedRecovery {
     pub end_offset: i64,
     /// The first entry that no running node could read.
     pub first_gap: Option<u64>,
+    /// An earlier history has completed a reassignment since, so the group continues that one.
+    pub is_abandoned: bool,
 }
 
 impl Partition {

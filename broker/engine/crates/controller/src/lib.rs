@@ -160,8 +160,8 @@ impl State {
             ControllerCommand::AlterReassignments { changes, allow_factor_change, automatic } => {
                 Ok(self.alter_reassignments(changes, allow_factor_change, automatic))
             }
-            ControllerCommand::FinishReassignment { group, replicas, version } => {
-                self.finish_reassignment(group, &replicas, version)
+            ControllerCommand::FinishReassignment { group, replicas, version, recovery } => {
+                self.finish_reassignment(group, &replicas, version, recovery)
             }
             ControllerCommand::RecordRecovery { group, recovery } => {
                 self.record_recovery(group, recovery)

@@ -106,6 +106,7 @@ impl State {
         group: ReplicaGroupId,
         replicas: &[NodeId],
         version: Option<u64>,
+        recovery: u64,
     ) -> Result<ControllerReply, ControllerError> {
         let existing =
             self.image.group(group).map(|(topic, index, p)| (topic.clone(), index, p.clone()));
@@ -115,7 +116,10 @@ impl State {
                 && current.goal() == ReplicaGoal { nodes: replicas.to_vec(), version }
         };
         match existing {
-            Some((topic, index, current)) if matches_target(&current) => {
+            Some((topic, index, mut current)) if matches_target(&current) => {
+                for later in current.recoveries.iter_mut().filter(|r| r.number >= recovery) {
+                    later.is_abandoned = later.number > recovery;
+                }
                 let next = Partition {
                     replicas: replicas.to_vec(),
                     adding: Vec::new(),

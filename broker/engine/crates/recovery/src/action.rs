@@ -22,10 +22,6 @@ pub enum Action {
     WriteFillers,
     /// Start the log after the entries, with the current state in their place.
     TrimPrefix,
-    /// Cut the log before the entries, so that the leader sends a snapshot.
-    FetchSnapshot,
-    /// The entry that deletes their records has not been applied yet.
-    WaitForDeletion,
     /// Drop the entries beyond this one, and vote for a log that reaches it.
     VoteFor(EntryId),
     /// The partition stays offline until its nodes return or an operator recovers it.
@@ -40,7 +36,7 @@ pub enum Action {
 }
 
 /// The actions that `headrace_damage_actions_total` counts.
-pub const COUNTED_ACTIONS: [Action; 14] = [
+pub const COUNTED_ACTIONS: [Action; 12] = [
     Action::WaitForAssignment,
     Action::FetchState,
     Action::RefetchLog,
@@ -49,22 +45,22 @@ pub const COUNTED_ACTIONS: [Action; 14] = [
     Action::FetchEntries,
     Action::WriteFillers,
     Action::TrimPrefix,
-    Action::FetchSnapshot,
-    Action::WaitForDeletion,
     Action::VoteFor(EntryId { term: 0, index: 0 }),
     Action::WaitForOperator,
     Action::StopVoting,
     Action::StartOver,
 ];
 
-/// The metric's other labels. The last three belong to earlier releases, and stay at zero.
-pub const OTHER_LABELS: [&str; 6] = [
+/// The metric's other labels. The last five belong to earlier releases, and stay at zero.
+pub const OTHER_LABELS: [&str; 8] = [
     "rescue_for_repair",
     "rescue_for_salvage",
     "forced_recovery",
     "resume_longest_log",
     "continue_alone",
     "backfill",
+    "fetch_snapshot",
+    "wait_for_deletion",
 ];
 
 impl Action {
@@ -80,8 +76,6 @@ impl Action {
             Action::FetchEntries => "fetch_entries",
             Action::WriteFillers => "write_fillers",
             Action::TrimPrefix => "trim_prefix",
-            Action::FetchSnapshot => "fetch_snapshot",
-            Action::WaitForDeletion => "wait_for_deletion",
             Action::VoteFor(_) => "vote_for_complete_log",
             Action::WaitForOperator => "wait_for_operator",
             Action::StopVoting => "stop_voting",

@@ -37,9 +37,8 @@ pub enum Observation<'a> {
     SnapshotLost { peers: Peers },
     /// A running replica cannot read some entries.
     Gaps { peers: Peers, cause: Cause, has_machine: bool },
-    /// No replica may still have some unreadable entries. The replica `is_stalled` if it cannot
-    /// read the next entry to apply, and so cannot reach their deletion.
-    OldGaps { is_applied: bool, is_deleted: bool, is_stalled: bool },
+    /// No replica may still have some unreadable entries.
+    OldGaps { is_applied: bool, is_deleted: bool },
     /// Corruption precedes the entries that the leader replaces.
     TruncationBlocked,
     /// Whether Raft finds that the log has everything that it has acknowledged.
@@ -73,10 +72,8 @@ pub fn decide(health: Health, observation: Observation<'_>) -> Action {
         }
         Observation::Gaps { .. } => Action::RetryEntries,
         // A filler would hide membership changes and transaction markers from whoever replays it.
-        Observation::OldGaps { is_applied: true, is_deleted: true, .. } => Action::TrimPrefix,
-        Observation::OldGaps { is_applied: true, is_stalled: false, .. } => Action::WaitForDeletion,
-        Observation::OldGaps { .. } => Action::FetchSnapshot,
-        Observation::TruncationBlocked => Action::RefetchLog,
+        Observation::OldGaps { is_applied: true, is_deleted: true } => Action::TrimPrefix,
+        Observation::OldGaps { .. } | Observation::TruncationBlocked => Action::RefetchLog,
         Observation::Progress { is_complete } => match (health, is_complete) {
             // The leader remembers more than the log has, so this is an older copy of the node.
             (Health::Whole, false) => Action::StopVoting,

@@ -24,9 +24,10 @@ use tokio::task::JoinHandle;
 use crate::bucket::{BucketAccess, Endpoint};
 use crate::damage::{PendingDamage, DATA_DIR};
 use crate::plan::{Event, Plan};
+use crate::timeline;
 use crate::triggers::{self, WatchedDisk};
-use crate::{routine, timeline};
 
+pub const REJOINED: &str = "a decommissioned host that joins again";
 pub const KAFKA_PORT: u16 = 9092;
 const RPC_PORT: u16 = 33145;
 const RESTART_DELAY_MS: u64 = 1_000;
@@ -346,7 +347,7 @@ impl Machine {
         (self.last_image, self.last_id) = (self.image(), self.id());
         let failure = self.node().and_then(Node::failure);
         if let Some(StartError::Identity(IdentityError::Decommissioned)) = failure.as_deref() {
-            timeline::reach(routine::REJOINED);
+            timeline::reach(REJOINED);
             self.loses_everything = true;
         }
         // Destructors must not reach the disk, and must reach the network only after a kill.

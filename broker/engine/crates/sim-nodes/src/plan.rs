@@ -131,7 +131,7 @@ pub struct Fault {
 pub enum Event {
     LeaderElected,
     MembershipProposed,
-    /// The damage policy has made a decision.
+    /// Recovery has made a decision.
     DamageDecided,
     NodeStarted,
     /// A file that records damage, a truncation or a lost log was created or removed.

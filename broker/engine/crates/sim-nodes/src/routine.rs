@@ -7,8 +7,6 @@ use headrace_sim_runtime::system::pick;
 use crate::machine::Machine;
 use crate::plan::{EVENTS, TABLE};
 
-pub const REJOINED: &str = "a decommissioned host that joins again";
-
 fn ready_machine(machines: &[Machine]) -> Option<&Machine> {
     machines.iter().find(|machine| machine.node().is_some_and(Node::is_ready))
 }

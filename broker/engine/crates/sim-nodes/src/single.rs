@@ -9,7 +9,7 @@ use crate::machine::Machine;
 use crate::plan::{PROBE, VALIDATED};
 use crate::storage::Storage;
 use crate::world::{World, RECOVERY_LIMIT_MS};
-use crate::{epilogue, placement, retention, routine, snapshot, timeline};
+use crate::{epilogue, placement, retention, snapshot, timeline};
 
 const HEALED: &str = "a healed node";
 const EXPIRED: &str = "expired records";
@@ -19,7 +19,7 @@ pub const GOALS: [&str; 7] = [
     EXPIRED,
     CACHED,
     snapshot::RESTORED,
-    routine::REJOINED,
+    crate::machine::REJOINED,
     epilogue::GOALS[0],
     epilogue::GOALS[1],
 ];

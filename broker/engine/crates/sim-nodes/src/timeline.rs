@@ -18,7 +18,7 @@ use tracing_subscriber::Layer;
 use crate::plan::{Event, Fault};
 use crate::triggers;
 
-/// The engine logs elections, membership changes and the damage policy's decisions to this target.
+/// The engine logs elections, membership changes and recovery decisions to this target.
 const DECISIONS: &str = "decisions";
 /// Beyond this, only the first and the last lines are shown.
 const MAX_LINES: usize = 120;

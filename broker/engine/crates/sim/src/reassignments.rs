@@ -99,7 +99,12 @@ impl Reassignments {
         for (group, ReplicaGoal { nodes: replicas, version }) in self.reached(nodes) {
             let version = Some(version);
             self.has_shrunk.retain(|&other| other != group || replicas.len() < 3);
-            self.apply(ControllerCommand::FinishReassignment { group, replicas, version })?;
+            self.apply(ControllerCommand::FinishReassignment {
+                group,
+                replicas,
+                version,
+                recovery: 0,
+            })?;
             self.finished += 1;
         }
         for node in nodes.iter_mut().filter(|node| node.shard.is_some()) {

@@ -8,6 +8,7 @@ use headrace_rpc::hello::Purpose;
 
 use super::inner::Inner;
 use crate::image::{NodeId, ReplicaGroupId, CONTROLLER_GROUP};
+use crate::partition::superseded::without_superseded;
 use crate::rpc::messages::Request;
 
 /// Maximum size of the entries in one response.
@@ -44,6 +45,26 @@ pub(super) async fn request(
     let hello = inner.hello(Purpose::Requests);
     let response = inner.client.entries(&address, &hello, request, timeout).await;
     Ok(decode(response.map_err(|e| e.to_string())?).ok_or("malformed response")?)
+}
+
+/// Returns the local replica's tombstone horizon, for a request.
+pub(super) fn horizon(inner: &Inner, group: ReplicaGroupId) -> i64 {
+    inner.replicas.get(group).map_or(0, |replica| replica.horizon())
+}
+
+/// Prepares entries for a replica that may lack the tombstones below `horizon`.
+pub(super) async fn compacted(
+    inner: &Inner,
+    group: ReplicaGroupId,
+    entries: Vec<LogEntry>,
+    horizon: i64,
+) -> Vec<LogEntry> {
+    let Some(replica) = inner.replicas.get(group).filter(|_| horizon > 0) else { return entries };
+    let compact = move || {
+        let shared = replica.shared();
+        without_superseded(entries, &shared.reader, shared.aborted(), horizon)
+    };
+    inner.env.threads.spawn_blocking(compact).await.unwrap_or_default()
 }
 
 pub(super) fn encode(entries: &[LogEntry]) -> Bytes {

@@ -248,6 +248,7 @@ async fn reserve_number(
         last_index: own.end_index,
         end_offset: own.end_offset,
         first_gap: own.lost.first().map(|lost| lost.indexes.start),
+        is_abandoned: false,
     };
     let recorded =
         controller::request(inner, ControllerCommand::RecordRecovery { group, recovery });

@@ -1,4 +1,4 @@
-//! Admits one process for each node ID. A copy of a data directory has the identity of the original,
+//! Admits one process for each node ID. A copy of a data directory has the original's identity,
 //! and two processes that vote under one ID can elect two leaders.
 
 use std::collections::BTreeMap;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headrace_log::{LogConfig, LogMeta};
-use headrace_raft::{recovery_number, ConfState};
+use headrace_raft::ConfState;
 use headrace_recovery::Peers;
 use uuid::Uuid;
 
@@ -391,13 +391,7 @@ fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {
 }
 
 async fn remove(inner: &Inner, image: &Image, group: ReplicaGroupId, moved: bool) {
-    let mut recoveries = image.group(group).map_or(Vec::new(), |(.., p)| p.recoveries.clone());
-    // A recovery that was recorded may never have taken effect.
-    if let Some(leader) = inner.leaders.get(group).filter(|info| inner.is_alive(info.leader)) {
-        let number = recovery_number(leader.epoch.unsigned_abs().into());
-        let is_current = |node| image.group(group).is_some_and(|g| g.2.replicas.contains(node));
-        recoveries.retain(|recovery| recovery.number <= number || !is_current(&leader.leader));
-    }
+    let recoveries = image.group(group).map_or(Vec::new(), |(.., p)| p.recoveries.clone());
     match inner.shards.call(group, |reply| Input::Remove { group, moved, recoveries, reply }).await
     {
         Ok(Ok(())) => {

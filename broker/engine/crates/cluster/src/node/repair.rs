@@ -74,7 +74,8 @@ pub(super) async fn reopen(inner: Arc<Inner>, group: ReplicaGroupId) {
 }
 
 async fn request(inner: &Inner, node: NodeId, group: ReplicaGroupId, range: Range<u64>) -> Fetched {
-    let request = Request::Entries { group, from: range.start, upto: range.end };
+    let horizon = entries::horizon(inner, group);
+    let request = Request::Entries { group, from: range.start, upto: range.end, horizon };
     entries::request(inner, node, &request, TIMEOUT).await
 }
 
@@ -129,8 +130,11 @@ pub(super) async fn serve(
     inner: &Inner,
     group: ReplicaGroupId,
     range: Range<u64>,
+    horizon: i64,
 ) -> Vec<LogEntry> {
-    let Some(handle) = inner.replicas.get(group) else { return Vec::new() };
+    // A log that ends below the caller's horizon may be an older copy.
+    let handle = inner.replicas.get(group).filter(|handle| handle.offsets().log_end >= horizon);
+    let Some(handle) = handle else { return Vec::new() };
     let read = inner.env.threads.spawn_blocking(move || handle.committed_entries(range, MAX_BYTES));
     read.await.unwrap_or_default()
 }

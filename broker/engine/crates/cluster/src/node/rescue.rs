@@ -44,7 +44,8 @@ async fn fetch_next(
     lost: &mut LostEntries,
 ) -> Fetched {
     let LostEntries { indexes, terms } = lost.clone();
-    let request = Request::Rescue { group, indexes, terms };
+    let request =
+        Request::Rescue { group, indexes, terms, horizon: entries::horizon(inner, group) };
     let mut entries = entries::request(inner, node, &request, TIMEOUT).await?;
     entries.retain(|entry| lost.indexes.contains(&entry.index));
     lost.indexes.start = entries.last().map_or(lost.indexes.end, |entry| entry.index + 1);

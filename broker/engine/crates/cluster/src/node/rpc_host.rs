@@ -203,13 +203,16 @@ impl Inner {
     }
 
     async fn entries(self: Arc<Self>, request: Request) -> Result<Bytes, String> {
-        Ok(entries::encode(&match request {
-            Request::Entries { group, from, upto } => repair::serve(&self, group, from..upto).await,
-            Request::Rescue { group, indexes, terms } => {
-                rescue::serve(&self, group, LostEntries { indexes, terms }).await?
+        let (group, horizon, found) = match request {
+            Request::Entries { group, from, upto, horizon } => {
+                (group, horizon, repair::serve(&self, group, from..upto, horizon).await)
+            }
+            Request::Rescue { group, indexes, terms, horizon } => {
+                (group, horizon, rescue::serve(&self, group, LostEntries { indexes, terms }).await?)
             }
             _ => return Err("unexpected request".to_owned()),
-        }))
+        };
+        Ok(entries::encode(&entries::compacted(&self, group, found, horizon).await))
     }
 
     async fn respond(self: Arc<Self>, caller: Hello, request: Request) -> Response {

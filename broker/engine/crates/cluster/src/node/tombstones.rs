@@ -2,9 +2,9 @@
 //!
 //! A tombstone must remain while any replica holds an older record of its key. That replica could
 //! lose its own tombstone to damage, or pass the older record on to a new replica, and the key
-//! would then come back. Each replica compacts its own log, so the leader queries their progress and
-//! replicates the result as the partition's tombstone horizon. A log that ends below the horizon is
-//! an older copy, and starts over.
+//! would then come back. Each replica compacts its own log, so the leader queries their progress
+//! and replicates the result as the partition's tombstone horizon. A log that ends below the
+//! horizon is an older copy, and starts over.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -79,8 +79,9 @@ fn outdated(inner: &Inner) -> Vec<PartitionHandle> {
     hosted
         .values()
         .filter(|replica| replica.settings.log.compaction.is_some())
-        .filter(|replica| replica.handle.tombstones_from() < replica.handle.compacted_offset())
-        .map(|replica| replica.handle.clone())
+        .map(|replica| &replica.handle)
+        .filter(|handle| handle.tombstones_from() < handle.compacted_offset().max(handle.horizon()))
+        .cloned()
         .collect()
 }
 

@@ -7,6 +7,7 @@ pub(crate) mod leader;
 pub(crate) mod producers;
 pub(crate) mod shared;
 pub(crate) mod snapshot;
+pub(crate) mod superseded;
 pub(crate) mod types;
 pub(crate) mod verification;
 

@@ -62,12 +62,21 @@ pub enum Request {
     /// Requests replication progress from a group's leader.
     Progress { group: ReplicaGroupId },
     /// Fetches entries for log repair. The response is an `ENTRIES` frame.
-    Entries { group: ReplicaGroupId, from: u64, upto: u64 },
+    Entries {
+        group: ReplicaGroupId,
+        from: u64,
+        upto: u64,
+        /// The caller may lack the tombstones below this offset.
+        #[serde(default)]
+        horizon: i64,
+    },
     /// Like `Entries`, but also reads past corruption and from quarantined files.
     Rescue {
         group: ReplicaGroupId,
         indexes: std::ops::Range<u64>,
         terms: std::collections::BTreeSet<u64>,
+        #[serde(default)]
+        horizon: i64,
     },
     /// Requests a partition's members and producers, for a replica that has lost them.
     State { group: ReplicaGroupId },

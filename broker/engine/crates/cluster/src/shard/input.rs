@@ -17,12 +17,11 @@ use uuid::Uuid;
 
 use super::machine::StateMachine;
 use super::outbox::CatchUpJob;
-use super::ForcedRecoveryOrder;
 use crate::error::PartitionError;
 use crate::image::{ForcedRecovery, NodeId, ReplicaGoal, ReplicaGroupId};
 use crate::partition::leader::AppendReply;
 use crate::partition::shared::PartitionShared;
-use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress};
+use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress, Survey};
 use crate::queue::{queue, CanWait, Receiver, Sender, TrySendError};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
@@ -362,4 +361,11 @@ impl ShardReceiver {
         self.bytes.fetch_sub(input.bytes(), Ordering::Relaxed);
         input
     }
+}
+
+/// Makes a replica the only member of its group.
+#[derive(Clone, Debug)]
+pub struct ForcedRecoveryOrder {
+    pub initial_members: ConfState,
+    pub others: Survey,
 }

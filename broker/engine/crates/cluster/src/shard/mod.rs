@@ -51,12 +51,12 @@ use headrace_wire::batch::BatchHeader;
 
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{
-    shard_queue, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver, ShardSender, Tiering,
+    shard_queue, ForcedRecoveryOrder, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver,
+    ShardSender, Tiering,
 };
 pub use machine::StateMachine;
 pub use outbox::CatchUpJob;
 pub use outbox::Frame;
-pub use recovery::ForcedRecoveryOrder;
 pub(crate) use state::GroupState;
 pub use state::StatesFile;
 pub use throttle::{Rates, Throttle, Throttled};

@@ -69,7 +69,12 @@ impl Fixture {
         for p in self.image().partitions().filter(|p| p.is_reassigning()) {
             copied += p.adding.len();
             let (group, replicas, version) = (p.group, p.target(), Some(p.target_version));
-            self.cluster.ok(ControllerCommand::FinishReassignment { group, replicas, version });
+            self.cluster.ok(ControllerCommand::FinishReassignment {
+                group,
+                replicas,
+                version,
+                recovery: 0,
+            });
         }
         copied
     }

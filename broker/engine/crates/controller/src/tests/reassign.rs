@@ -49,7 +49,9 @@ fn version(cluster: &Cluster) -> u64 {
 
 fn finish_version(cluster: &mut Cluster, group: u64, replicas: &[NodeId], version: u64) -> bool {
     let (replicas, version) = (replicas.to_vec(), Some(version));
-    cluster.run(ControllerCommand::FinishReassignment { group, replicas, version }).is_ok()
+    cluster
+        .run(ControllerCommand::FinishReassignment { group, replicas, version, recovery: 0 })
+        .is_ok()
 }
 
 fn finish(cluster: &mut Cluster, group: u64, replicas: &[NodeId]) -> bool {

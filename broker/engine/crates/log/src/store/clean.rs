@@ -301,6 +301,9 @@ impl Store {
             pending.push_back((segment.clone(), segment.generation()));
         }
         let dirty_ratio = dirty.saturating_mul(1_000_000) / total.max(1);
+        // The journal or a copy has brought back records whose tombstones other replicas may lack.
+        overdue |=
+            (log.compacted_offset() + 1..=log.end_offset()).contains(&cleanable.tombstones_from);
         let due = dirty > 0 && (overdue || dirty_ratio >= u64::from(config.min_dirty_ppm));
         due.then_some((dirty_ratio, pending))
     }

@@ -3,12 +3,18 @@
 use std::path::Path;
 
 use headrace_env::Disk;
-use headrace_log::Markers;
+use headrace_log::{Markers, SalvagePreview};
 
 use crate::damage::{
     all_but, cut, epoch_at, first_index, flip, open, populated_env, records, segments, END,
     ENTRIES, LOG, TERM,
 };
+
+/// Returns the term and the index of the last readable entry.
+fn readable_end(preview: &SalvagePreview) -> (u64, u64) {
+    let tail = preview.lost.last().filter(|lost| lost.indexes.end > preview.end_index);
+    (preview.last_term, tail.map_or(preview.end_index, |lost| lost.indexes.start - 1))
+}
 
 /// Raft compares terms, so a corrupt epoch must never be accepted as an entry's term.
 #[test]
@@ -60,7 +66,7 @@ fn a_corrupt_epoch_does_not_raise_the_last_term_of_a_log_without_a_journal() {
         }
         sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
         let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
-        assert_eq!(preview.readable_end(), (TERM, ENTRIES), "entry {index}, gap: {has_gap}");
+        assert_eq!(readable_end(&preview), (TERM, ENTRIES), "entry {index}, gap: {has_gap}");
     }
 }
 
@@ -77,7 +83,7 @@ fn a_term_that_a_salvage_began_is_not_taken_for_a_corrupt_epoch() {
     store.flush_and_close().unwrap();
     sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
     let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
-    assert_eq!(preview.readable_end(), (TERM + 1, ENTRIES));
+    assert_eq!(readable_end(&preview), (TERM + 1, ENTRIES));
 }
 
 #[test]
@@ -93,6 +99,6 @@ fn an_earlier_salvage_does_not_explain_a_corrupt_epoch() {
         flip(&sim, &path, epoch_at(&sim, &path, (index - first_index(&path)) as usize) + 2);
         sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
         let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
-        assert_eq!(preview.readable_end(), (TERM + 1, ENTRIES), "entry {index}");
+        assert_eq!(readable_end(&preview), (TERM + 1, ENTRIES), "entry {index}");
     }
 }

@@ -44,6 +44,7 @@ pub struct Recovery {
     pub end_offset: u8,
     /// The last entry that the recovery wrote.
     pub last_change: EntryId,
+    pub is_abandoned: bool,
 }
 
 /// A record that was acknowledged to its producer.

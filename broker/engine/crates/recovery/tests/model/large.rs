@@ -318,3 +318,18 @@ fn a_reduction_with_lost_messages() {
         ..Config::default()
     });
 }
+
+#[test]
+#[ignore = "runs in the release gate"]
+fn an_overruled_leader_completes_a_reassignment() {
+    verify(Config {
+        violates: &[NO_RACK_RISK],
+        reaches: &[LossReported],
+        target_sizes: &[2],
+        max_down: 2,
+        stops_during_reassignments: false,
+        network: Network::Lossy,
+        budget: Budget { elections: 2, writes: 1, targets: 1, recoveries: 1, ..Budget::default() },
+        ..Config::default()
+    });
+}

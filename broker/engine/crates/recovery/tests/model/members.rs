@@ -1,6 +1,6 @@
 //! Assignments, and the membership changes that follow them. Mirrors the shard's `members.rs`.
 
-use headrace_raft::{ConfState, Membership, PeerId};
+use headrace_raft::{recovery_number, ConfState, Membership, PeerId};
 use headrace_recovery::{keeps_quorum, Health, Reassignment, Step};
 
 use crate::config::{Config, Safeguard};
@@ -27,7 +27,14 @@ impl Group {
     pub fn finish_reassignment(&mut self) {
         let (target, version) = (self.assignment.target, self.assignment.version);
         let has_finalized = |leader: PeerId| self[leader].applied().version == version;
-        if version > 0 && self.leaders().any(has_finalized) {
+        let leader = self.leaders().find(|&leader| version > 0 && has_finalized(leader));
+        if let Some(leader) = leader.filter(|_| self.assignment.is_reassigning) {
+            let number = recovery_number(self[leader].term);
+            for later in self.recoveries.iter_mut().filter(|r| r.number >= number) {
+                later.is_abandoned = later.number > number;
+            }
+        }
+        if leader.is_some() {
             (self.assignment.replicas, self.assignment.is_reassigning) = (target, false);
             self.accepted_risks = target.fatal_racks();
         }

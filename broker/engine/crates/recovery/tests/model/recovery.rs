@@ -146,10 +146,11 @@ impl Group {
         let replica = &self[node];
         let numbers = recovery_number(replica.last_term()) + 1..=last_recovery;
         let known = self.recoveries[..replica.assignment.recoveries.into()].iter();
-        let missed = known.filter(|recovery| numbers.contains(&recovery.number));
+        let missed = known.clone().filter(|r| numbers.contains(&r.number) && !r.is_abandoned);
+        let abandoned = known.filter(|r| r.number + 1 == *numbers.start() && r.is_abandoned);
         let tail = match missed.clone().next() {
             Some(_) => missed.clone().filter_map(|r| replica.first_beyond(r.end)).min(),
-            None => divergence,
+            None => divergence.or(abandoned.map(|r| r.end.index as usize + 1).next()),
         };
         let tail_offset = tail.map(|index| replica.offset_after(index - 1));
         if let Some(from) = missed.map(|recovery| recovery.end_offset).chain(tail_offset).min() {
@@ -208,7 +209,13 @@ impl Group {
         (replica.commit, replica.health) = (replica.log.len(), Health::Whole);
         replica.restart(config);
         let last_change = replica.end();
-        self.recoveries.push(Recovery { number, end, end_offset, last_change });
+        self.recoveries.push(Recovery {
+            number,
+            end,
+            end_offset,
+            last_change,
+            is_abandoned: false,
+        });
     }
 
     /// Removes the committed records that a later one replaces, and tombstones below the horizon.

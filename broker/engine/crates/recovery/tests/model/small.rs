@@ -262,24 +262,3 @@ fn limit_a_restored_log_is_cut_before_it_is_compacted() {
         },
     );
 }
-
-#[test]
-fn limit_an_overruled_leader_completes_a_reassignment() {
-    refute(
-        NO_SILENT_LOSS,
-        Config {
-            target_sizes: &[2],
-            max_down: 2,
-            stops_during_reassignments: false,
-            network: Network::Lossy,
-            budget: Budget {
-                elections: 2,
-                writes: 1,
-                targets: 1,
-                recoveries: 1,
-                ..Budget::default()
-            },
-            ..Config::default()
-        },
-    );
-}

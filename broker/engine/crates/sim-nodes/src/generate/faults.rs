@@ -166,7 +166,8 @@ impl Model {
         self.has_replaced_disk |= fault.kind == Kind::ReplaceDisk;
         self.has_decommission |= fault.kind == Kind::Decommission;
         let is_second = matches!(fault.kind, Kind::BitRotElsewhere | Kind::DamageFilesElsewhere);
-        if fault.kind.destroys_data() || (self.has_caching && fault.kind == Kind::PowerLoss) {
+        let loses_cache = matches!(fault.kind, Kind::PowerLoss | Kind::FullDisk | Kind::DiskError);
+        if fault.kind.destroys_data() || (self.has_caching && loses_cache) {
             fault.node = plan.unlucky_node;
         } else if fault.kind == Kind::Decommission {
             // A snapshot must not outlive its node's identity.

@@ -8,15 +8,8 @@ use super::{Failure, StoredState};
 use crate::error::PartitionError;
 use crate::image::{ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::in_sync::peer_of;
-use crate::partition::Survey;
+use crate::shard::input::ForcedRecoveryOrder;
 use crate::shard::Shard;
-
-/// Makes a replica the only member of its group.
-#[derive(Clone, Debug)]
-pub struct ForcedRecoveryOrder {
-    pub initial_members: ConfState,
-    pub others: Survey,
-}
 
 impl Shard {
     /// Begins a new history with this replica's whole log. Unreadable entries become offset gaps.

@@ -58,7 +58,7 @@ impl Shard {
         let since_ms = self.now.monotonic_ms;
         // Entries that nothing needs any more are not worth fetching.
         for Gap { indexes, offsets } in gaps.iter().rev() {
-            if self.decide_prefix(group, indexes.end, offsets.end, false) == Action::TrimPrefix {
+            if self.decide_prefix(group, indexes.end, offsets.end) == Action::TrimPrefix {
                 self.count(group, Action::TrimPrefix);
                 self.trim_log(group, indexes.end - 1, offsets.end).map_err(Failure::StopShard)?;
                 break;
@@ -105,27 +105,13 @@ impl Shard {
     }
 
     /// Decides about the entries before `index`, whose records end at `offset`.
-    fn decide_prefix(
-        &self,
-        group: ReplicaGroupId,
-        index: u64,
-        offset: i64,
-        is_stalled: bool,
-    ) -> Action {
-        let Some(replica) = self.replicas.get(&group) else { return Action::WaitForDeletion };
+    fn decide_prefix(&self, group: ReplicaGroupId, index: u64, offset: i64) -> Action {
+        let Some(replica) = self.replicas.get(&group) else { return Action::RetryEntries };
         // A state machine's snapshot replaces all of its applied entries.
         let is_deleted =
             replica.machine.is_some() || offset <= replica.app.borrow().unneeded_before();
         let is_applied = index <= replica.positions.applied + 1;
-        decide(replica.health, Observation::OldGaps { is_applied, is_deleted, is_stalled })
-    }
-
-    /// Whether the next committed entry to apply is unreadable. This may read from the disk.
-    fn is_stalled(&self, group: ReplicaGroupId) -> bool {
-        self.replicas.get(&group).is_some_and(|replica| {
-            let next = replica.positions.applied + 1;
-            next <= replica.raft.status().commit && replica.log.entries(next, next + 1, 1).is_err()
-        })
+        decide(replica.health, Observation::OldGaps { is_applied, is_deleted })
     }
 
     /// Steps down if uncommitted entries are unreadable. They may exist nowhere else, and a leader
@@ -159,18 +145,19 @@ impl Shard {
             None => last,
         };
         if let Some((index, offset)) = supplied_from.filter(|(index, _)| *index > gaps[0].start) {
-            let decision = self.decide_prefix(group, index, offset, self.is_stalled(group));
+            let decision = self.decide_prefix(group, index, offset);
             // A replica that has not answered matters only if the omitted entries are needed.
             if is_partial && decision != Action::TrimPrefix {
                 tracing::warn!(group, ?gaps, "cannot repair log until all other replicas respond");
                 self.pending_repair = Some(pending);
                 return;
             }
-            let performed = self.perform(group, |shard| match shard.count(group, decision) {
+            let performed = self.perform(group, |shard| match decision {
                 Action::TrimPrefix => {
+                    shard.count(group, decision);
                     shard.trim_log(group, index - 1, offset).map_err(Failure::StopShard)
                 }
-                Action::FetchSnapshot => shard.refetch_unapplied(group),
+                Action::RefetchLog => shard.refetch_unapplied(group),
                 _ => Ok(()),
             });
             if decision != Action::TrimPrefix || performed.is_err() {
@@ -182,7 +169,7 @@ impl Shard {
     }
 
     /// Cuts the log before an entry that cannot be read and applied, so that the leader sends it or
-    /// a snapshot. Does nothing while the replica is busy, because the repair is retried.
+    /// a snapshot. If there is none, or the replica is busy, the repair is retried later.
     fn refetch_unapplied(&mut self, group: ReplicaGroupId) -> Result<(), Failure> {
         if self.idle_follower(group).is_none_or(|replica| replica.raft.members().voters.len() < 2) {
             return Ok(());
@@ -190,10 +177,11 @@ impl Shard {
         let replica = &self.replicas[&group];
         let (applied, last) = (replica.positions.applied, replica.log.last_index());
         self.check_unapplied(group, &replica.name, applied, false)?;
-        match replica.log.last_index() < last {
-            true => self.refetch_quarantined(group),
-            false => Ok(()),
+        if replica.log.last_index() == last {
+            return Ok(());
         }
+        self.count(group, Action::RefetchLog);
+        self.refetch_quarantined(group)
     }
 
     /// Cuts the log before the corruption that has prevented its truncation at a conflict. The
@@ -208,7 +196,7 @@ impl Shard {
         let Some(index) = replica.raft.conflict_index() else { return };
         let partition = replica.name.clone();
         if self.decide(group, Observation::TruncationBlocked) == Action::RefetchLog {
-            tracing::error!(%partition, %error, "cannot truncate the log; refetching from the leader");
+            tracing::error!(%partition, %error, "cannot truncate the log; refetching it");
             drop(self.perform(group, |shard| {
                 shard.store.borrow_mut().quarantine_from(group, index - 1)?;
                 shard.refetch_quarantined(group)

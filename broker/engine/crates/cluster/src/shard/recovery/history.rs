@@ -110,14 +110,15 @@ impl Shard {
             return Ok(());
         };
         let number = recovery_number(self.last_term(group, &log));
-        let missed = || recoveries.iter().filter(|recovery| recovery.number > number);
+        let missed = || recoveries.iter().filter(|r| r.number > number && !r.is_abandoned);
+        let abandoned = recoveries.iter().find(|r| r.number == number && r.is_abandoned);
         let first_beyond = |recovery: &ForcedRecovery| {
             let last = EntryId { term: recovery.last_term, index: recovery.last_index };
             last.first_beyond(log.first_index()..=log.last_index(), |index| log.term_at(index))
         };
         let tail = match missed().next() {
             Some(_) => missed().filter_map(first_beyond).min(),
-            None => divergence,
+            None => divergence.or(abandoned.map(|recovery| recovery.last_index + 1)),
         };
         let tail_offset = tail.map(|index| log.try_end_offset_at(index - 1).unwrap_or(0));
         let from = missed().map(|recovery| recovery.end_offset).chain(tail_offset).min();
@@ -126,7 +127,7 @@ impl Shard {
         let lost = from.filter(|&from| from < upto);
         if let Some(from) = lost {
             let (partition, dir) = (self.name_of(group), self.config.dir.display());
-            tracing::error!(partition, from, upto, %dir, "quarantining records that the group lost");
+            tracing::error!(partition, from, upto, %dir, "quarantining lost records");
             store.record_overruled(group, (from, upto))?;
         }
         let gaps = missed().filter_map(|recovery| recovery.first_gap);
@@ -144,17 +145,18 @@ impl Shard {
 }
 
 impl Replica {
-    /// Returns the offset below which this log reflects all deletions. A member has compacted its
-    /// log up to the horizon before that was set, even if damage has shortened the log since.
+    /// Returns the offset below which this log reflects all deletions.
     fn reached(&mut self, append: &RaftMessage, horizon: i64, damage_offset: i64) -> i64 {
         let log = &self.log;
-        if log.last_index() < log.first_index() {
-            // A copy that begins now has none of the values that are deleted below the horizon.
+        // A member had compacted its log up to the horizon, even if damage has shortened it since.
+        // That does not hold for entries that the journal has restored.
+        let was_member = damage_offset.max(self.app.borrow().horizon) >= horizon;
+        let is_empty = log.end_offset() == log.start_offset();
+        if is_empty || (was_member && log.compacted_offset() >= log.end_offset()) {
             self.copied_horizon = horizon;
         }
         let replaced = self.raft.first_replaced(append);
         let end = replaced.and_then(|index| log.try_end_offset_at(index - 1));
-        let end = end.unwrap_or(log.end_offset().max(damage_offset));
-        end.max(self.copied_horizon).max(self.app.borrow().horizon)
+        end.unwrap_or(log.end_offset()).max(self.copied_horizon)
     }
 }

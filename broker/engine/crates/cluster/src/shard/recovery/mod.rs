@@ -17,7 +17,6 @@ mod startup;
 use headrace_log::{Store, StoreError, UNKNOWN_TERM};
 use headrace_recovery::{decide, Action, EntryId, Health, Observation};
 
-pub use forced::ForcedRecoveryOrder;
 pub(super) use gaps::PendingRepair;
 pub(super) use startup::StoredState;
 

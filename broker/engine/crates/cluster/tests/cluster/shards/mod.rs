@@ -596,44 +596,6 @@ fn restarts_at_the_same_wall_clock_time_have_different_incarnations() {
     assert_ne!(first.expect("in doubt"), second.expect("still in doubt"));
 }
 
-/// Nodes 1 and 2 lose a record to a power failure, and campaign while node 0 is unreachable.
-fn after_majority_power_loss() -> Shards {
-    let mut shards = Shards::new();
-    shards.append(0, batch("cached"));
-    while shards.iterate(0) {}
-    shards.holding = Some(0);
-    for (node, (sim, shard)) in shards.nodes.iter_mut().enumerate() {
-        match node {
-            0 => sim.disk.kill(),
-            _ => sim.disk.crash(sim.random.as_ref()),
-        }
-        *shard = open(sim, node, |node| NewReplica { campaign: false, ..replica(node) });
-    }
-    shards.tick(&[1, 2], 40);
-    shards
-}
-
-#[test]
-fn a_majority_that_lost_power_lets_an_intact_replica_lead() {
-    // Up to three election timeouts after the others have begun to campaign.
-    for delay in (0..=60).step_by(10) {
-        let mut shards = after_majority_power_loss();
-        shards.tick(&[1, 2], delay);
-        shards.holding = None;
-        shards.tick(&[0, 1, 2], 100);
-        let ends = [0, 1, 2].map(|node| shards.offsets(node).high_watermark);
-        assert_eq!((ends, shards.cache_losses), ([1; 3], vec![1]), "after {delay} ticks");
-    }
-}
-
-#[test]
-fn a_majority_that_lost_power_does_not_wait_for_a_dead_replica() {
-    let mut shards = after_majority_power_loss();
-    shards.tick(&[1, 2], 160);
-    assert!((1..3).any(|node| shards.offsets(node).is_leader));
-    assert_eq!(shards.cache_losses, [0]);
-}
-
 /// A state machine without any state.
 struct Stateless;
 
