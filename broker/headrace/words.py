@@ -3,6 +3,10 @@
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+CONTROLLER_NAME = "headrace/controller/0"
+# The CLI recognizes this refusal by its text.
+NOTHING_TO_RECOVER = "there is nothing to recover"
+
 
 def plural(noun: str, number: int) -> str:
     """Inflect a regular noun for a count: 1 record, 2 records."""
@@ -24,11 +28,35 @@ def abridged(names: list[str], limit: int = 5) -> str:
     return ", ".join(names[:limit]) + more
 
 
+def describe_nodes(nodes: Sequence[int]) -> str:
+    return f"{plural('node', len(nodes))} {', '.join(map(str, sorted(nodes)))}"
+
+
+def describe_lost_offsets(partition: str, ranges: Sequence[Sequence[int]]) -> str:
+    """Name the first few of some half-open ranges. An empty range has no known end."""
+    closed = [(start, end) for start, end in ranges if start < end]
+    names = [str(start) if end - start == 1 else f"{start} to {end - 1}" for start, end in closed]
+    count = sum(end - start for start, end in closed)
+    parts = [f"{counted(count, 'offset')} ({abridged(names)})"] if closed else []
+    if tails := [start for start, end in ranges if start == end]:
+        records = f"any records from offset {min(tails)} onward"
+        parts.append("any newer metadata changes" if partition == CONTROLLER_NAME else records)
+    return " and ".join(parts) or "nothing"
+
+
 def describe_loss(partition: str, ranges: Sequence[Sequence[int]]) -> str:
-    """Name the first few of a partition's lost offsets, given as half-open ranges."""
-    names = [str(start) if end - start == 1 else f"{start} to {end - 1}" for start, end in ranges]
-    count = sum(end - start for start, end in ranges)
-    return f"{partition} lost {counted(count, 'offset')} ({abridged(names)})"
+    """Say what a partition has lost."""
+    text = describe_lost_offsets(partition, ranges)
+    if any(start == end for start, end in ranges):
+        text += " that only the unreachable replicas had"
+    return f"{partition} lost {text}"
+
+
+def offline_remedy(nodes_down: Sequence[int], command: str) -> str:
+    """Say what to do about offline partitions. Starting their nodes loses nothing."""
+    if not nodes_down:
+        return f"if no leader is elected, run: {command}"
+    return f"start {describe_nodes(nodes_down)}; if that is impossible, run: {command}"
 
 
 def describe_quorum_risk(risk: Mapping[str, Any]) -> str:

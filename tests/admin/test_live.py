@@ -211,7 +211,7 @@ ZERO_WITHOUT_FAULTS = {
     "headrace_transform_worker_deaths_total",
 }
 # Present only while a user holds or awaits response memory, a listener uses TLS, or the cluster
-# has a link.
+# has a link or an offline partition.
 CONDITIONAL = {
     "headrace_kafka_answer_bytes",
     "headrace_kafka_waiting_fetches",
@@ -227,6 +227,7 @@ CONDITIONAL = {
     "headrace_link_lag_seconds",
     "headrace_link_mirrored_bytes_total",
     "headrace_link_sync_errors",
+    "headrace_offline_partition",
 }
 
 

@@ -2,19 +2,17 @@
 
 from __future__ import annotations
 
-import http.server
 import json
 import os
 import signal
 import socket
 import subprocess
 import sys
-import threading
-from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import pytest
+from cannedapi import admin_api
 from forkedcli import run_cli
 from typer.testing import CliRunner
 
@@ -26,6 +24,7 @@ from headrace.cli.generate_reference import commands
 from headrace.cli.output import pairs, table
 from headrace.cli.topic.consume import _resolve_offset
 from headrace.cli.topic.produce import _LineSplitter
+from headrace.words import NOTHING_TO_RECOVER
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -327,34 +326,6 @@ def test_tune_list_help_and_dry_run() -> None:
 # -- the admin API ------------------------------------------------------------------------------
 
 
-@contextmanager
-def admin_api(responses: dict[str, Any]) -> Iterator[str]:
-    """Serve canned responses in place of the admin API, to simulate any cluster state."""
-
-    class Handler(http.server.BaseHTTPRequestHandler):
-        def do_GET(self) -> None:
-            response = responses.get(self.path, (404, {"message": "no such path"}))
-            status, body = response() if callable(response) else response
-            data = json.dumps(body).encode()
-            self.send_response(status)
-            self.send_header("Content-Length", str(len(data)))
-            self.end_headers()
-            self.wfile.write(data)
-
-        def log_message(self, *_: Any) -> None:
-            pass
-
-    server = http.server.ThreadingHTTPServer(("127.0.0.1", 0), Handler)
-    thread = threading.Thread(target=server.serve_forever)
-    thread.start()
-    try:
-        yield f"127.0.0.1:{server.server_port}"
-    finally:
-        server.shutdown()
-        server.server_close()
-        thread.join()
-
-
 HEALTHY = {
     "is_healthy": True,
     "unhealthy_reasons": [],
@@ -496,12 +467,33 @@ def test_recover_suggests_recovering_the_controller_first() -> None:
         (["headrace/contoller", "0"], "invalid topic 'headrace/contoller'"),
         (["kafka/flights/3", "4"], "invalid topic 'kafka/flights/3'"),
         (["", "0"], "invalid topic ''"),
+        ([], "TOPIC PARTITION, or --all"),
+        (["--all", "flights", "3"], "--all takes a topic name"),
+        (["--all", ""], "--all takes a topic name"),
+        (["--all", "--from", "1"], "cannot be used with --all"),
     ],
 )
 def test_recover_rejects_invalid_partitions(
     arguments: list[str], message: str, closed_port: str
 ) -> None:
     assert_error(run("partition", "recover", *arguments, "-a", closed_port), 2, message)
+
+
+def test_recover_all_continues_after_a_failure_and_skips_new_leaders() -> None:
+    step = {"nodes_down": [2], "source": 1, "is_empty": False, "lost": [], "reason": None}
+    plan = [{**step, "partition": f"kafka/t/{n}"} for n in range(3)]
+    results = [
+        (503, {"message": "the disk failed"}),
+        (409, {"message": f"node 1 leads t/1: {NOTHING_TO_RECOVER}"}),
+        (200, {"leader_id": 1, "replicas": [1], "lost": [[3, 5], [9, 9]]}),
+    ]
+    responses = {f"/v1/partitions/kafka/t/{n}/recover_recommended": results[n] for n in range(3)}
+    with admin_api({**responses, "/v1/cluster/recovery_plan?empty=false": (200, plan)}) as address:
+        process = run("partition", "recover", "--all", "--yes", "-a", address)
+    rows = process.stdout.splitlines()[1:4]
+    assert [row.split()[3] for row in rows] == ["offline", "skipped", "recovered"]
+    assert rows[2].endswith("2 offsets (3 to 4) and any records from offset 9 onward")
+    assert process.returncode == 3
 
 
 def test_client_error_prints_only_the_server_message() -> None:

@@ -67,7 +67,7 @@ def test_no_record_is_lost_or_duplicated(cluster, old_level):
                 wait_for_commits(transactions)
                 assert feature_level(cluster) == old_level
                 upgrade(cluster, node_id)
-            eventually(lambda: feature_level(cluster) >= 4, "the new feature level", SECONDS)
+            eventually(lambda: feature_level(cluster) >= 5, "the new feature level", SECONDS)
             wait_for_commits(transactions)
         finally:
             transactions.stop()

@@ -44,6 +44,32 @@ def test_every_alert_fires(tmp_path):
 
 
 @pytest.mark.integration
+def test_alert_names_the_offline_partitions_of_its_own_cluster(tmp_path):
+    series = [
+        'headrace_leaderless_partitions{cluster="one"}',
+        'headrace_offline_partition{cluster="one",partition="kafka/a/0",nodes_down="1,2"}',
+        'headrace_offline_partition{cluster="two",partition="kafka/b/0",nodes_down="3"}',
+    ]
+    description = (
+        "kafka/a/0 (nodes down: 1,2). Start the nodes that are down. If that is impossible, run "
+        "`headrace partition recover --all`. `headrace cluster health` lists more partitions."
+    )
+    alert = {
+        "exp_labels": {"cluster": "one", "severity": "critical"},
+        "exp_annotations": {"summary": "1 partitions are offline", "description": description},
+    }
+    name = "HeadracePartitionsWithoutLeader"
+    test = {
+        "interval": "1m",
+        "input_series": [{"series": text, "values": "1x5"} for text in series],
+        "alert_rule_test": [{"eval_time": "5m", "alertname": name, "exp_alerts": [alert]}],
+    }
+    suite = {"rule_files": [str(FILES / "alerts.yml")], "tests": [test]}
+    (tmp_path / "suite.yml").write_text(yaml.safe_dump(suite))
+    subprocess.run([PROMTOOL, "test", "rules", tmp_path / "suite.yml"], check=True)
+
+
+@pytest.mark.integration
 def test_dashboard_queries_are_valid(tmp_path):
     queries = [
         {"record": f"panel:{index}", "expr": text} for index, text in enumerate(expressions())

@@ -145,7 +145,7 @@ class _Api(FastAPI):
 async def _metrics(request: Request, state: State) -> Response:
     from headrace.admin import metrics  # noqa: PLC0415 - keeps prometheus_client out of startup
 
-    text, content_type = metrics.render(state, request.headers.get("accept", ""))
+    text, content_type = await metrics.render(state, request.headers.get("accept", ""))
     return PlainTextResponse(text, headers={"content-type": content_type})
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import re
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,7 @@ from prometheus_client.core import GaugeMetricFamily as Gauge
 from prometheus_client.openmetrics import exposition as openmetrics
 
 from headrace import __version__
+from headrace.errors import EngineError
 from headrace.supervisor import FAILURES
 from headrace.web.accept import accepted_types
 
@@ -22,21 +24,37 @@ if TYPE_CHECKING:
     from prometheus_client import Metric
 
     from headrace.admin.state import AdminState
+    from headrace.bridge.generated.models import OfflinePartition
     from headrace.cluster.lag_monitor import GroupLags
     from headrace.connect.monitor import ConnectMonitor
     from headrace.proxy.service import Proxy
 
 OPENMETRICS = "application/openmetrics-text; version=1.0.0; charset=utf-8"
 TEXT = "text/plain; version=0.0.4; charset=utf-8"
+HAS_LEADERLESS = re.compile(r"\nheadrace_leaderless_partitions [1-9]")
+MAX_OFFLINE_SERIES = 10
+# Health queries other nodes, and a scrape must not wait for them during an outage.
+HEALTH_TIMEOUT_S = 1
 
 
-def render(state: AdminState, accept: str) -> tuple[str, str]:
+async def render(state: AdminState, accept: str) -> tuple[str, str]:
     """Return the metrics and their content type, as negotiated by the Accept header."""
-    engine_text, collector = state.engine.metrics(), _NodeCollector(state)
+    engine_text = state.engine.metrics()
+    offline = await _offline_partitions(state) if HAS_LEADERLESS.search(engine_text) else []
+    collector = _NodeCollector(state, offline)
     if "application/openmetrics-text" in accepted_types(accept):
         text = openmetrics.generate_latest(collector)  # type: ignore[no-untyped-call]
         return engine_text + _decode(text), OPENMETRICS
     return _to_text_format(engine_text) + _decode(generate_latest(collector)), TEXT
+
+
+async def _offline_partitions(state: AdminState) -> list[OfflinePartition]:
+    try:
+        async with asyncio.timeout(HEALTH_TIMEOUT_S):
+            health = await state.cluster.nodes.health(MAX_OFFLINE_SERIES)
+    except (EngineError, TimeoutError):
+        return []
+    return health["offline_partitions"][:MAX_OFFLINE_SERIES]
 
 
 def _decode(exposition: bytes) -> str:
@@ -48,6 +66,7 @@ def _decode(exposition: bytes) -> str:
 @dataclass
 class _NodeCollector:
     state: AdminState
+    offline: list[OfflinePartition]
 
     def collect(self) -> Iterator[Metric]:
         state = self.state
@@ -63,6 +82,8 @@ class _NodeCollector:
         for task, count in FAILURES.items():
             failures.add_metric([task], count)
         yield failures
+        if self.offline:
+            yield _offline(self.offline)
         if state.registry is not None:
             subjects = len(state.registry.log.state.subjects)
             yield Gauge("headrace_schema_registry_subjects", "Registered subjects.", subjects)
@@ -83,6 +104,14 @@ class _NodeCollector:
         yield from (m for m in PROCESS_COLLECTOR.collect() if "virtual_memory" not in m.name)
         threads = len(list(Path("/proc/self/task").iterdir()))
         yield Gauge("process_threads", "Number of OS threads.", threads)
+
+
+def _offline(partitions: list[OfflinePartition]) -> Metric:
+    description = "1 for each of the first few partitions without a leader."
+    offline = Gauge("headrace_offline_partition", description, labels=["partition", "nodes_down"])
+    for entry in partitions:
+        offline.add_metric([entry["partition"], ",".join(map(str, sorted(entry["nodes_down"])))], 1)
+    return offline
 
 
 def _responses(name: str, counts: Mapping[int, int]) -> Metric:

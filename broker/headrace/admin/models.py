@@ -203,6 +203,7 @@ class Move(ResponseModel):
     to: list[int] = Field(description="Nodes that gain a replica.")
     size_bytes: int = Field(description="Size of the partition's log.")
     left_bytes: int = Field(description="Bytes remaining to be copied.")
+    waiting_for: str | None = Field(default=None, description="What blocks it, if anything.")
 
 
 class LeavingNode(ResponseModel):
@@ -214,6 +215,7 @@ class LeavingNode(ResponseModel):
     leaderless: int = Field(
         description="Replicas that cannot be reassigned until their partition has a leader."
     )
+    waiting_for: str | None = Field(default=None, description="What blocks it, if anything.")
 
 
 class Moves(ResponseModel):
@@ -235,14 +237,12 @@ class Decommission(ResponseModel):
     partitions: list[Move] = Field(description="Ongoing reassignments away from the node.")
 
     @classmethod
-    def from_engine(
-        cls, leaving: engine.DecommissionProgress, moves: list[engine.ReassignmentProgress]
-    ) -> Decommission:
+    def of(cls, leaving: LeavingNode, moves: list[Move]) -> Decommission:
         return cls(
-            replicas_left=leaving["replicas"],
-            left_bytes=leaving["left_bytes"],
-            leaderless=leaving["leaderless"],
-            partitions=[Move.model_validate(m) for m in moves if leaving["node_id"] in m["from"]],
+            replicas_left=leaving.replicas,
+            left_bytes=leaving.left_bytes,
+            leaderless=leaving.leaderless,
+            partitions=[move for move in moves if leaving.node_id in move.from_],
         )
 
 
@@ -366,87 +366,6 @@ class Replica(ResponseModel):
     )
 
 
-class Copy(ResponseModel):
-    """The recoverable data of one replica."""
-
-    node_id: int
-    log_start: int | None = Field(
-        default=None, description="Log start offset; null if no data remains."
-    )
-    log_end: int | None = Field(default=None, description="Log end offset.")
-    missing: list[tuple[int, int]] = Field(
-        default=[], description="Lost offset ranges, as start (inclusive) and end (exclusive)."
-    )
-    newest_ms: int | None = Field(
-        default=None,
-        description="Largest record timestamp in Unix milliseconds; -1 if there is none.",
-    )
-    term: int | None = Field(
-        default=None, description="The highest Raft term that the replica has seen."
-    )
-    last_epoch: int | None = Field(
-        default=None, description="The leader epoch of the last readable entry."
-    )
-    is_damaged: bool = Field(default=False, description="Whether the log may have lost entries.")
-    is_recommended: bool = Field(
-        default=False,
-        description="Whether it has the latest leader epoch, and then the last record. False for "
-        "all replicas if one of them runs a release before 0.4.0.",
-    )
-    error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
-
-
-class Copies(ResponseModel):
-    """The recoverable data of each replica of a partition."""
-
-    leader_id: int | None = Field(description="Null if the partition is leaderless.")
-    copies: list[Copy]
-
-
-class Recovered(ResponseModel):
-    """The result of recovering a partition from one replica."""
-
-    leader_id: int
-    replicas: list[int] = Field(description="The new replica assignment.")
-    copy_: Copy = Field(
-        alias="copy", description="The replica from which the partition was recovered."
-    )
-
-
-class Difference(ResponseModel):
-    """The first difference of one kind between a partition's replicas."""
-
-    kind: Literal["records", "keys", "voters", "transactions", "producers"]
-    offsets: tuple[int, int] | None = Field(
-        description="The first differing offset, and the offset after its batch. Null for state."
-    )
-    nodes: list[int] = Field(description="The minority, or all nodes if there is no majority.")
-
-
-class NotCompared(ResponseModel):
-    """A replica that could not be compared."""
-
-    node_id: int
-    reason: str
-
-
-class Verification(ResponseModel):
-    """The result of comparing a partition's replicas."""
-
-    status: Literal["equal", "different", "not_compared", "deleted"]
-    differences: list[Difference]
-    compared: list[int] = Field(description="The nodes that took part until the end.")
-    not_compared: list[NotCompared]
-    bytes_read: int = Field(description="The most that any replica read.")
-
-
-class VerificationStep(ResponseModel):
-    """Either the result of a verification, or the token with which it continues."""
-
-    result: Verification | None
-    resume: str | None
-
-
 class TransferResult(ResponseModel):
     """The leader after a transfer."""
 
@@ -472,10 +391,19 @@ class LostOffsets(ResponseModel):
     """Records that a partition has permanently lost, because no replica had an intact copy."""
 
     partition: str
-    node_id: int = Field(description="The node whose replica was damaged.")
+    node_id: int = Field(description="The node that reports it, and has any quarantined files.")
     ranges: list[tuple[int, int]] = Field(
-        description="The first lost offset of each range, and the offset after its last."
+        description="The first lost offset of each range, and the offset after its last. An empty "
+        "range means any records from that offset onward that only unreachable replicas had."
     )
+
+
+class OfflinePartition(ResponseModel):
+    """A partition or the controller without a leader."""
+
+    partition: str
+    nodes_down: list[int] = Field(description="Its nodes that are down. Start them if you can.")
+    command: str = Field(description="Shows its replicas, and how to recover from one of them.")
 
 
 class QuorumRisk(ResponseModel):
@@ -520,6 +448,9 @@ class HealthOverview(ResponseModel):
     )
     leaderless_count: int
     leaderless_partitions: list[str]
+    offline_partitions: list[OfflinePartition] = Field(
+        default=[], description="The controller if it has no leader, then the same partitions."
+    )
     under_replicated_count: int
     under_replicated_partitions: list[str]
     partitions: int = Field(description="Total number of partitions.")

@@ -91,6 +91,7 @@ RegistryOption = Annotated[
 DryRunOption = Annotated[
     bool, typer.Option("--dry-run", help="Show the changes without applying them.")
 ]
+YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 PartitionsOption = Annotated[
     list[int] | None,
     typer.Option("--partition", "-p", max=2**31 - 1, help="Only this partition. Can be repeated."),

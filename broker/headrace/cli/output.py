@@ -9,6 +9,9 @@ import unicodedata
 from collections.abc import Sequence
 from typing import Any, Self
 
+import typer
+
+from headrace.cli.errors import USAGE, CliError
 from headrace.cli.options import Format
 from headrace.readers.units import format_size
 from headrace.words import plural
@@ -57,6 +60,17 @@ def emit_changes(fmt: Format, changes: list[str], *, dry_run: bool = False) -> N
 def note(message: str) -> None:
     """Print a diagnostic to standard error, so that it never mixes with data."""
     print(escape_lines(message), file=sys.stderr)
+
+
+def require_terminal() -> None:
+    if not sys.stdin.isatty():
+        raise CliError("this cannot be undone; pass --yes to confirm", USAGE)
+
+
+def confirm(question: str) -> None:
+    """Abort unless the user agrees at a terminal."""
+    require_terminal()
+    typer.confirm(question, abort=True, err=True)
 
 
 class Progress:

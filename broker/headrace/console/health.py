@@ -12,12 +12,19 @@ from typing import TYPE_CHECKING
 from headrace.cluster.links import Links
 from headrace.errors import EngineError
 from headrace.transforms.status import statuses
-from headrace.words import describe_loss, describe_quorum_risk, plural, quorum_remedy
+from headrace.words import (
+    CONTROLLER_NAME,
+    describe_loss,
+    describe_quorum_risk,
+    offline_remedy,
+    plural,
+    quorum_remedy,
+)
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from headrace.bridge.generated.models import Broker, HealthOverview, NodeUsage
+    from headrace.bridge.generated.models import Broker, HealthOverview, LostOffsets, NodeUsage
     from headrace.console.history import History
     from headrace.links.service import LinkService
     from headrace.services import NodeServices
@@ -33,7 +40,6 @@ LINK_POLL_INTERVAL_S = 10.0
 # How long a resolved problem stays on the overview.
 RESOLVED_VISIBLE_S = 600
 LIST_LIMIT = 5
-CONTROLLER_LOG = "headrace/controller/0"
 
 
 @dataclass(frozen=True)
@@ -55,7 +61,7 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "controller",
             "No active controller",
             "Topics, users and configuration cannot be changed. Produce and fetch still work.",
-            "Start the nodes that are down: the controller needs a majority of its voters.",
+            _offline_step(health),
             "/nodes",
         )
     if count := health["leaderless_count"]:
@@ -63,7 +69,7 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "leaderless",
             f"{count:,} offline {plural('partition', count)}",
             "Partitions without a leader cannot be written or read.",
-            "Start the nodes that host them. If one is permanently lost, see the recovery guide.",
+            _offline_step(health),
             "/topics?only=not_well",
         )
     healing = {node["node_id"]: node["message"] for node in health["healing"]}
@@ -98,15 +104,33 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
         yield Problem(
             f"lost-{loss['partition']}-{loss['node_id']}",
             describe_loss(loss["partition"], loss["ranges"]),
-            f"The only copy, on node {loss['node_id']}, was corrupt. Consumers skip these offsets.",
-            f"Check the disk, then run: headrace partition acknowledge-loss {loss['partition']}",
+            _loss_impact(loss),
+            f"Note the loss, then run: headrace partition acknowledge-loss {loss['partition']}",
             f"/nodes/{loss['node_id']}",
         )
     yield from _warnings(health)
 
 
+def _offline_step(health: HealthOverview) -> str:
+    """Name no partition, because the reader may not be allowed to see its topic."""
+    down = sorted({node for entry in health["offline_partitions"] for node in entry["nodes_down"]})
+    step = offline_remedy(down, "headrace partition recover --all")
+    return step[0].upper() + step[1:]
+
+
+def _loss_impact(loss: LostOffsets) -> str:
+    if loss["partition"] == CONTROLLER_NAME:
+        return "Recent topics, users or settings may be missing. No node removes a replica for now."
+    if all(start == end for start, end in loss["ranges"]):
+        return "A forced recovery gave them up, and their offsets are reused."
+    return (
+        "They were corrupt, or a recovery gave them up. "
+        f"Node {loss['node_id']} keeps what remains of them in .aside files."
+    )
+
+
 def _warnings(health: HealthOverview) -> Iterator[Problem]:
-    if CONTROLLER_LOG in health["under_replicated_partitions"] and not health["nodes_down"]:
+    if CONTROLLER_NAME in health["under_replicated_partitions"] and not health["nodes_down"]:
         yield Problem(
             "controller-behind",
             "A controller replica is out of sync",

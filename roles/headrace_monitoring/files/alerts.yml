@@ -57,8 +57,13 @@ groups:
         annotations:
           summary: "{{ $value }} partitions are offline"
           description: >-
-            A majority of their replicas is down. List the partitions with `headrace cluster health`
-            and restore the affected nodes.
+            {{ range printf
+            "max by (partition, nodes_down) (%s{cluster=%q,namespace=%q,kafka_cluster=%q})"
+            "headrace_offline_partition" $labels.cluster $labels.namespace $labels.kafka_cluster
+            | query | sortByLabel "partition" }}{{ .Labels.partition }}
+            (nodes down: {{ or .Labels.nodes_down "none" }}). {{ end }}Start the nodes that are
+            down. If that is impossible, run `headrace partition recover --all`.
+            `headrace cluster health` lists more partitions.
       - alert: HeadracePartitionsUnderReplicated
         expr: sum by (cluster, namespace, kafka_cluster) (headrace_under_replicated_partitions) > 0
         for: 10m
@@ -261,10 +266,11 @@ groups:
         labels:
           severity: critical
         annotations:
-          summary: Records were lost in {{ $value }} partitions
+          summary: '{{ $value }} replicas report lost records'
           description: >-
-            No replica had an intact copy. `headrace cluster health` lists the offsets, and
-            `headrace partition acknowledge-loss` ends this alert.
+            No replica had an intact copy, or a forced recovery gave up any records that only the
+            unreachable replicas had. `headrace cluster health` lists the offsets, and
+            `headrace partition acknowledge-loss --all` ends this alert.
       - alert: HeadraceCachedRecordsMayBeLost
         # The report follows a restart, often before the first scrape, so `increase` can miss it.
         expr: >-

@@ -30,7 +30,7 @@ from headrace.admin.routes.partitions import (
     resolve_group,
 )
 from headrace.admin.state import AdminState
-from headrace.cluster.recovery import ReplicaGroup
+from headrace.cluster.recovery_plan import ReplicaGroup
 from headrace.errors import RefusedError
 
 router = redpanda_router("/v1", "for Redpanda's tools")

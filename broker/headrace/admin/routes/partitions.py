@@ -7,7 +7,7 @@ from fastapi import APIRouter, Path, Query
 from headrace.admin.dependencies import State
 from headrace.admin.errors import CONFLICT, NOT_FOUND
 from headrace.admin.models import Partition, Replica, TransferResult
-from headrace.cluster.recovery import ReplicaGroup
+from headrace.cluster.recovery_plan import ReplicaGroup
 from headrace.errors import NotFoundError
 
 router = APIRouter(prefix="/v1", tags=["partitions"])

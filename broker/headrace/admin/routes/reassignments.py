@@ -54,17 +54,17 @@ async def recommission(node_id: NodeId, state: State) -> None:
 @router.get("/brokers/{node_id}/decommission", responses=NOT_FOUND)
 async def decommission_progress(node_id: NodeId, state: State) -> Decommission:
     """Get a node's decommissioning progress. Returns 404 once the node has been removed."""
-    status = await state.cluster.reassignments.status()
-    progress = next((node for node in status["leaving"] if node["node_id"] == node_id), None)
+    status = await moves(state)
+    progress = next((node for node in status.leaving if node.node_id == node_id), None)
     if progress is None:
         raise NotFoundError("not_found", f"node {node_id} is not being decommissioned")
-    return Decommission.from_engine(progress, status["moves"])
+    return Decommission.of(progress, status.moves)
 
 
 @router.get("/moves")
 async def moves(state: State) -> Moves:
     """List the ongoing reassignments and decommissions, with the bytes left to copy."""
-    return Moves.model_validate(await state.cluster.reassignments.status())
+    return Moves.model_validate(await state.cluster.reassignments.explained_status())
 
 
 @router.delete("/moves")

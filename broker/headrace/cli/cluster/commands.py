@@ -25,11 +25,19 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import emit, emit_changes, pairs, table
 from headrace.cli.storage import restore as from_bucket
-from headrace.words import describe_loss, describe_quorum_risk, quorum_remedy
+from headrace.words import (
+    CONTROLLER_NAME,
+    describe_loss,
+    describe_nodes,
+    describe_quorum_risk,
+    offline_remedy,
+    quorum_remedy,
+)
 
 app = command_group("Inspect, configure, resize and back up the cluster.")
 WATCH_INTERVAL_S = 1.0
-CONTROLLER = "headrace/controller/0"
+# With more offline partitions, health suggests one command for all.
+MAX_REMEDIES = 3
 BELOW_TARGET = (
     "{topic} has replication factor {replication_factor}, below its target of "
     "{target_replication_factor}; if this persists, run: headrace cluster rebalance"
@@ -257,7 +265,9 @@ def finalize(
 
 def _format_health(overview: dict[str, Any]) -> str:
     def summarize(key: str) -> str:
-        partitions = [name for name in overview.get(f"{key}_partitions", []) if name != CONTROLLER]
+        partitions = [
+            name for name in overview.get(f"{key}_partitions", []) if name != CONTROLLER_NAME
+        ]
         count = overview.get(f"{key}_count", len(partitions))
         ellipsis = ", ..." if count > len(partitions) > 0 else ""
         return (
@@ -279,10 +289,11 @@ def _format_health(overview: dict[str, Any]) -> str:
             ("nodes with clock skew", overview.get("nodes_with_wrong_clock", [])),
             ("leaderless partitions", summarize("leaderless")),
             ("under-replicated partitions", summarize("under_replicated")),
+            *_offline_lines(overview.get("offline_partitions", [])),
             *(
                 ("warning", "a controller replica is down or lagging")
                 for name in overview.get("under_replicated_partitions", [])
-                if name == CONTROLLER
+                if name == CONTROLLER_NAME
             ),
             *(
                 ("warning", BELOW_TARGET.format_map(topic))
@@ -295,10 +306,42 @@ def _format_health(overview: dict[str, Any]) -> str:
                 )
                 for risk in overview.get("quorum_risks", [])
             ),
-            *(
-                ("data loss", describe_loss(loss["partition"], loss["ranges"]))
-                for loss in overview.get("lost_offsets", [])
-            ),
+            *_loss_lines(overview.get("lost_offsets", [])),
             *(("security", alert) for alert in overview.get("security_alerts", [])),
         ]
     )
+
+
+def _offline_lines(offline: list[dict[str, Any]]) -> list[tuple[str, str]]:
+    if len(offline) <= MAX_REMEDIES:
+        return [
+            ("offline", f"{p['partition']}: {offline_remedy(p['nodes_down'], p['command'])}")
+            for p in offline
+        ]
+    lines = [
+        ("offline", f"{p['partition']}: {describe_nodes(p['nodes_down'])} down")
+        if p["nodes_down"]
+        else ("offline", f"{p['partition']}: its nodes are running")
+        for p in offline
+    ]
+    down = sorted({node for p in offline for node in p["nodes_down"]})
+    return [*lines, ("next step", offline_remedy(down, "headrace partition recover --all"))]
+
+
+def _loss_lines(losses: list[dict[str, Any]]) -> list[tuple[str, str]]:
+    lines = [
+        (
+            "data loss",
+            f"{describe_loss(loss['partition'], loss['ranges'])}; see node {loss['node_id']}",
+        )
+        for loss in losses
+    ]
+    if any(loss["partition"] == CONTROLLER_NAME for loss in losses):
+        lines.append(
+            ("warning", "no node removes a replica until the controller's loss is acknowledged")
+        )
+    if losses:
+        lines.append(
+            ("next step", "note the loss, then run: headrace partition acknowledge-loss --all")
+        )
+    return lines

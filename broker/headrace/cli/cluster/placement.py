@@ -1,12 +1,13 @@
 """`headrace cluster replicate` and `elect-leaders`, which act on whole topics."""
 
-from typing import Annotated
+from typing import Annotated, Any
 from urllib.parse import quote
 
 import typer
 
-from headrace.cli.clients.admin import admin_client
+from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.clients.kafka import Session
+from headrace.cli.cluster.reassignments import warn_if_waiting
 from headrace.cli.errors import REJECTED, CliError
 from headrace.cli.names import TopicArgument, topic_names
 from headrace.cli.options import (
@@ -17,7 +18,7 @@ from headrace.cli.options import (
     FormatOption,
     TimeoutOption,
 )
-from headrace.cli.output import dict_table, emit, table
+from headrace.cli.output import dict_table, emit, note, table
 from headrace.words import counted
 
 
@@ -34,13 +35,39 @@ def replicate(
     Follow the progress with `headrace cluster reassignments`.
     """
     body = {"replication_factor": factor, "dry_run": dry_run}
-    plan = admin_client(admin, timeout).put(
-        f"/v1/topics/{quote(topic, safe='')}/replication_factor", body
-    )
+    api = admin_client(admin, timeout)
+    plan = api.put(f"/v1/topics/{quote(topic, safe='')}/replication_factor", body)
     rows = [(change["partition"], change["before"], change["replicas"]) for change in plan]
     heading = f"{'would reassign' if dry_run else 'reassigning'} {counted(len(rows), 'partition')}"
-    text = f"{heading}\n{table(('PARTITION', 'OLD', 'NEW'), rows)}" if rows else "nothing to change"
+    shortfall = _shortfall(api, topic, factor, plan)
+    text = "no partition can be changed now" if shortfall else "nothing to change"
+    if rows:
+        text = f"{heading}\n{table(('PARTITION', 'OLD', 'NEW'), rows)}"
     emit(fmt, {"name": topic, "partitions": plan, "dry_run": dry_run}, text)
+    if shortfall:
+        note(f"warning: {shortfall}")
+    if plan and not dry_run:
+        warn_if_waiting(api, topic, {change["partition"] for change in plan})
+
+
+def _shortfall(api: AdminApi, topic: str, factor: int, plan: list[dict[str, Any]]) -> str | None:
+    """Describe the partitions that the plan leaves with too few replicas, if there are any."""
+    try:
+        partitions = api.get(f"/v1/partitions/kafka/{quote(topic, safe='')}")
+        health = api.get("/v1/cluster/health_overview")
+    except CliError:
+        # The plan has been applied, so the command has succeeded.
+        return None
+    counts = {partition["partition_id"]: len(partition["replicas"]) for partition in partitions}
+    counts |= {change["partition"]: len(change["replicas"]) for change in plan}
+    if not (short := sum(count < factor for count in counts.values())):
+        return None
+    causes = [f"node {node} is down" for node in health["nodes_down"]]
+    causes += [f"node {node} is in maintenance mode" for node in health["nodes_in_maintenance"]]
+    return (
+        f"{counted(short, 'partition')} cannot get {factor} replicas while "
+        f"{' and '.join(causes) or 'too few nodes are available'}; run the command again later"
+    )
 
 
 def elect_leaders(

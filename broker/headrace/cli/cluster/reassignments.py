@@ -1,6 +1,7 @@
 """`headrace cluster` commands for decommissioning, reassignment and maintenance."""
 
 import time
+from collections import Counter
 from typing import Annotated, Any
 from urllib.parse import quote
 
@@ -25,6 +26,7 @@ MAX_LISTED = 10
 POLL_INTERVAL_S = 2.0
 # Stop waiting for a decommission after this long without progress.
 STALL_TIMEOUT_S = 600.0
+WAITING_ADVICE = "Start the nodes or end their maintenance mode; see: headrace cluster health"
 
 NodeArgument = Annotated[
     str,
@@ -94,6 +96,8 @@ def wait_for_decommission(api: AdminApi, node_id: int) -> None:
 def _stall_reason(state: dict[str, Any]) -> str:
     if state["leaderless"]:
         return f"{state['leaderless']} of its partitions have no leader (see `cluster health`)"
+    if waiting_for := state.get("waiting_for"):
+        return f"it is waiting for {waiting_for}"
     return "no other node can host the remaining replicas (see `cluster health`)"
 
 
@@ -103,7 +107,32 @@ def _format_progress(state: dict[str, Any], elapsed_s: float, initial_bytes: int
     if elapsed_s > POLL_INTERVAL_S and 0 < remaining_bytes < initial_bytes:
         remaining_s = remaining_bytes * elapsed_s / (initial_bytes - remaining_bytes)
         text += f", about {format_duration(max(1, remaining_s))}"
-    return text
+    return text + _format_waiting(state)
+
+
+def _format_waiting(state: dict[str, Any]) -> str:
+    # Nodes before 0.5.0 do not send the field.
+    return f"; waiting for {state['waiting_for']}" if state.get("waiting_for") else ""
+
+
+def warn_if_waiting(api: AdminApi, topic: str, partitions: set[int]) -> None:
+    """Say why reassignments that have just started cannot finish."""
+    try:
+        moves = api.get("/v1/moves")["moves"]
+    except CliError:
+        # They have started, so the command has succeeded.
+        return
+    reasons = Counter(
+        move["waiting_for"]
+        for move in moves
+        if move["topic"] == topic and move["partition_id"] in partitions
+        # An election that waits for no node ends in a moment.
+        if "node" in (move.get("waiting_for") or "")
+    )
+    for reason, count in reasons.items():
+        note(f"warning: {counted(count, 'reassignment')} will wait for {reason}")
+    if reasons:
+        note(WAITING_ADVICE)
 
 
 def find_node(api: AdminApi, selector: str) -> dict[str, Any]:
@@ -209,6 +238,7 @@ def reassign(
     api.post(path, [{"node_id": node_id} for node_id in replicas])
     text = f"reassigning {topic}/{partition} to nodes {', '.join(map(str, replicas))}"
     emit(fmt, {"replicas": replicas}, text)
+    warn_if_waiting(api, topic, {partition})
 
 
 def reassignments(
@@ -246,7 +276,8 @@ def _format_reassignments(state: dict[str, Any]) -> str:
     lines = [
         f"node {node['node_id']} is being decommissioned: {node['replicas']} replicas left, "
         f"{format_size(node['left_bytes'])}"
-        + (f"; {node['leaderless']} waiting for a leader" if node["leaderless"] else "")
+        + (f"; {node['leaderless']} without a leader" if node["leaderless"] else "")
+        + _format_waiting(node)
         for node in state["leaving"]
     ]
     rows = [
@@ -256,11 +287,16 @@ def _format_reassignments(state: dict[str, Any]) -> str:
             reassignment["from"],
             reassignment["to"],
             format_size(reassignment["left_bytes"]),
+            reassignment.get("waiting_for"),
         )
         for reassignment in state["moves"]
     ]
     if rows:
-        lines.append(table(("TOPIC", "PARTITION", "FROM", "TO", "REMAINING"), rows))
+        headers = ("TOPIC", "PARTITION", "FROM", "TO", "REMAINING", "WAITING FOR")
+        width = len(headers) if any(row[-1] for row in rows) else len(headers) - 1
+        lines.append(table(headers[:width], [row[:width] for row in rows]))
+    if any(entry.get("waiting_for") for entry in [*state["moves"], *state["leaving"]]):
+        lines.append(WAITING_ADVICE)
     if not lines:
         idle = "no reassignments in progress"
         return idle if state["balancer"] else f"{idle}; partition.balancer.enable is false"

@@ -1,6 +1,5 @@
 """Create, inspect, switch and delete links."""
 
-import sys
 import time
 from pathlib import Path
 from typing import Annotated, Any
@@ -27,10 +26,11 @@ from headrace.cli.options import (
     Format,
     FormatOption,
     TimeoutOption,
+    YesOption,
     command_group,
     file_argument,
 )
-from headrace.cli.output import emit, emit_changes, emit_deletion, note
+from headrace.cli.output import confirm, emit, emit_changes, emit_deletion, note, require_terminal
 from headrace.words import abridged, counted
 
 app = command_group("Mirror topics from another cluster, to migrate or for disaster recovery.")
@@ -53,7 +53,6 @@ TopicsOption = Annotated[
     list[str] | None,
     typer.Option("--topic", metavar="TOPIC", help="Only this topic. Repeatable. Default: all."),
 ]
-YesOption = Annotated[bool, typer.Option("--yes", "-y", help="Skip the confirmation prompt.")]
 ACLS = typer.Option("--acls/--no-acls", help="Copy ACLs and roles.")
 QUOTAS = typer.Option("--quotas/--no-quotas", help="Copy quotas.")
 
@@ -272,7 +271,7 @@ def end_reverse(
         return
     if not yes:
         topics = api.post(path, {"topics": topics or [], "dry_run": True})["topics"]
-        _confirm(f"End reverse copying of {text.topics(topics)}? There is no way back.")
+        confirm(f"End reverse copying of {text.topics(topics)}? There is no way back.")
     result = api.post(path, {"topics": topics or []})
     _report(fmt, result, f"ended reverse copying of {text.topics(result['topics'])}")
 
@@ -298,7 +297,7 @@ def failover(
     if not (yes or dry_run):
         preview = api.post(path, {"topics": topics or [], "dry_run": True})
         question = f"Fail over {text.topics(preview['topics'])}? This cannot be undone."
-        _confirm("\n".join([text.losses(preview["partitions"]), *text.warnings(preview), question]))
+        confirm("\n".join([text.losses(preview["partitions"]), *text.warnings(preview), question]))
         topics = preview["topics"]
     result = api.post(path, {"topics": topics or [], "dry_run": dry_run})
     _report(fmt, result, text.failed_over(name, result, dry_run=dry_run))
@@ -324,7 +323,7 @@ def resync(
         return
     if not yes:
         api.post(path, body | {"dry_run": True})
-        _confirm(
+        confirm(
             f"Delete this cluster's records and committed offsets of {topic}, and copy them again?"
         )
     _report(fmt, api.post(path, body), f"mirroring topic {topic} anew")
@@ -383,10 +382,10 @@ def failback(
         default = Path(time.strftime("unmirrored-%Y%m%dT%H%M%SZ.jsonl", time.gmtime()))
         file = RecordFile(api, f"{path}/unmirrored", save or default)
         if not yes:
-            _require_terminal()
+            require_terminal()
         file.save(result["partitions"])
         if not yes:
-            _confirm(text.failback_question(result | {"saved": file.count, "file": file.path}))
+            confirm(text.failback_question(result | {"saved": file.count, "file": file.path}))
         # Only now are the topics read-only, so that their ends are final.
         result = api.post(f"{path}/failback", body)
         if not file.save(result["partitions"]):
@@ -457,19 +456,9 @@ def delete(
         return
     if not yes:
         servers = ",".join(find_link(api, name)["servers"])
-        _confirm(f"Delete link {name} to {servers}? No switch back or failback is possible then.")
+        confirm(f"Delete link {name} to {servers}? No switch back or failback is possible then.")
     result = api.delete(link_path(name))
     _report(fmt, {"deleted": name, **result}, f"deleted {name}")
-
-
-def _require_terminal() -> None:
-    if not sys.stdin.isatty():
-        raise CliError("this cannot be undone; pass --yes to confirm", USAGE)
-
-
-def _confirm(question: str) -> None:
-    _require_terminal()
-    typer.confirm(question, abort=True, err=True)
 
 
 def _report(fmt: Format, result: dict[str, Any], summary: str) -> None:

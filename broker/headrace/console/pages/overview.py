@@ -2,17 +2,19 @@
 
 from __future__ import annotations
 
+import contextlib
 from typing import TYPE_CHECKING
 
 from starlette.responses import RedirectResponse, Response
 
+from headrace.cluster.errors import KafkaError
 from headrace.console.context import RequestContext, Routes
 from headrace.console.group_lists import lagging
 from headrace.console.plots import CLUSTER_CHARTS, chart_panel
 from headrace.settings.addresses import join_host_port
 
 if TYPE_CHECKING:
-    from headrace.bridge.generated.models import Broker
+    from headrace.bridge.generated.models import Broker, OfflinePartition
 
 RESULTS_MAX = 20
 TOP_ROWS = 5
@@ -41,7 +43,20 @@ async def _overview(context: RequestContext) -> Response:
         lagging=(await lagging(context))[:TOP_ROWS],
         panel=chart_panel(context, ("cluster",), *CLUSTER_CHARTS),
         bootstrap=_bootstrap(brokers),
+        offline=await _offline_partitions(context),
     )
+
+
+async def _offline_partitions(context: RequestContext) -> list[OfflinePartition]:
+    """Return the first few offline partitions, except those that the user may not describe."""
+    health, visible = context.console.monitor.health, []
+    for entry in health["offline_partitions"] if health else []:
+        namespace, topic, _ = entry["partition"].split("/")
+        with contextlib.suppress(KafkaError):
+            if namespace == "kafka":
+                await context.kafka.topic(topic)
+            visible.append(entry)
+    return visible
 
 
 def _bootstrap(brokers: list[Broker]) -> list[str]:
