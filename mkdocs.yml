@@ -60,7 +60,7 @@ nav:
   - Troubleshoot:
       - Troubleshooting: operate/troubleshooting.md
       - Failure scenarios: operate/reliability.md
-      - Recover from quorum loss: operate/recovery.md
+      - Recover offline partitions: operate/recovery.md
   - Reference:
       - CLI: operate/cli.md
       - Kafka tools and rpk: tools.md
