@@ -79,6 +79,8 @@ def wait_for_decommission(api: AdminApi, node_id: int) -> None:
         now = time.monotonic()
         if (remaining := (state["replicas"], state["left_bytes"])) != last_remaining:
             last_remaining, last_progress = remaining, now
+            # Its next reassignments may not have been planned yet.
+            state["waiting_for"] = None
         baseline = baseline or (now, state["left_bytes"])
         if (text := _format_progress(state, now - baseline[0], baseline[1])) != last_message:
             last_message = text
@@ -104,10 +106,12 @@ def _stall_reason(state: dict[str, Any]) -> str:
 def _format_progress(state: dict[str, Any], elapsed_s: float, initial_bytes: int) -> str:
     remaining_bytes = state["left_bytes"]
     text = f"{state['replicas']} replicas left, {format_size(remaining_bytes)}"
+    if state.get("waiting_for"):
+        return text + _format_waiting(state)
     if elapsed_s > POLL_INTERVAL_S and 0 < remaining_bytes < initial_bytes:
         remaining_s = remaining_bytes * elapsed_s / (initial_bytes - remaining_bytes)
         text += f", about {format_duration(max(1, remaining_s))}"
-    return text + _format_waiting(state)
+    return text
 
 
 def _format_waiting(state: dict[str, Any]) -> str:
