@@ -379,7 +379,8 @@ def test_releases_under_one_prometheus_alert_separately(helm, tmp_path):
     rules = {rule["alert"]: rule for rule in specs["PrometheusRule"]["groups"][0]["rules"]}
 
     def fires(alert: str, *releases: int) -> dict:
-        texts = rules[alert]["annotations"].items()
+        # No series names a partition here, so the loop over them prints nothing.
+        texts = [(k, v.split("{{ end }}")[-1]) for k, v in rules[alert]["annotations"].items()]
         expected = [
             {
                 "exp_labels": alerts[index],
