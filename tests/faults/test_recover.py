@@ -189,6 +189,10 @@ def test_replaced_disk_with_one_and_two_replicas(start_cluster):
     run_cli("dev", "up", "--dir", str(cluster.folder), "--timeout", "1")
     eventually(lambda: health(cluster, 0)["all_nodes"] == [0, 1, 2, 3], "it has a new ID", 120)
     eventually(lambda: health(cluster, 0)["nodes_down"] == [2], "the new node is running")
+    offline = {"kafka/pairs/0", "kafka/pairs/1"}
+    eventually(
+        lambda: offline <= set(health(cluster, 0)["leaderless_partitions"]), "leaders step down"
+    )
 
     assert "node 0 has records" in command(cluster, 0, "partition recover pairs 0 --empty", 3)
     rows = recover_all(cluster, 0, "pairs --yes")
