@@ -55,7 +55,9 @@ def upgrade(cluster, node_id):
     cluster.restart_stopped()
 
 
-@pytest.mark.parametrize(("commit", "old_level"), [("ea5c173", 2), ("66cce3b3", 3)])
+@pytest.mark.parametrize(
+    ("commit", "old_level"), [("ea5c173", 2), ("66cce3b3", 3), ("1810c16a", 4)]
+)
 def test_no_record_is_lost_or_duplicated(cluster, old_level):
     for topic in ("transactional", "plain"):
         make_topic(cluster.bootstrap, topic, PARTITIONS)
@@ -76,7 +78,7 @@ def test_no_record_is_lost_or_duplicated(cluster, old_level):
     assert not cluster.unexpected_log_lines()
 
 
-@pytest.mark.parametrize("commit", ["ea5c173", "66cce3b3"])
+@pytest.mark.parametrize("commit", ["ea5c173", "66cce3b3", "1810c16a"])
 def test_killed_nodes_are_rolled_back_without_loss(cluster, commit):
     for topic in ("transactional", "plain"):
         make_topic(cluster.bootstrap, topic, PARTITIONS)

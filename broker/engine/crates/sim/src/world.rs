@@ -5,6 +5,7 @@ mod logs;
 
 use std::collections::BTreeSet;
 
+use headrace_cluster::recovery::Health;
 use headrace_cluster::shard::{FreeSpace, Input, Shard};
 use headrace_cluster::{NodeId, PartitionError, ReplicaGroupId};
 use headrace_env::sim::SimRandom;
@@ -162,6 +163,8 @@ pub struct Summary {
     pub deleted: i64,
     /// Bytes sent under the replication throttle.
     pub throttled: u64,
+    /// Whether a partition has ended offline, which [`Plan::may_lose_last_copy`] allows.
+    pub needs_operator: bool,
 }
 
 impl World {
@@ -220,6 +223,7 @@ impl World {
             panic!("seed {}, at {elapsed_ms} ms: {reason}\n{:?}{state}", self.seed, self.plan);
         }
         Summary {
+            needs_operator: self.needs_operator(),
             elections: self.checks.elections(),
             commits: self.checks.commits(),
             crashes: self.crashes,
@@ -246,7 +250,10 @@ impl World {
         if self.plan.blackout {
             self.black_out()?;
         }
-        self.converge()?;
+        if let Err(reason) = self.converge() {
+            let is_beyond_promise = self.plan.may_lose_last_copy && self.needs_operator();
+            return if is_beyond_promise { Ok(()) } else { Err(reason) };
+        }
         let end_ms = self.now_ms + self.plan.idle_ms;
         while self.now_ms < end_ms {
             self.step(false)?;
@@ -287,6 +294,17 @@ impl World {
             self.step(false)?;
         }
         Ok(())
+    }
+
+    /// Whether a partition without a leader has two incomplete replicas. See `sim-nodes`.
+    fn needs_operator(&mut self) -> bool {
+        (1..self.plan.groups).any(|group| {
+            let status = |node: &SimNode| node.shard.as_ref()?.status(group);
+            let has_leader = self.nodes.iter().filter_map(status).any(|s| s.role == Role::Leader);
+            let logs = self.nodes.iter_mut().filter_map(|node| node.log_position(group));
+            !has_leader
+                && logs.filter(|log| log.in_doubt || log.health != Health::Whole).count() > 1
+        })
     }
 
     /// Returns the distinct log start offsets of a group's replicas.

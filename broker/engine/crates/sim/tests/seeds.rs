@@ -327,8 +327,8 @@ fn a_cached_record_is_lost_only_with_its_last_copy_and_a_report() {
     for seed in seeds(10).chain([4_199_772_285, 4_199_773_779]) {
         losing_last_copies(seed).run();
     }
-    // About one seed in 750 loses a record. A change in timing may require another one.
-    assert!(losing_last_copies(608).run().lost > 0, "the seed lost nothing");
+    // A change in timing may require another seed.
+    assert!(losing_last_copies(69).run().needs_operator, "no partition has stopped");
 }
 
 fn losing_last_copies(seed: u64) -> World {

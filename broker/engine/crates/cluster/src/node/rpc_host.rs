@@ -21,7 +21,7 @@ use super::{
     verify_replica,
 };
 use crate::error::PartitionError;
-use crate::image::{HostPort, NodeId, RECOVERIES_SINCE_LEVEL};
+use crate::image::{HostPort, NodeId, CONTROLLER_GROUP, RECOVERIES_SINCE_LEVEL};
 use crate::rpc::gossip::Gossip;
 use crate::rpc::heartbeat;
 use crate::rpc::messages::{DiscoveryInfo, Request, Response};
@@ -336,8 +336,13 @@ impl Inner {
         if self.is_decommissioned(caller) {
             return Err(permission_denied(format!("node {id} was decommissioned")));
         }
+        let cluster_uuid = self.data_dir.identity().cluster_uuid;
+        let is_of_cluster = cluster_uuid.is_some() && caller.cluster_uuid == cluster_uuid;
         match self.uuid_of(id) {
             Some(uuid) if uuid == caller.node_uuid => Ok(()),
+            // Only the controller hands out the cluster's UUID. It may have given the ID of a
+            // decommissioned node to the caller, and this node may need the caller to learn that.
+            Some(_) if is_of_cluster && !self.has_live_leader(CONTROLLER_GROUP) => Ok(()),
             Some(uuid) => {
                 let directory = caller.node_uuid;
                 tracing::warn!(node = id, folder = %directory, known = %uuid, "peer link rejected");
@@ -348,13 +353,9 @@ impl Inner {
                 )))
             }
             // The peer has just registered and the local metadata is behind.
-            None if caller.cluster_uuid.is_some()
-                && caller.cluster_uuid == self.data_dir.identity().cluster_uuid =>
-            {
-                Ok(())
-            }
+            None if is_of_cluster => Ok(()),
             // Membership cannot be checked until this node has finished bootstrapping.
-            None if self.data_dir.identity().cluster_uuid.is_none() => {
+            None if cluster_uuid.is_none() => {
                 let reason = format!("cannot verify node {id} before joining a cluster");
                 Err(io::Error::new(io::ErrorKind::NotConnected, reason))
             }

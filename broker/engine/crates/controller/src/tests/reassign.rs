@@ -2,7 +2,7 @@
 
 use super::Cluster;
 use crate::command::Reassignment;
-use crate::image::NodeId;
+use crate::image::{ForcedRecovery, NodeId};
 use crate::{ControllerCommand, ControllerReply, State, FEATURE_LEVEL_MAX};
 
 fn reassign(cluster: &mut Cluster, replicas: Option<&[NodeId]>, allow_factor_change: bool) -> i16 {
@@ -157,4 +157,30 @@ fn invalid_reassignments_are_rejected() {
     };
     let ControllerReply::Reassignments(results) = cluster.ok(unknown) else { panic!() };
     assert_eq!(results[0].as_ref().map(|e| e.code.0), Some(3));
+}
+
+#[test]
+fn a_recovery_is_abandoned_while_an_earlier_history_completes_reassignments() {
+    let (mut cluster, group) = setup();
+    let recovery = ForcedRecovery {
+        number: 1,
+        last_term: 3,
+        last_index: 9,
+        end_offset: 5,
+        first_gap: None,
+        is_abandoned: false,
+    };
+    cluster.ok(ControllerCommand::RecordRecovery { group, recovery });
+    for (node, recovery, is_abandoned) in
+        [(0, 1, false), (1, 0, true), (2, 1, false), (3, 2, false)]
+    {
+        assert_eq!(reassign(&mut cluster, Some(&[node]), true), 0);
+        let (replicas, version) = (vec![node], None);
+        cluster.ok(ControllerCommand::FinishReassignment { group, replicas, version, recovery });
+        let image = cluster.state.image();
+        assert_eq!(
+            image.partition("t", 0).expect("exists").recoveries[0].is_abandoned,
+            is_abandoned
+        );
+    }
 }
