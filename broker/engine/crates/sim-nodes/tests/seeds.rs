@@ -103,7 +103,7 @@ fn a_seed_and_its_plan_replay_identically_with_any_logging() {
 #[test]
 fn a_fault_can_wait_for_each_event() {
     let mut plan = quiet_plan();
-    plan["duration_ms"] = json!(40_000);
+    plan["nodes"][0]["shards"] = json!(1);
     let events = ["LeaderElected", "MembershipProposed", "DamageDecided", "NodeStarted"];
     let events = [&events[..], &["MarkerWritten", "SegmentRemoved"]].concat();
     let waiting = |event: &&str| {
