@@ -246,7 +246,7 @@ def test_failback_infers_the_deletion_of_a_value_that_it_has_saved(link, back, t
 
     file = tmp_path / "saved.jsonl"
     with mock.patch.multiple(
-        commands, _require_terminal=mock.DEFAULT, _confirm=delete_before_confirming
+        commands, require_terminal=mock.DEFAULT, confirm=delete_before_confirming
     ):
         back.run("failback", "--from", link.target.bootstrap, "--save", file, "--intact")
     assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0

@@ -342,22 +342,6 @@ class Operations(ABC):
         result: int = await self.call("finalize_upgrade", {}, timeout_s)
         return result
 
-    async def force_single_member(
-        self,
-        *,
-        above_term: int,
-        node_id: int,
-        partition: int | None = None,
-        topic: str | None = None,
-        timeout_s: float = TIMEOUT_S,
-    ) -> None:
-        await self.call(
-            "force_single_member",
-            {"above_term": above_term, "node_id": node_id}
-            | _given(partition=partition, topic=topic),
-            timeout_s,
-        )
-
     async def group_activity(self, *, group: str, timeout_s: float = TIMEOUT_S) -> GroupActivity:
         result: GroupActivity = await self.call("group_activity", {"group": group}, timeout_s)
         return result

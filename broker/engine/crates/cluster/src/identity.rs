@@ -17,6 +17,10 @@ use uuid::Uuid;
 use crate::image::{HostPort, NodeId};
 
 pub const FILE_NAME: &str = "identity.json";
+/// Exists in a data directory that was refused as a duplicate.
+pub const REFUSED_NAME: &str = "refused";
+const KEEP_ORIGINAL: &str = "if this is the copy, empty its data_directory to join as a new node; \
+    if it is the original, stop the copy and delete the file \"refused\" in data_directory";
 const BACKUP_NAME: &str = "identity.json.copy";
 const TEMPORARY_NAME: &str = "identity.json.new";
 const FORMAT: u32 = 1;
@@ -81,10 +85,12 @@ pub enum IdentityError {
     /// The data directory is a copy of a running node's.
     #[error(
         "another process with this node's identity is running at {address}, so one data directory \
-         is a copy of the other; stop that process, or start this node with an empty \
-         data_directory to join as a new node"
+         is a copy of the other; {KEEP_ORIGINAL}"
     )]
     Duplicate { address: String },
+    /// The data directory was refused as a duplicate, and must not replace a restarting original.
+    #[error("this data directory was refused because a copy of it was running; {KEEP_ORIGINAL}")]
+    Refused,
     /// The data belongs to another node of the cluster.
     #[error(
         "the data directory belongs to node {found}, but this node is configured as {expected}; \

@@ -109,7 +109,7 @@ impl From<&StartError> for Failure {
                 IdentityError::OtherCluster { .. } => Code::OtherCluster,
                 IdentityError::OtherNode { .. } => Code::OtherNode,
                 IdentityError::Decommissioned => Code::Decommissioned,
-                IdentityError::Duplicate { .. } => Code::DataDirInUse,
+                IdentityError::Duplicate { .. } | IdentityError::Refused => Code::DataDirInUse,
             },
             StartError::Locked { .. } => Code::DataDirInUse,
             StartError::Bind { source, .. } => bind_code(source),

@@ -9,8 +9,8 @@ use headrace_cluster::clocks::Clocks;
 use headrace_cluster::image::{Image, Partition};
 use headrace_cluster::recovery::{LogPosition, Peers};
 use headrace_cluster::shard::{
-    CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, ReplicaSettings, Shard,
-    ShardConfig, ShardEvent, Throttle, Throttled,
+    CatchUpJob, FreeSpace, Input, IterationOutput, NewReplica, Rates, Removal, ReplicaSettings,
+    Shard, ShardConfig, ShardEvent, Throttle, Throttled,
 };
 use headrace_cluster::{Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId};
 use headrace_env::sim::{SimEnv, SimRandom};
@@ -305,7 +305,7 @@ impl SimNode {
                 (false, _) => {
                     self.handle(Input::Remove {
                         group,
-                        moved: true,
+                        removal: Removal::MOVED,
                         recoveries: Vec::new(),
                         reply,
                     });

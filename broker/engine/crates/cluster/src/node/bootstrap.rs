@@ -310,6 +310,9 @@ pub(crate) async fn watch_seeds(inner: Arc<Inner>) {
         if let Some((address, _)) =
             duplicate.zip(duplicate_since).filter(|d| d.1.elapsed() > patience)
         {
+            if let Err(error) = inner.data_dir.mark_refused() {
+                tracing::warn!(%error, "cannot mark the data directory as refused");
+            }
             inner.health.fail(IdentityError::Duplicate { address: address.to_string() }.into());
             return;
         }

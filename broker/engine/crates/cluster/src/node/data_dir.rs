@@ -32,6 +32,9 @@ impl DataDir {
     pub fn open(env: &Env, config: &NodeConfig) -> Result<DataDir, StartError> {
         let (path, disk) = (config.data_dir.clone(), env.disk.clone());
         let lock = Mutex::new(Some(lock(disk.as_ref(), &path)?));
+        if disk.exists(&path.join(identity::REFUSED_NAME)) {
+            return Err(IdentityError::Refused.into());
+        }
         let has_logs = !shard_indexes(disk.as_ref(), &path)?.is_empty();
         if has_logs && identity::read(disk.as_ref(), &path)?.is_none() {
             // Under a new identity, the logs' votes would count for another node.
@@ -60,6 +63,12 @@ impl DataDir {
 
     pub fn initial_members(&self) -> Vec<InitialMember> {
         self.identity.load().initial_members.clone()
+    }
+
+    /// Keeps the directory from starting again until an operator has chosen between its copies.
+    pub fn mark_refused(&self) -> io::Result<()> {
+        self.disk.open(&self.path.join(identity::REFUSED_NAME), OpenMode::Create)?.sync_data()?;
+        self.disk.sync_dir(&self.path)
     }
 
     /// Durably stores the node's identity.

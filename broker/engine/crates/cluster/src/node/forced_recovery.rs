@@ -73,18 +73,6 @@ pub(super) async fn recover(
     Ok(replicas)
 }
 
-/// Like [`recover`], for a caller that has changed the assignment.
-pub(super) async fn force_single_member(
-    inner: &Arc<Inner>,
-    group: ReplicaGroupId,
-    source: NodeId,
-    above_term: u64,
-) -> Result<(), String> {
-    let others = survey(inner, group, source).await;
-    let above_term = above_term.max(others.above_term);
-    force(inner, group, source, Survey { above_term, ..others }).await
-}
-
 /// Keeps the replicas that are running, and replaces the others as far as there are nodes.
 fn new_replicas(
     inner: &Inner,

@@ -41,6 +41,12 @@ impl Losses {
         lock(&self.local).contains_key(&CONTROLLER_GROUP)
     }
 
+    /// Whether this node has had entries of the controller's log that the cluster lacks.
+    pub fn has_had_other_metadata(&self) -> bool {
+        let local = lock(&self.local);
+        local.get(&CONTROLLER_GROUP).is_some_and(|lost| lost.iter().any(|(from, upto)| from < upto))
+    }
+
     /// Whether this node or a peer that `is_member` has lost entries of the controller's log.
     pub fn any_has_lost_metadata(&self, is_member: impl Fn(NodeId) -> bool) -> bool {
         self.has_lost_metadata()

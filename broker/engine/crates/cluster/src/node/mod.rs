@@ -358,19 +358,6 @@ impl Node {
         forced_recovery::recover(&self.inner, group, source).await
     }
 
-    /// Like [`Node::recover`], once `node` is the partition's preferred leader.
-    ///
-    /// # Errors
-    /// A message for the operator.
-    pub async fn force_single_member(
-        &self,
-        group: ReplicaGroupId,
-        node: NodeId,
-        above_term: u64,
-    ) -> Result<(), String> {
-        forced_recovery::force_single_member(&self.inner, group, node, above_term).await
-    }
-
     /// Returns what the controller does about each node that is down.
     pub async fn healing(&self) -> Vec<NodeHealing> {
         balance::healing_status(&self.inner).await

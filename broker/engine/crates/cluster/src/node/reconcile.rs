@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use headrace_log::{LogConfig, LogMeta};
-use headrace_raft::ConfState;
+use headrace_raft::{recovery_number, ConfState};
 use headrace_recovery::Peers;
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ use crate::image::{
 use crate::partition::in_sync::peer_of;
 use crate::partition::shared::PartitionShared;
 use crate::partition::PartitionConfig;
-use crate::shard::{Input, NewReplica, PartitionHandle, ReplicaSettings, Tiering};
+use crate::shard::{Input, NewReplica, PartitionHandle, Removal, ReplicaSettings, Tiering};
 
 /// Interval between passes when the metadata has not changed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -277,7 +277,13 @@ async fn reconcile(
     let Some(local_id) = inner.node_id() else { return false };
     let mut desired = desired_replicas(image, local_id);
     *caching = postpone_caching(inner, image.version(), &mut desired, caching);
-    let (missing, changed, obsolete) = compare(inner, image, local_id, &desired, registered);
+    let (missing, changed, mut obsolete) = compare(inner, image, local_id, &desired, registered);
+    let is_overruled = registered && is_overruled(inner);
+    // Without a lost controller entry, later partitions can have other IDs and replicas. So nothing
+    // is deleted until an operator has acknowledged the loss.
+    if !is_overruled && inner.losses.any_has_lost_metadata(|node| image.node(node).is_some()) {
+        obsolete.clear();
+    }
     let converged = missing.is_empty() && changed.is_empty() && obsolete.is_empty();
     for group in changed {
         configure(inner, group, &desired[&group]);
@@ -297,9 +303,16 @@ async fn reconcile(
         }
     }
     for (group, moved) in obsolete {
-        remove(inner, image, group, moved).await;
+        remove(inner, image, group, Removal { moved, is_overruled }).await;
     }
     converged && caching.is_empty()
+}
+
+/// Whether a forced recovery of the controller has undone metadata that this node had.
+fn is_overruled(inner: &Inner) -> bool {
+    let controller = inner.replicas.get(CONTROLLER_GROUP);
+    let term = controller.map_or(0, |handle| handle.shared().reader.last_term());
+    recovery_number(term) > 0 && inner.losses.has_had_other_metadata()
 }
 
 /// Groups to open, to configure and to remove. The flag means reassigned rather than deleted.
@@ -318,11 +331,6 @@ fn compare(
         desired.get(group).filter(|w| w.settings != hosted.settings).map(|_| *group)
     };
     let changed = hosted.iter().filter_map(changed).collect();
-    // Without a lost controller entry, later partitions can have other IDs and replicas. So nothing
-    // is removed until an operator has acknowledged the loss.
-    if inner.losses.any_has_lost_metadata(|node| image.node(node).is_some()) {
-        return (missing, changed, Vec::new());
-    }
     // Group IDs increase and are never reused. An unknown ID below `next_group` was deleted; a
     // higher one has not reached this node's metadata yet.
     let deleted = |group: ReplicaGroupId| {
@@ -390,9 +398,12 @@ fn configure(inner: &Inner, group: ReplicaGroupId, desired: &DesiredReplica) {
     }
 }
 
-async fn remove(inner: &Inner, image: &Image, group: ReplicaGroupId, moved: bool) {
+async fn remove(inner: &Inner, image: &Image, group: ReplicaGroupId, removal: Removal) {
     let recoveries = image.group(group).map_or(Vec::new(), |(.., p)| p.recoveries.clone());
-    match inner.shards.call(group, |reply| Input::Remove { group, moved, recoveries, reply }).await
+    match inner
+        .shards
+        .call(group, |reply| Input::Remove { group, removal, recoveries, reply })
+        .await
     {
         Ok(Ok(())) => {
             topic_metrics::collect(inner, inner.replicas.remove(group).as_slice());

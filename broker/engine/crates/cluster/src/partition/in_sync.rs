@@ -26,9 +26,8 @@ pub(crate) fn peer_of(node: NodeId) -> PeerId {
 #[derive(Clone, Copy, Debug, Default)]
 struct Follower {
     last_contact_ms: Option<i64>,
-    /// The leader's last index at `mark_ms`.
-    mark_index: u64,
-    mark_ms: i64,
+    /// The leader's last index at some time, and that time.
+    mark: Option<(u64, i64)>,
     caught_up_ms: Option<i64>,
     /// Start of the current uninterrupted in-sync period.
     in_sync_since_ms: Option<i64>,
@@ -79,7 +78,7 @@ impl IsrTracker {
     /// Records that `peer` had the whole log, up to `last_index`, when it was last heard from.
     pub fn record_caught_up(&mut self, peer: PeerId, last_index: u64, at_ms: i64) {
         let follower = self.followers.entry(peer).or_default();
-        (follower.mark_index, follower.mark_ms) = (last_index, at_ms);
+        follower.mark = Some((last_index, at_ms));
         (follower.last_contact_ms, follower.caught_up_ms) = (Some(at_ms), Some(at_ms));
     }
 
@@ -96,14 +95,11 @@ impl IsrTracker {
         let mut current = vec![node_of(self.local_id)];
         let mut possible = 1;
         for status in peers {
-            let follower = self.followers.entry(status.peer).or_insert(Follower {
-                mark_index: last_index,
-                mark_ms: now_ms,
-                ..Follower::default()
-            });
-            if status.matched >= follower.mark_index && status.matched > 0 {
-                follower.caught_up_ms = Some(follower.mark_ms);
-                (follower.mark_index, follower.mark_ms) = (last_index, now_ms);
+            let follower = self.followers.entry(status.peer).or_default();
+            let (mark_index, mark_ms) = *follower.mark.get_or_insert((last_index, now_ms));
+            if status.matched >= mark_index && status.matched > 0 {
+                follower.caught_up_ms = Some(mark_ms);
+                follower.mark = Some((last_index, now_ms));
                 if status.matched >= last_index {
                     follower.caught_up_ms = Some(now_ms);
                 }

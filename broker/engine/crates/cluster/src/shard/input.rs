@@ -123,8 +123,7 @@ pub enum Input {
     /// Closes a replica and deletes its files.
     Remove {
         group: ReplicaGroupId,
-        /// The replica was reassigned, so its log is emptied but its term and vote are kept.
-        moved: bool,
+        removal: Removal,
         /// Records that these have given up are quarantined instead of deleted.
         recoveries: Vec<ForcedRecovery>,
         reply: oneshot::Sender<Result<(), PartitionError>>,
@@ -368,4 +367,19 @@ impl ShardReceiver {
 pub struct ForcedRecoveryOrder {
     pub initial_members: ConfState,
     pub others: Survey,
+}
+
+/// Why a replica is removed.
+#[derive(Clone, Copy, Debug)]
+pub struct Removal {
+    /// It was reassigned, so its log is emptied but its term and vote are kept.
+    pub moved: bool,
+    /// A forced recovery has undone metadata of this node. That may have included the replica's
+    /// topic, or another recovery of its partition.
+    pub is_overruled: bool,
+}
+
+impl Removal {
+    pub const MOVED: Removal = Removal { moved: true, is_overruled: false };
+    pub const DELETED: Removal = Removal { moved: false, is_overruled: false };
 }

@@ -51,8 +51,8 @@ use headrace_wire::batch::BatchHeader;
 
 pub use handle::{PartitionHandle, ReadResult};
 pub use input::{
-    shard_queue, ForcedRecoveryOrder, FreeSpace, Input, NewReplica, ReplicaSettings, ShardReceiver,
-    ShardSender, Tiering,
+    shard_queue, ForcedRecoveryOrder, FreeSpace, Input, NewReplica, Removal, ReplicaSettings,
+    ShardReceiver, ShardSender, Tiering,
 };
 pub use machine::StateMachine;
 pub use outbox::CatchUpJob;
@@ -278,8 +278,8 @@ impl Shard {
             }
             Input::Unreachable { node } => self.unreachable(node),
             Input::Open { replica, on_open } => on_open(self.open_replica(*replica)),
-            Input::Remove { group, moved, recoveries, reply } => {
-                let _ = reply.send(self.retire(group, moved, &recoveries));
+            Input::Remove { group, removal, recoveries, reply } => {
+                let _ = reply.send(self.retire(group, removal, &recoveries));
             }
             Input::Configure { group, settings } => self.configure(group, settings),
             Input::Transfer { group, to, reply } => drop(reply.send(self.transfer(group, to))),

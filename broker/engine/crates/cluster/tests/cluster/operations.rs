@@ -153,6 +153,76 @@ fn returning_nodes_that_are_assigned_again_copy_the_recovered_history() {
     simulate(returning_nodes_lose(true, true));
 }
 
+/// Starts all nodes, and restarts those that a forced recovery has stopped.
+async fn reunite(cluster: &mut Cluster) {
+    cluster.start_all();
+    sleep(SETTLE).await;
+    for node in 0..3 {
+        if cluster.node(node).fatal_error().is_some() {
+            cluster.stop(node).await;
+            cluster.start(node);
+        }
+    }
+    cluster.ready().await;
+    sleep(SETTLE).await;
+}
+
+fn is_quarantined(cluster: &Cluster, group: u64, value: &str) -> bool {
+    let mut kept = (0..3).flat_map(|node| files(cluster, node, group, "aside"));
+    kept.any(|path| String::from_utf8_lossy(&read(&path)).contains(value))
+}
+
+#[test]
+fn a_topic_that_the_recovered_controller_lacks_is_reported_and_quarantined() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        cluster.stop(2).await;
+        let group = cluster.create_topic(0, "t", 1, 2, &[]).await[0];
+        cluster.append(group, batch("only copy")).await;
+        cluster.stop_all().await;
+        cluster.start(2);
+        sleep(SETTLE).await;
+        cluster.recover(CONTROLLER_GROUP).await;
+        reunite(&mut cluster).await;
+        assert_eq!(cluster.losses(group).await, [(0, 1)].into());
+        for group in [CONTROLLER_GROUP, group] {
+            cluster.node(2).acknowledge_losses(group).await.expect("is acknowledged");
+        }
+        sleep(SETTLE).await;
+        assert!(is_quarantined(&cluster, group, "only copy"));
+        cluster.stop_all().await;
+    });
+}
+
+#[test]
+fn of_two_independent_recoveries_the_losing_one_is_reported_and_quarantined() {
+    simulate(async {
+        let mut cluster = Cluster::started(3).await;
+        let group = cluster.create_topic(0, "t", 1, 3, &[]).await[0];
+        write_values(&cluster, group, 5).await;
+        sleep(SETTLE).await;
+        cluster.stop_all().await;
+        for (node, value) in [(2, "first recovery"), (0, "second recovery")] {
+            cluster.start(node);
+            sleep(SETTLE).await;
+            cluster.recover(CONTROLLER_GROUP).await;
+            cluster.ready().await;
+            cluster.recover(group).await;
+            cluster.append(group, batch(value)).await;
+            for group in [CONTROLLER_GROUP, group] {
+                cluster.node(node).acknowledge_losses(group).await.expect("is acknowledged");
+            }
+            cluster.stop(node).await;
+        }
+        reunite(&mut cluster).await;
+        assert!(cluster.losses(group).await.iter().any(|&(from, upto)| from <= 5 && upto == 6));
+        let values = cluster.read_all(group).await;
+        let lost = if values[5] == "first recovery" { "second recovery" } else { "first recovery" };
+        assert!(is_quarantined(&cluster, group, lost));
+        cluster.stop_all().await;
+    });
+}
+
 #[test]
 fn a_recovered_controller_reuses_no_group_or_producer_id() {
     simulate(async {

@@ -5,11 +5,11 @@ use std::time::Duration;
 
 use headrace_cluster::NodeConfig;
 use headrace_env::{Disk, OpenMode};
-use headrace_sim_runtime::scenario::{disk, network, simulate};
+use headrace_sim_runtime::scenario::{disk, env, network, simulate};
 use tokio::time::sleep;
 
 use crate::damage::{files, write_values, SETTLE};
-use crate::harness::{batch, new_address, read_values, start, Cluster};
+use crate::harness::{batch, new_address, read_values, start, try_start, Cluster};
 use crate::membership::reassign;
 use crate::operations::{isolate, read};
 use crate::repair::{compact_away, put, remaining_offsets, EAGER_COMPACTION};
@@ -109,7 +109,9 @@ fn a_restored_node_and_a_lagging_one_wait_for_the_intact_one() {
         let (mut cluster, groups) = only_one_node_is_intact(false).await;
         cluster.start_all();
         for group in groups {
-            assert_eq!(cluster.append(group, batch("after")).await.base_offset, 10);
+            cluster.append(group, batch("after")).await;
+            // A change of leader can make the append repeat itself.
+            assert_eq!(cluster.read_all(group).await.iter().position(|v| v == "after"), Some(10));
         }
         cluster.stop_all().await;
     });
@@ -151,14 +153,16 @@ fn a_copy_of_a_running_node_is_refused() {
             let rpc_advertised =
                 if advertises_original { &original.rpc_advertised } else { &address };
             let rpc_advertised = rpc_advertised.clone();
-            let copy =
-                start(NodeConfig { data_dir, rpc_listen: address, rpc_advertised, ..original });
+            let config = NodeConfig { data_dir, rpc_listen: address, rpc_advertised, ..original };
+            let copy = start(config.clone());
             let error = cluster.until("the copy to give up", |_| copy.failure()).await;
             assert!(error.to_string().contains(&cluster.seeds[node].to_string()), "{error}");
             assert_eq!(epochs(), before);
             assert!(cluster.up().all(|node| node.is_ready()));
             assert_eq!(cluster.node(1).image().node(node as i32).unwrap().rpc, cluster.seeds[node]);
             copy.shutdown().await;
+            let error = try_start(config, env(0)).err().expect("it stays refused");
+            assert!(error.to_string().contains("was refused"), "{error}");
         }
         cluster.stop_all().await;
     });

@@ -99,7 +99,7 @@ async fn missed_a_forced_recovery(corrupt: &str) {
     let force_recovery = async |cluster: &Cluster| {
         let id = survivor as i32;
         reassign(cluster, survivor, "t", vec![id]).await;
-        cluster.node(survivor).force_single_member(group, id, 0).await.expect("is recovered");
+        cluster.node(survivor).recover(group, id).await.expect("is recovered");
         wait_for_reassignment(cluster, "t", group, &[id]).await;
     };
     cluster.stop(stale).await;

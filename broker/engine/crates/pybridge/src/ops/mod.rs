@@ -121,7 +121,6 @@ operations! {
     "set_maintenance" => reassignments::maintenance,
     "inspect_replicas" => recovery::inspect_replicas,
     "recover" => recovery::recover,
-    "force_single_member" => recovery::force_single_member,
     "acknowledge_loss" => recovery::acknowledge_loss,
     "verify_partition" => verify::verify_partition,
     "reassign" => reassignments::reassign,

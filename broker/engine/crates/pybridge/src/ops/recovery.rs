@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::views::require_partition;
-use super::{done, to_json, Context, Outcome};
+use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
 /// The replicas to inspect. Without `topic`, those of the controller.
@@ -31,18 +31,6 @@ pub struct RecoverySource {
     partition: i32,
     /// If this node has no replica, the partition starts empty.
     node_id: NodeId,
-}
-
-/// The replica that becomes the only member. Without `topic`, that of the controller.
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct SingleMember {
-    topic: Option<String>,
-    #[serde(default)]
-    partition: i32,
-    node_id: NodeId,
-    /// The highest term that any replica has seen.
-    above_term: u64,
 }
 
 /// A partition. Without `topic`, the controller.
@@ -105,16 +93,6 @@ pub async fn recover(context: &Context, args: RecoverySource) -> Outcome<Vec<Nod
     let group = group(context, args.topic.as_deref(), args.partition)?;
     let refused = |reason| Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id));
     to_json(&context.node.recover(group, args.node_id).await.map_err(refused)?)
-}
-
-/// Returns once the replica has been reopened and is about to become the leader.
-pub async fn force_single_member(context: &Context, args: SingleMember) -> Outcome {
-    let group = group(context, args.topic.as_deref(), args.partition)?;
-    let forced = context.node.force_single_member(group, args.node_id, args.above_term).await;
-    forced.map_err(|reason| {
-        Failure::new(Code::Refused, format!("node {}: {reason}", args.node_id))
-    })?;
-    done()
 }
 
 /// Returns the losses that are no longer reported.

@@ -8,6 +8,7 @@ use headrace_recovery::{decide, Action, EntryId, Health, Observation};
 use super::Failure;
 use crate::error::PartitionError;
 use crate::image::{ForcedRecovery, ReplicaGroupId};
+use crate::shard::input::Removal;
 use crate::shard::replica::Replica;
 use crate::shard::{Shard, ShardEvent};
 
@@ -88,12 +89,16 @@ impl Shard {
     pub(in crate::shard) fn retire(
         &mut self,
         group: ReplicaGroupId,
-        moved: bool,
+        Removal { moved, is_overruled }: Removal,
         recoveries: &[ForcedRecovery],
     ) -> Result<(), PartitionError> {
+        // Without a record of the log's own history, any of its records may exist nowhere else.
+        let log = self.store.borrow().log(group).map(|log| log.reader());
+        let is_unknown = |log: &LogReader| !moved || recovery_number(log.last_term()) > 0;
+        let whole = log.filter(|log| is_overruled && is_unknown(log)).map(|log| log.first_index());
         self.perform(group, |shard| {
-            shard.keep_tail(group, recoveries, None)?;
-            Ok(shard.remove(group, moved)?)
+            shard.keep_tail(group, recoveries, whole)?;
+            Ok(shard.remove(group, moved || is_overruled)?)
         })
     }
 

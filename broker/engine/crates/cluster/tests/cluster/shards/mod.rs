@@ -12,7 +12,7 @@ use bytes::Bytes;
 use headrace_cluster::image::ReplicaGoal;
 use headrace_cluster::recovery::Peers;
 use headrace_cluster::shard::{
-    Frame, Input, NewReplica, ReplicaSettings, Shard, ShardConfig, ShardEvent,
+    Frame, Input, NewReplica, Removal, ReplicaSettings, Shard, ShardConfig, ShardEvent,
 };
 use headrace_cluster::{
     Acks, AppendOptions, Appended, NodeId, Offsets, PartitionConfig, PartitionError, ReplicaGroupId,
@@ -396,7 +396,10 @@ fn a_log_that_is_too_corrupt_to_truncate_is_fetched_again() {
 fn removal_waits_for_a_truncation() {
     let (mut shards, mut job) = truncating();
     let (reply, mut removed) = oneshot::channel();
-    shards.handle(0, Input::Remove { group: GROUP, moved: true, recoveries: Vec::new(), reply });
+    shards.handle(
+        0,
+        Input::Remove { group: GROUP, removal: Removal::MOVED, recoveries: Vec::new(), reply },
+    );
     assert_eq!(removed.try_recv(), Err(TryRecvError::Empty));
     job.run();
     shards.handle(0, Input::FilesDone(job));
@@ -412,7 +415,7 @@ fn rejoining() -> Shards {
         2,
         Input::Remove {
             group: GROUP,
-            moved: true,
+            removal: Removal::MOVED,
             recoveries: Vec::new(),
             reply: oneshot::channel().0,
         },
@@ -745,7 +748,7 @@ fn stale_messages_do_not_let_a_lost_log_elect_a_lagging_replica() {
         2,
         Input::Remove {
             group: GROUP,
-            moved: true,
+            removal: Removal::MOVED,
             recoveries: Vec::new(),
             reply: oneshot::channel().0,
         },

@@ -56,7 +56,12 @@ fn quiescent_followers_replace_a_leader_whose_shard_stays_alive() {
             let reply = oneshot::channel().0;
             shards.handle(
                 0,
-                Input::Remove { group: GROUP, moved: true, recoveries: Vec::new(), reply },
+                Input::Remove {
+                    group: GROUP,
+                    removal: Removal::MOVED,
+                    recoveries: Vec::new(),
+                    reply,
+                },
             );
         },
     ];
