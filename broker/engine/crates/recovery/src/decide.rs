@@ -95,7 +95,11 @@ pub fn decide(health: Health, observation: Observation<'_>) -> Action {
         }
         Observation::Divergence => Action::StartOver,
         // Continuing the log would keep the values whose tombstones the leader has dropped.
-        Observation::Horizon { reached, horizon } if reached < horizon => Action::StartOver,
+        // A damaged log may have the last intact copy of some entries, so it stays in quarantine.
+        Observation::Horizon { reached, horizon } if reached < horizon => match health {
+            Health::Damaged { .. } => Action::RefetchLog,
+            Health::Whole | Health::Lost => Action::StartOver,
+        },
         Observation::Horizon { .. } => Action::Continue,
         Observation::NoLeader(_) if health == Health::Whole => Action::Continue,
         Observation::NoLeader(comparison) => comparison.action(),

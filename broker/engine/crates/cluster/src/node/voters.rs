@@ -145,15 +145,16 @@ impl VoterPlanner<'_> {
     fn next(&self) -> Option<Step> {
         let change = |change| Some(Step::Change(change));
         let (voters, learners) = (&self.members.voters, &self.members.learners);
-        if let Some(&removed) =
-            voters.iter().chain(learners).find(|&&peer| self.is_permanently_gone(peer))
-        {
-            return change(Membership::Remove(removed));
-        }
+        // This comes first because it never waits for the quorum guard.
         let missing =
             |n: &&Arc<NodeInfo>| !self.members.contains(peer_of(n.id)) && !self.is_replaced(n);
         if let Some(node) = self.image.nodes().find(missing) {
             return change(Membership::AddLearner(peer_of(node.id)));
+        }
+        if let Some(&removed) =
+            voters.iter().chain(learners).find(|&&peer| self.is_permanently_gone(peer))
+        {
+            return change(Membership::Remove(removed));
         }
         let ids = |peers: &[PeerId]| peers.iter().map(|&peer| node_of(peer)).collect::<Vec<_>>();
         let (voters, learners) = (ids(voters), ids(learners));

@@ -171,7 +171,7 @@ impl RaftGroup {
                 self.cached.record(term, from, index.min(last_index))
             }
             Body::Doubt { incarnation } if is_leader => {
-                self.recovering.insert(from, RECOVERING_HEARTBEATS * self.config.heartbeat_ticks);
+                self.recovering.insert(from, RECOVERING_HEARTBEATS);
                 let body = Body::LogEnd { incarnation, last_index };
                 self.extension_messages.push((from, RaftMessage { term, body }));
             }

@@ -191,7 +191,7 @@ pub struct RaftGroup {
     leader_end: Option<(u64, u64)>,
     pub(crate) ballots: Ballots,
     first_election: Option<FirstElection>,
-    /// For how many more ticks each follower counts as recovering.
+    /// For how many more heartbeat responses each follower counts as recovering.
     recovering: BTreeMap<PeerId, usize>,
     /// See [`RaftGroup::take_cache_loss`].
     has_cache_loss: bool,
@@ -387,10 +387,6 @@ impl RaftGroup {
         self.update_recovery();
         self.paused = false;
         self.ballots.tick();
-        self.recovering.retain(|_, ticks| {
-            *ticks -= 1;
-            *ticks > 0
-        });
         self.first_election.take_if(|first| {
             first.patience_ticks = first.patience_ticks.saturating_sub(1);
             self.raw.raft.leader_id != 0
@@ -489,6 +485,10 @@ impl RaftGroup {
                 }
                 self.report_doubt(from, message.term)
             }
+            Body::HeartbeatResponse { .. } => self.recovering.retain(|&peer, responses| {
+                *responses -= usize::from(peer == from);
+                *responses > 0
+            }),
             _ => {}
         }
         if let Some(lost) = self.lost {

@@ -129,10 +129,15 @@ impl Group {
                 (Observation::Horizon { reached, horizon: horizon.into() }, Event::BelowHorizon)
             }
         };
-        if decide(replica.health, observation) != Action::StartOver {
+        let action = decide(replica.health, observation);
+        if action == Action::Continue {
             return false;
         }
         self.events.add(event);
+        if action == Action::RefetchLog {
+            self[node].truncate(0);
+            return true;
+        }
         self.report_tail(node, recovery_number(term), diverges.then_some(common + 1));
         self[node].discard();
         if diverges {

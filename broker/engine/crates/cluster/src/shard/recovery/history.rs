@@ -55,8 +55,8 @@ impl Shard {
     fn starts_over(&mut self, group: ReplicaGroupId, message: &RaftMessage) -> bool {
         let Some(replica) = self.replicas.get_mut(&group) else { return false };
         let divergence = replica.raft.divergence(message).filter(|&index| {
-            // Raft itself replaces uncommitted entries that have no records.
-            index <= replica.raft.status().commit
+            // Raft itself replaces uncommitted entries that have no records, but no log start.
+            index <= replica.raft.status().commit.max(replica.log.first_index())
                 || replica.log.try_end_offset_at(index - 1) != Some(replica.log.end_offset())
         });
         let observation = match (divergence, &message.body) {
@@ -67,15 +67,20 @@ impl Shard {
             }
             _ => return false,
         };
-        if decide(replica.health, observation) != Action::StartOver {
+        let (action, first) = (decide(replica.health, observation), replica.log.first_index());
+        if action == Action::Continue {
             return false;
         }
         if let Some(replica) = self.idle_follower(group) {
             let (partition, mut recoveries) = (&*replica.name, replica.settings.recoveries.clone());
             tracing::warn!(partition, ?observation, "copying the leader's log again");
             recoveries.retain(|recovery| recovery.number <= recovery_number(message.term));
-            self.count(group, Action::StartOver);
+            self.count(group, action);
             drop(self.perform(group, |shard| {
+                if action == Action::RefetchLog {
+                    shard.store.borrow_mut().quarantine_from(group, first)?;
+                    return shard.refetch_quarantined(group);
+                }
                 shard.keep_tail(group, &recoveries, divergence)?;
                 shard.remove(group, true)?;
                 shard.events.push(ShardEvent::Discarded { group });
