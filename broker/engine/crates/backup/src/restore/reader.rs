@@ -37,10 +37,11 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    /// Returns `None` if nothing is left from offset `from` on.
+    /// Returns `None` if the cut is empty. An attempt that finds nothing left from offset `from` on
+    /// still needs [`Self::start`], because an earlier one may have skipped deleted records.
     pub async fn open(archive: Archive, cut: Cut, from: i64) -> Result<Option<Reader>> {
         let requested = from.max(cut.start);
-        let Some(id) = cut.manifest.filter(|_| requested < cut.end) else { return Ok(None) };
+        let Some(id) = cut.manifest.filter(|_| cut.start < cut.end) else { return Ok(None) };
         let manifest = match archive.read_manifest(id).await {
             // A running source has swept it. A later manifest has the same records, less those that
             // retention removed. After compaction it would lack values that later ones replaced.
