@@ -55,6 +55,14 @@ impl Liveness {
         }
     }
 
+    /// Records that another node has the address of `node`. After a refusal, that ends the wait.
+    pub fn record_replaced(&self, node: NodeId, now_ms: i64) {
+        let mut last = self.last.write().unwrap_or_else(|e| e.into_inner());
+        if let Some(last) = last.get_mut(&node).filter(|last| last.refused) {
+            last.at_ms = last.at_ms.min(now_ms - REFUSED_TIMEOUT_MS - 1);
+        }
+    }
+
     pub fn is_alive(&self, node: NodeId, now_ms: i64) -> bool {
         let last = self.last.read().unwrap_or_else(|e| e.into_inner()).get(&node).copied();
         last.is_some_and(|last| {
@@ -149,6 +157,12 @@ mod tests {
         liveness.record_refused(1);
         assert!(liveness.is_alive(1, 10_900), "gossip may still be in flight");
         assert!(!liveness.is_alive(1, 12_500));
+        liveness.record_contact(1, 12_550);
+        liveness.record_replaced(1, 12_560);
+        assert!(liveness.is_alive(1, 12_560), "the other node may have a wrong address");
+        liveness.record_refused(1);
+        liveness.record_replaced(1, 12_570);
+        assert!(!liveness.is_alive(1, 12_570));
         liveness.record_contact(1, 12_600);
         assert!(liveness.is_alive(1, 15_000));
     }

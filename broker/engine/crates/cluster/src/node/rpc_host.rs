@@ -60,6 +60,10 @@ impl ServerHost for Inner {
                 )));
             }
         }
+        let image = self.view.image();
+        for node in image.nodes().filter(|n| n.rpc == caller.rpc && n.uuid != caller.node_uuid) {
+            self.liveness.record_replaced(node.id, self.monotonic_ms());
+        }
         if let Some(id) = caller.node_id.filter(|_| caller.purpose != Purpose::Requests) {
             self.admit_link(caller, id)?;
             let admitted = self.own_duplicate(caller).map_or(Ok(()), Err);
