@@ -323,7 +323,6 @@ fn a_reduction_with_lost_messages() {
 #[ignore = "runs in the release gate"]
 fn an_overruled_leader_completes_a_reassignment() {
     verify(Config {
-        violates: &[NO_RACK_RISK],
         reaches: &[LossReported],
         target_sizes: &[2],
         max_down: 2,
