@@ -59,9 +59,10 @@ impl Shard {
             index <= replica.raft.status().commit.max(replica.log.first_index())
                 || replica.log.try_end_offset_at(index - 1) != Some(replica.log.end_offset())
         });
-        let observation = match (divergence, &message.body) {
-            (Some(_), _) => Observation::Divergence,
-            (None, &Body::Append { horizon: horizon @ 1.., .. }) => {
+        let diverges = divergence.is_some() || replica.is_state_unconfirmed(message.term);
+        let observation = match (diverges, &message.body) {
+            (true, _) => Observation::Divergence,
+            (false, &Body::Append { horizon: horizon @ 1.., .. }) => {
                 let damage = self.store.borrow().damage(group).map_or(0, |end| end.offset);
                 Observation::Horizon { reached: replica.reached(message, horizon, damage), horizon }
             }
@@ -155,6 +156,13 @@ impl Shard {
 }
 
 impl Replica {
+    /// Whether the state reflects entries that the log lacks, and that the history of `term` may
+    /// have replaced. The replica would skip their replacements.
+    fn is_state_unconfirmed(&self, term: u64) -> bool {
+        let state = self.app.borrow();
+        state.index > self.log.last_index() && recovery_number(state.term) < recovery_number(term)
+    }
+
     /// Returns the offset below which this log reflects all deletions.
     fn reached(&mut self, append: &RaftMessage, horizon: i64, damage_offset: i64) -> i64 {
         let log = &self.log;

@@ -20,7 +20,7 @@ const CHECK_BYTES: u64 = 4 << 20;
 
 /// The state from which a replica starts.
 pub(in crate::shard) struct StoredState {
-    /// It is committed, and so remains valid even if it is ahead of the log.
+    /// It is committed, and so remains valid ahead of the log until a forced recovery.
     pub state: GroupState,
     /// The index after which Raft delivers entries.
     pub applied: u64,
