@@ -28,6 +28,27 @@ pub(crate) struct TailBatch {
     pub(crate) batch: Bytes,
 }
 
+/// Compacted offsets that have passed the steps of freeing the journal files with their batches
+/// (`store/undo.rs`).
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Undoable {
+    /// The active journal file has no earlier batch.
+    pub(crate) switched: i64,
+    /// After the checkpoint in flight, no journal file has.
+    pub(crate) checkpointing: i64,
+    /// No journal file has.
+    pub(crate) freed: i64,
+}
+
+impl Undoable {
+    /// Batches from `offset` onward may be journaled again.
+    pub(crate) fn limit(&mut self, offset: i64) {
+        for step in [&mut self.switched, &mut self.checkpointing, &mut self.freed] {
+            *step = offset.min(*step);
+        }
+    }
+}
+
 /// Log state shared between the writer and readers.
 pub(crate) struct LogState {
     pub(crate) start: LogStart,
@@ -39,6 +60,7 @@ pub(crate) struct LogState {
     pub(crate) end_offset: i64,
     /// See [`LogReader::compacted_offset`].
     pub(crate) compacted_offset: i64,
+    pub(crate) undoable: Undoable,
     /// The newest batches, without gaps up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
     /// The batches that left the tail last, in order. Only control batches keep their records.
@@ -190,6 +212,11 @@ impl LogReader {
     /// No record below this offset has an older record with the same key before it.
     pub fn compacted_offset(&self) -> i64 {
         self.with(|state| state.compacted_offset.max(state.start.offset))
+    }
+
+    /// The part of [`LogReader::compacted_offset`] that no replay of the journal can undo.
+    pub fn durably_compacted_offset(&self) -> i64 {
+        self.with(|state| state.undoable.freed.max(state.start.offset))
     }
 
     pub fn size_bytes(&self) -> u64 {

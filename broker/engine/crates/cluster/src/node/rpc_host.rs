@@ -251,7 +251,7 @@ impl Inner {
                 // Earlier releases would drop tombstones without a horizon.
                 let has_horizons = self.view.image().feature_level() >= RECOVERIES_SINCE_LEVEL;
                 let replica = self.replicas.get(group).filter(|_| has_horizons);
-                Response::CompactedOffset(replica.map(|replica| replica.compacted_offset()))
+                Response::CompactedOffset(replica.map(|replica| replica.durably_compacted_offset()))
             }
             Request::Losses => Response::Losses(self.losses.local().into_iter().collect()),
             Request::AcknowledgeLosses { group } => {

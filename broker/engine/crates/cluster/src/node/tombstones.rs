@@ -42,7 +42,7 @@ pub(super) async fn run(inner: Arc<Inner>) {
         let before = std::mem::take(&mut waiting);
         let has_horizons = inner.view.image().feature_level() >= RECOVERIES_SINCE_LEVEL;
         for replica in outdated(&inner) {
-            let (group, compacted_offset) = (replica.group(), replica.compacted_offset());
+            let (group, compacted_offset) = (replica.group(), replica.durably_compacted_offset());
             // A verification or upload that has read a value must also find its tombstone.
             let is_held = inner.verifications.is_running(group)
                 || replica.shared().tombstone_holds.load(Ordering::Acquire) > 0;
@@ -80,7 +80,9 @@ fn outdated(inner: &Inner) -> Vec<PartitionHandle> {
         .values()
         .filter(|replica| replica.settings.log.compaction.is_some())
         .map(|replica| &replica.handle)
-        .filter(|handle| handle.tombstones_from() < handle.compacted_offset().max(handle.horizon()))
+        .filter(|handle| {
+            handle.tombstones_from() < handle.durably_compacted_offset().max(handle.horizon())
+        })
         .cloned()
         .collect()
 }
@@ -100,7 +102,7 @@ async fn compacted_everywhere(inner: &Arc<Inner>, replica: &PartitionHandle) -> 
 /// Returns `None` for a node that is down, or whose release lacks this request.
 async fn compacted_offset(inner: &Inner, node: NodeId, group: ReplicaGroupId) -> Option<i64> {
     if inner.node_id() == Some(node) {
-        return Some(inner.replicas.get(group)?.compacted_offset());
+        return Some(inner.replicas.get(group)?.durably_compacted_offset());
     }
     if !inner.is_alive(node) {
         return None;

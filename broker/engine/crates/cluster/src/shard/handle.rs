@@ -102,6 +102,11 @@ impl PartitionHandle {
         self.shared.reader.compacted_offset()
     }
 
+    /// Returns the part of that which no replay of the journal can undo.
+    pub(crate) fn durably_compacted_offset(&self) -> i64 {
+        self.shared.reader.durably_compacted_offset()
+    }
+
     /// Returns the replicated offset up to which all members have compacted.
     pub(crate) fn horizon(&self) -> i64 {
         self.shared.horizon.load(Ordering::Acquire)

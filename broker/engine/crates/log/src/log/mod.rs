@@ -15,7 +15,7 @@ use bytes::{Bytes, BytesMut};
 use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
-use crate::reader::{LogReader, LogState, TailBatch};
+use crate::reader::{LogReader, LogState, TailBatch, Undoable};
 use crate::segment::{remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart};
 use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{codec, LogId, StoreError};
@@ -104,6 +104,7 @@ impl Log {
             last_index: 0,
             end_offset: 0,
             compacted_offset: 0,
+            undoable: Undoable::default(),
             tail: Default::default(),
             evicted: Default::default(),
         };
@@ -286,7 +287,15 @@ impl Log {
     /// Records that compaction has mapped all keys below `offset`, and removed their older records.
     pub(crate) fn set_compacted(&mut self, offset: i64) {
         self.cleaned_before = offset;
-        self.write().compacted_offset = offset;
+        let mut state = self.write();
+        state.compacted_offset = offset;
+        state.undoable.limit(offset);
+    }
+
+    /// `update` also receives the compacted offset.
+    pub(crate) fn update_undoable(&mut self, update: impl FnOnce(&mut Undoable, i64)) {
+        let state = &mut *self.write();
+        update(&mut state.undoable, state.compacted_offset);
     }
 
     fn write(&mut self) -> std::sync::RwLockWriteGuard<'_, LogState> {
@@ -472,6 +481,7 @@ impl Log {
         self.cleaned_before = self.cleaned_before.min(next_offset);
         let mut state = self.write();
         state.compacted_offset = state.compacted_offset.min(next_offset);
+        state.undoable.limit(next_offset);
         state.segments = segments;
         state.terms.retain(|term| term.index < index);
         state.last_index = next_index - 1;

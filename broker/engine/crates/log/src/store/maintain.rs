@@ -25,6 +25,7 @@ impl Store {
         self.check_usable()?;
         let disk = self.disk.clone();
         self.maintenance_runs += 1;
+        self.switch_journal_for_compaction();
         for id in self.log_ids() {
             let removable = bounds(id);
             let log = self.logs.get_mut(&id).expect("the ID came from log_ids");

@@ -14,20 +14,21 @@ mod repair;
 mod rescue;
 mod salvage;
 mod scrub;
+mod tasks;
+mod undo;
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, RwLock};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::{Disk, Env};
-use headrace_wire::batch::BatchHeader;
 
 use crate::frame::{Change, Summary};
 use crate::io_budget::{IoBudget, Pacer};
 use crate::journal::{JournalFile, Prerequisites, Round};
-use crate::log::{log_dir, Log, Renamed, TruncationMarker};
+use crate::log::{log_dir, Log, TruncationMarker};
 use crate::segment::{remove_leftovers, Segment};
 use crate::space::SpaceBudget;
 use crate::sync_cost::SyncCost;
@@ -41,69 +42,13 @@ use repair::Repairs;
 pub use repair::{Gap, RepairJob, RepairStatus, Unreadable};
 pub use salvage::InspectJob;
 use scrub::Scrubber;
+use tasks::{FileTasks, QueuedTask, Reset, Task, Truncation};
 
 /// Maximum number of full journal files awaiting a checkpoint. Beyond it, the shard blocks on the
 /// checkpoint, which applies backpressure.
 const RETIRED_MAX: usize = 3;
 /// Evicted batches whose headers stay in memory, so that applying them needs no disk read.
 const EVICTED_HEADERS_MAX: usize = 8192;
-
-/// Work for a `FileJob`.
-pub(crate) enum Task {
-    Truncate(Truncation),
-    Reset(Reset),
-    RemoveSegment(Arc<Segment>),
-    /// The segments stay open, so that removing them does not wait for their blocks to be freed.
-    RemoveDirectory(PathBuf, #[allow(dead_code)] Vec<Arc<Segment>>),
-    SyncReplacement(Renamed),
-    /// Holds the log's directory.
-    ClearDamage(PathBuf),
-    AbandonDamage(PathBuf),
-    /// These three hold the path of a marker (`lost.rs`).
-    WriteMarker(PathBuf),
-    RemoveMarker(PathBuf),
-    FinishDiscard(PathBuf),
-}
-
-pub(crate) struct Reset {
-    pub(crate) dir: PathBuf,
-    pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) start: LogStart,
-    pub(crate) hard: HardState,
-    pub(crate) is_discard: bool,
-}
-
-pub(crate) struct Truncation {
-    pub(crate) dir: PathBuf,
-    pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) marker: TruncationMarker,
-    pub(crate) lock: Arc<RwLock<()>>,
-    pub(crate) replacement: (LogEntry, BatchHeader),
-}
-
-pub(crate) struct QueuedTask {
-    pub(crate) log_id: LogId,
-    /// The task may run once this round is durable.
-    pub(crate) round: u64,
-    pub(crate) task: Task,
-}
-
-/// A store's unfinished tasks, in the order in which they run.
-#[derive(Default)]
-pub(crate) struct FileTasks {
-    pub(crate) running: Vec<Arc<QueuedTask>>,
-    pub(crate) waiting: Vec<QueuedTask>,
-}
-
-impl FileTasks {
-    pub(crate) fn push(&mut self, log_id: LogId, round: u64, task: Task) {
-        self.waiting.push(QueuedTask { log_id, round, task });
-    }
-
-    pub(crate) fn all(&self) -> impl Iterator<Item = &QueuedTask> {
-        self.running.iter().map(|task| &**task).chain(&self.waiting)
-    }
-}
 
 /// The durable state of one shard.
 pub struct Store {
@@ -141,6 +86,9 @@ pub struct Store {
     pacer: Pacer,
     /// Calls of [`Store::maintain`] so far.
     maintenance_runs: u64,
+    /// Whether the next round starts a new journal file, and when that may be set again (`undo.rs`).
+    must_switch: bool,
+    next_switch_run: u64,
     pub(crate) space: Arc<SpaceBudget>,
     pub(crate) poisoned: Arc<AtomicBool>,
     /// Log ID, index and size of every cached batch, oldest first.
@@ -219,6 +167,8 @@ impl Store {
             repairs: Repairs::default(),
             pacer: Pacer::new(env),
             maintenance_runs: 0,
+            must_switch: false,
+            next_switch_run: 0,
             space: Arc::default(),
             poisoned: Arc::new(AtomicBool::new(false)),
             tail: VecDeque::new(),
@@ -481,7 +431,9 @@ impl Store {
     pub fn take_round(&mut self) -> Result<Option<Round>, StoreError> {
         self.check_usable()?;
         assert_eq!(self.rounds_in_flight(), 0, "one round at a time");
-        if self.staged.is_empty() {
+        // Earlier files are freed first, so that this switch never waits for a checkpoint.
+        let must_switch = self.must_switch && self.retired.is_empty() && !self.checkpoint_in_flight;
+        if self.staged.is_empty() && !must_switch {
             return Ok(None);
         }
         let limit = self.config.journal_bytes;
@@ -498,7 +450,7 @@ impl Store {
         self.round_bytes = std::mem::take(&mut self.staged_bytes);
         // If the journal is lost, only its directory shows that a log had entries and votes.
         let creates_log = staged.iter().any(|(_, change)| matches!(change, Change::Create(_)));
-        let mut round = if full || spare_ready {
+        let mut round = if full || spare_ready || must_switch {
             let rotated = self.rotate_journal();
             self.poison_on_io_error(rotated)?;
             self.build_baseline_round(staged)
@@ -557,6 +509,7 @@ impl Store {
     }
 
     fn build_baseline_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
+        self.record_switch(&staged);
         let baseline = |id| (id, Change::Baseline(summary(&self.logs[&id])));
         let mut changes: Vec<(LogId, Change)> = self.log_ids().into_iter().map(baseline).collect();
         // Recovery would keep a directory that the journal does not mention.
@@ -619,6 +572,7 @@ impl Store {
         }
         if !self.retired.is_empty() && replaced {
             self.checkpoint_in_flight = true;
+            self.record_freeing();
             let retired = std::mem::take(&mut self.retired);
             return Some(CheckpointJob::new(self, retired, Indexes::Outgrown));
         }
@@ -658,12 +612,14 @@ impl Store {
     pub fn checkpoint_done(&mut self, job: CheckpointJob) -> Result<(), StoreError> {
         self.checkpoint_in_flight = false;
         self.spare.extend(job.finish()?);
+        self.record_freed();
         Ok(())
     }
 
     /// Runs a checkpoint inline. None may be in flight, because files must be freed in order.
     pub(crate) fn checkpoint_now(&mut self) -> Result<(), StoreError> {
         assert!(!self.checkpoint_in_flight, "one checkpoint at a time");
+        self.record_freeing();
         let retired = std::mem::take(&mut self.retired);
         let mut job = CheckpointJob::new(self, retired, Indexes::All);
         job.run();
