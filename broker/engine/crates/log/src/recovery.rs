@@ -27,6 +27,7 @@ use crate::frame::{Change, Summary};
 use crate::journal::JournalFile;
 use crate::log::damage::{self, DamagedSuffix};
 use crate::log::{log_dir, Log, OpenedLog, TruncationMarker};
+use crate::segment::remove_leftovers;
 use crate::types::{Damage, HardState, LogEnd, LogEntry, LogMeta, LogStart, UNKNOWN_TERM};
 use crate::{LogId, RecoveryReport, StoreError};
 
@@ -495,6 +496,11 @@ impl Replay<'_> {
                 self.report.damaged.push(Damage { log_id: id, reason, end });
             }
             logs.insert(id, state.log);
+        }
+        // Opening a log has done this for the other directories that remain.
+        for dir in self.unknown.iter().map(|&id| log_dir(self.dir, id)) {
+            let names = self.disk.list(&dir).map_err(StoreError::io("list", &dir))?;
+            remove_leftovers(self.disk, &dir, &names)?;
         }
         // Delete the directories of logs that were removed or never durably created. The replay
         // has created some of them again.

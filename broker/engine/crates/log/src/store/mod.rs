@@ -29,7 +29,7 @@ use crate::frame::{Change, Summary};
 use crate::io_budget::{IoBudget, Pacer};
 use crate::journal::{JournalFile, Prerequisites, Round};
 use crate::log::{log_dir, Log, TruncationMarker};
-use crate::segment::{remove_leftovers, Segment};
+use crate::segment::Segment;
 use crate::space::SpaceBudget;
 use crate::sync_cost::SyncCost;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
@@ -273,9 +273,6 @@ impl Store {
         let dir = log_dir(&self.dir, id);
         let mut created =
             self.poison_on_io_error(Log::create(&*self.disk, id, dir, meta, config))?;
-        // Recovery skips a directory in which nothing is readable.
-        let names = self.disk.list(&created.dir).unwrap_or_default();
-        self.poison_on_io_error(remove_leftovers(&*self.disk, &created.dir, &names))?;
         created.barrier_round = self.next_round;
         self.logs.insert(id, created);
         self.push(id, Change::Create(meta));
