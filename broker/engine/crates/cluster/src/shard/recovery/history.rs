@@ -176,9 +176,10 @@ impl Replica {
         let replaced = self.raft.first_replaced(append);
         let end = replaced.and_then(|index| log.try_end_offset_at(index - 1));
         let end = end.unwrap_or(log.end_offset());
-        // The horizon did not wait for a log that was outside the group. If one of its tombstones
-        // turned out to be corrupt, no other replica would have it.
-        let end = if self.health == Health::Lost { end.min(log.compacted_offset()) } else { end };
-        end.max(self.copied_horizon)
+        // The horizon did not wait for a log that was outside the group, or for an older copy. If
+        // one of its tombstones turned out to be corrupt, no other replica would have it. Applying
+        // a horizon implies having passed this check, even if a repair or a restart came later.
+        let compacted = log.compacted_offset().max(self.app.borrow().horizon);
+        end.min(compacted).max(self.copied_horizon)
     }
 }
