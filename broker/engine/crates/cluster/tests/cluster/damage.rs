@@ -657,6 +657,9 @@ fn an_only_replica_that_loses_its_journal_never_reuses_a_leader_epoch() {
             cluster.start(0);
             cluster.leader(group).await;
             assert!(replica(&cluster, 0, group).await.offsets().epoch > before, "{has_states}");
+            let losses = cluster.node(0).lost_offsets().await;
+            let mut ranges = losses.iter().filter(|l| l.group == group).flat_map(|l| &l.ranges);
+            assert!(ranges.any(|(from, upto)| from == upto), "the end is unknown: {losses:?}");
             cluster.stop_all().await;
         }
     });

@@ -1,7 +1,7 @@
 //! Determines what a replica's stored log and state prove, before it opens.
 
 use bytes::Bytes;
-use headrace_log::{HardState, LogEntry, LogReader, LogStart, StoreError};
+use headrace_log::{HardState, LogEntry, LogReader, LogStart, StoreError, UNKNOWN_TERM};
 use headrace_raft::{ConfState, Membership, PeerId};
 use headrace_recovery::{decide, Action, Health, Observation, Peers};
 use headrace_wire::batch::BatchHeader;
@@ -108,14 +108,19 @@ impl Shard {
 
     fn salvage_only_replica(&mut self, new: &NewReplica) -> Result<(), Failure> {
         let (group, partition) = (new.group, &*new.name);
+        let end = self.store.borrow().damage(group);
         self.salvage(group, &new.members)?;
+        // Without the journal, nothing shows where the log had ended.
+        if end.is_some_and(|end| end.term == UNKNOWN_TERM) {
+            let offset = self.log(group)?.end_offset();
+            self.store.borrow_mut().record_overruled(group, (offset, offset))?;
+        }
         if !self.other_peers(group, &new.members)?.is_empty() {
             // The entries that removed the former members, or their commit index, were lost.
             self.salvage_as_single_member(group, &new.members, 0)?;
         }
         let offsets = self.store.borrow().missing(group);
         if offsets.is_empty() {
-            // Without the journal, nothing shows where the log had ended.
             tracing::error!(partition, "salvaged the only replica; its newest records may be lost");
         } else {
             tracing::error!(partition, ?offsets, "salvaged the only replica; offsets were lost");
