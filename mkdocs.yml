@@ -104,3 +104,4 @@ nav:
           - decisions/0022-listed-node-certificates.md
           - decisions/0023-one-admin-layer.md
           - decisions/0024-tiered-storage.md
+          - decisions/0025-one-journal-per-disk.md

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
-from damage import flip_bit, truncate_half
+from damage import flip_bit, truncate_half, wait_until_in_segment
 from devcluster import has_exited, headrace
 from nodeprocess import admin_get, is_healthy
 from records import eventually
@@ -23,6 +23,7 @@ FILES = {
     "start": ("{log}/start", min),
     "controller-segment": ("shard-0/groups/0000000000000000/*.log", max),
     "journal": ("{shard}/journal/*.wal", None),
+    "shared-journal": ("journal/*.wal", None),
     "states": ("{shard}/states*", None),
     "boot": ("{shard}/boot", min),
     "identity": ("identity.json", min),
@@ -71,10 +72,13 @@ class Scenario:
         files = [file for file in files if file.stat().st_size]
         return [choose(files)] if choose and files else files
 
-    def damage(self, node, kind, way):
+    def damage(self, node, kind, way, is_only_replica=False):
         """Write, kill a node, damage files and restart it. Return the damaged offsets."""
         earlier = {file: file.read_bytes() for file in self.files(node, kind)}
         self.produce()
+        if is_only_replica:
+            # Until then, the journal has the only copy.
+            wait_until_in_segment(self.data(node) / self.log, self.acked[max(self.acked)])
         self.cluster.kill(node)
         files = self.files(node, kind)
         assert files, f"node {node} has no such file"
@@ -152,7 +156,7 @@ def test_an_only_replica_loses_only_damaged_records_and_reports_them(start_clust
     scenario = Scenario(cluster)
     scenario.lead(0, count=1)
     for way in WAYS:
-        damaged = scenario.damage(0, kind, way)
+        damaged = scenario.damage(0, kind, way, is_only_replica=True)
         scenario.lead(0, count=1)
         remaining = read_topic(cluster.bootstrap, TOPIC)
         assert remaining.items() <= scenario.acked.items(), way

@@ -76,6 +76,7 @@ def _node(node: NodeSettings, digest: str) -> dict[str, Any]:
         "journal_bytes": node.journal_bytes,
         "tail_cache_bytes": node.tail_cache_bytes,
         "write_once_bytes": node.write_once_bytes,
+        "write_buffer_bytes": node.write_buffer_bytes,
         "rpc_threads": node.rpc_threads,
         "rpc_data_connections": node.rpc_data_connections,
         "replication_buffer_bytes": node.replication_buffer_bytes,

@@ -45,7 +45,7 @@ DEFAULT_ADMIN_PORT = 9644
 DEFAULT_REGISTRY_PORT = 8081
 DEFAULT_PROXY_PORT = 8082
 
-# More shards have shown no benefit, and each needs its own journal files.
+# More shards have shown no benefit, and each adds a journal file.
 SHARDS_BY_DEFAULT_MAX = 64
 # The engine's limit on a replicated record batch.
 REPLICATED_BATCH_MAX_BYTES = 120 * MIB
@@ -240,10 +240,19 @@ class NodeSettings(Model):
         96 * 1024,
         "A partition that appends at least this much in one journal round is synced in its segment "
         "instead of being copied to the journal. That halves the bytes written but adds a sync. "
-        "The node uses at least 400 kB per millisecond of its fastest sync. Raise the value if the "
-        "disk is limited by operations per second rather than by bandwidth.",
+        "The node does so only while the disk's bandwidth is scarce, and raises the threshold if "
+        "the disk cannot keep up with the syncs.",
         unit="bytes",
         ge=4096,
+        le=4 * GIB,
+    )
+    write_buffer_bytes: int = prop(
+        32 * MIB,
+        "Memory for small batches that are durable in the journal and wait, for about a second at "
+        "most, to be written to their segments together. All shards share it. With 0, each batch "
+        "is written at once, which takes more CPU time with many partitions.",
+        unit="bytes",
+        ge=0,
         le=4 * GIB,
     )
     disk_reserve_bytes: int | None = prop(

@@ -53,6 +53,8 @@ pub struct NodeConfig {
     pub tail_cache_bytes: usize,
     /// A partition that appends this much in one journal round is synced in its segment instead.
     pub write_once_bytes: u64,
+    /// Memory for journaled batches that are not yet written to their segments, for all shards.
+    pub write_buffer_bytes: u64,
     /// Threads for traffic between nodes. The default follows the cores.
     pub rpc_threads: Option<usize>,
     /// Connections to each peer for live appends, and again for catch-up.
@@ -112,6 +114,7 @@ impl Default for NodeConfig {
             journal_bytes: 128 << 20,
             tail_cache_bytes: 8 << 20,
             write_once_bytes: 96 << 10,
+            write_buffer_bytes: 32 << 20,
             rpc_threads: None,
             rpc_data_connections: 4,
             replication_buffer_bytes: 128 << 20,

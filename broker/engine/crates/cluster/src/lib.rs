@@ -31,12 +31,13 @@ pub use metrics::Metrics;
 pub use node::{
     BoxFuture, ClusterUsage, ForwardHandler, Identity, Node, NodeUsage, ReplicaStatus, ReplicaUsage,
 };
+pub use partition::reply::{AppendReplies, AppendReply};
 pub use partition::{
     AbortedTxn, AbortedTxns, Acks, AppendOptions, Appended, Isolation, LeaderInfo, LeadershipEvent,
     Offsets, PartitionConfig, PeerProgress, ProducerChecks, ProducerInfo, Progress, RecoverableLog,
     TimestampedOffset,
 };
-pub use shard::{PartitionHandle, ReadResult};
+pub use shard::{AppendSubmission, PartitionHandle, ReadResult};
 pub use verify::report::{
     Difference, DifferenceKind, NotCompared, Verification, VerificationStatus,
 };

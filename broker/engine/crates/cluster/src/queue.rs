@@ -38,7 +38,7 @@ struct State<T> {
     closed: bool,
 }
 
-struct Shared<T> {
+pub(crate) struct Shared<T> {
     max: usize,
     senders: AtomicUsize,
     state: Mutex<State<T>>,
@@ -111,7 +111,7 @@ impl<T> Drop for Sender<T> {
 
 impl<T> Sender<T> {
     /// Queues `item` without blocking, as if the queue had `extra` more capacity.
-    pub fn try_send(&self, item: T, extra: usize) -> Result<(), TrySendError<T>> {
+    pub fn try_send(&self, item: T, extra: usize) -> Result<Option<Wakeup<T>>, TrySendError<T>> {
         let state = self.0.state();
         if state.closed {
             return Err(TrySendError::Closed(item));
@@ -119,8 +119,7 @@ impl<T> Sender<T> {
         if state.waiting.len() >= self.0.max + extra {
             return Err(TrySendError::Full(item));
         }
-        self.put(state, item);
-        Ok(())
+        Ok(self.put(state, item))
     }
 
     /// Queues `item`, blocking while the queue is full. Fails if the receiver was dropped.
@@ -151,22 +150,33 @@ impl<T> Sender<T> {
         Ok(())
     }
 
-    fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) {
+    fn put(&self, mut state: MutexGuard<'_, State<T>>, item: T) -> Option<Wakeup<T>> {
         let can_wait = (state.can_wait)(&item);
         state.waiting.push_back(item);
-        if !can_wait || state.waiting.len() >= MAX_UNNOTICED.min(self.0.max) {
-            self.wake_receiver(state);
-        }
+        let wakes = !can_wait || state.waiting.len() >= MAX_UNNOTICED.min(self.0.max);
+        wakes.then(|| self.wake_receiver(state)).flatten()
     }
 
-    fn wake_receiver(&self, mut state: MutexGuard<'_, State<T>>) {
-        let (is_parked, task) =
-            (std::mem::take(&mut state.receiver_parked), state.receiver_task.take());
-        drop(state);
-        if is_parked {
-            self.0.not_empty.notify_one();
-        } else if let Some(task) = task {
-            task.wake();
+    fn wake_receiver(&self, mut state: MutexGuard<'_, State<T>>) -> Option<Wakeup<T>> {
+        match std::mem::take(&mut state.receiver_parked) {
+            true => Some(Wakeup::Thread(self.0.clone())),
+            false => state.receiver_task.take().map(Wakeup::Task),
+        }
+    }
+}
+
+/// Wakes a parked receiver when it is dropped, so that a sender can first queue more. No other
+/// sender wakes the receiver until then.
+pub(crate) enum Wakeup<T> {
+    Thread(Arc<Shared<T>>),
+    Task(Waker),
+}
+
+impl<T> Drop for Wakeup<T> {
+    fn drop(&mut self) {
+        match self {
+            Wakeup::Thread(shared) => shared.not_empty.notify_one(),
+            Wakeup::Task(task) => task.wake_by_ref(),
         }
     }
 }
@@ -268,9 +278,9 @@ mod tests {
     #[test]
     fn urgent_items_overtake_a_full_queue() {
         let (sender, mut receiver) = queue(2);
-        [1, 2].into_iter().for_each(|item| sender.try_send(item, 0).unwrap());
+        [1, 2].into_iter().for_each(|item| drop(sender.try_send(item, 0).unwrap()));
         assert_eq!(receiver.try_recv(), Some(1));
-        [3, 4].into_iter().for_each(|item| sender.try_send(item, 0).unwrap());
+        [3, 4].into_iter().for_each(|item| drop(sender.try_send(item, 0).unwrap()));
         [8, 9].into_iter().for_each(|item| sender.send_urgent(item).unwrap());
         drop(sender);
         let received: Vec<i32> = std::iter::from_fn(|| receiver.wait(None)).collect();

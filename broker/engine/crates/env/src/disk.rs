@@ -36,13 +36,16 @@ pub struct Space {
     pub usable: u64,
 }
 
+/// The argument of [`Disk::for_each`].
+pub type Operation = Box<dyn Fn(usize) + Send + Sync>;
+
 /// A file system.
 pub trait Disk: Send + Sync {
     /// Returns an owned handle to this file system.
     fn handle(&self) -> Arc<dyn Disk>;
 
     /// Calls the blocking `operation` for each number below `count`, in parallel on a real disk.
-    fn for_each(&self, count: usize, operation: &(dyn Fn(usize) + Sync)) {
+    fn for_each(&self, count: usize, operation: Operation) {
         (0..count).for_each(operation);
     }
 
@@ -129,6 +132,13 @@ pub trait DiskFile: Send + Sync {
         let mut data = vec![0; len];
         self.read_exact_at(&mut data, position)?;
         Ok(data)
+    }
+
+    /// Calls `visit` with the contents of a range, without copying them where that is possible.
+    /// The range must be within the file, and must not be changed or truncated during the call.
+    fn inspect(&self, range: Range<u64>, visit: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+        visit(&self.read_vec_at((range.end - range.start) as usize, range.start)?);
+        Ok(())
     }
 
     /// Writes all of `data`. A failed write may have been partially applied.

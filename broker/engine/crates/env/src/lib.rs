@@ -8,6 +8,7 @@ mod bucket;
 mod closer;
 mod direct;
 mod disk;
+mod mapping;
 mod network;
 mod page_cache;
 mod parallel;

@@ -2,10 +2,11 @@
 
 use std::fs::File;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::SeqCst;
 use std::time::{SystemTime, UNIX_EPOCH};
+
+use crate::mapping::Mapping;
 
 /// A file that was written this recently is not checked for other writers before a write.
 const BUSY_NS: u64 = 10_000_000;
@@ -77,29 +78,8 @@ impl CacheTracker {
     }
 }
 
-/// Uses `mincore`, because `cachestat` needs Linux 6.5 and counts pages that are still being read.
 fn is_resident(file: &File, range: Range<u64>) -> bool {
-    if range.is_empty() {
-        return true;
-    }
-    let page_bytes = rustix::param::page_size();
-    let start = range.start - range.start % page_bytes as u64;
-    let (Ok(offset), Ok(len)) = (i64::try_from(start), usize::try_from(range.end - start)) else {
-        return false;
-    };
-    let mut pages = vec![0u8; len.div_ceil(page_bytes)];
-    // SAFETY: the mapping is never accessed and is removed here. `pages` has one byte per page.
-    let status = unsafe {
-        let (anywhere, fd) = (std::ptr::null_mut(), file.as_raw_fd());
-        let mapping = libc::mmap(anywhere, len, libc::PROT_NONE, libc::MAP_SHARED, fd, offset);
-        if mapping == libc::MAP_FAILED {
-            return false;
-        }
-        let status = libc::mincore(mapping, len, pages.as_mut_ptr());
-        libc::munmap(mapping, len);
-        status
-    };
-    status == 0 && pages.iter().all(|page| page & 1 == 1)
+    range.is_empty() || Mapping::new(file, range).is_ok_and(|mapping| mapping.is_resident())
 }
 
 #[cfg(test)]
@@ -108,6 +88,18 @@ mod tests {
 
     use super::*;
     use crate::{Disk, OpenMode, RealDisk};
+
+    #[test]
+    fn inspecting_beyond_the_end_of_a_file_fails_without_a_signal() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = RealDisk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
+        let data = Vec::from_iter((0..20_000).map(|n| (n % 251) as u8));
+        file.write_all_at(&data, 0).unwrap();
+        let mut seen = Vec::new();
+        file.inspect(5_000..20_000, &mut |bytes| seen = bytes.to_vec()).unwrap();
+        assert_eq!(seen, data[5_000..]);
+        assert!(file.inspect(5_000..200_000, &mut |_| unreachable!()).is_err());
+    }
 
     #[test]
     fn loading_uncached_pages_and_another_writer_each_start_an_epoch() {

@@ -18,6 +18,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::Advice;
 
 use super::direct::DirectFile;
+use crate::mapping::Mapping;
 use crate::page_cache::CacheTracker;
 use crate::{Clock, Disk, DiskFile, FileTimes, OpenMode, Random, Space};
 
@@ -78,7 +79,7 @@ impl Disk for RealDisk {
         Arc::new(RealDisk)
     }
 
-    fn for_each(&self, count: usize, operation: &(dyn Fn(usize) + Sync)) {
+    fn for_each(&self, count: usize, operation: crate::disk::Operation) {
         crate::parallel::for_each(count, operation);
     }
 
@@ -266,6 +267,19 @@ impl DiskFile for RealFile {
         // The capacity may exceed `len`.
         data.truncate(len);
         Ok(data)
+    }
+
+    fn inspect(&self, range: Range<u64>, visit: &mut dyn FnMut(&[u8])) -> io::Result<()> {
+        let len = range.end - range.start;
+        // Faults alone would read the range in small steps.
+        self.prefetch(range.start, len);
+        let mapping = Mapping::new(&self.file, range.clone());
+        // SAFETY: the contract of `inspect` rules out changes by this process.
+        match mapping.as_ref().ok().and_then(|mapping| unsafe { mapping.load() }.ok()) {
+            Some(bytes) => visit(bytes),
+            None => visit(&self.read_vec_at(len as usize, range.start)?),
+        }
+        Ok(())
     }
 
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {

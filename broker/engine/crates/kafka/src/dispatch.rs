@@ -141,9 +141,8 @@ impl KafkaService {
         cx.client_id = header.client_id.map(|id| id.detach());
         // Only Produce is pipelined. Other requests must observe the effects of earlier ones.
         // A link relies on Kafka's rule that nothing follows a failed request with acks=0.
-        let pipelined = api == ApiKey::Produce
-            && cx.client_id.as_deref() != Some(headrace_links::CLIENT_ID)
-            && handlers::produce::can_pipeline(version, &body);
+        let pipelined =
+            api == ApiKey::Produce && cx.client_id.as_deref() != Some(headrace_links::CLIENT_ID);
         let metered = cx.quota(QuotaType::Request).map(|_| cx.clone());
         let pending = decode(cx, &mut body).map_err(malformed)?;
         let pending = match metered {

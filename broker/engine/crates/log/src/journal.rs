@@ -1,25 +1,27 @@
-//! Preallocated, recycled journal files. Each round takes one write and one fdatasync.
+//! A shard's own journal: preallocated, recycled files. Each round takes one write and one fdatasync.
 //!
 //! The first block holds the header (magic, version, sequence number, length, checksum). Aligned
 //! rounds follow. Each carries a checksum and the file's sequence number, so stale data in a
 //! recycled file is ignored. Only one round is in flight at a time, so an invalid round followed by
 //! a valid one means corruption rather than a torn write.
 //!
+//! A file's first round can state that all later ones are in the shared journal (`shared_journal/`).
+//!
 //! Writes bypass the page cache: the journal is read only at startup, and copying into fresh pages
 //! would cost more than the rest of the round (docs/decisions/0006).
 
-use std::ops::RangeInclusive;
+use std::io;
+use std::ops::{Range, RangeInclusive};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_env::{Disk, DiskFile, OpenMode, DIRECT_BLOCK_BYTES};
 
 use crate::codec;
 use crate::frame::Change;
-use crate::segment::Segment;
-use crate::sync_cost::SyncCost;
+use crate::round::{EncodedRound, OwnWrite};
+use crate::shared_journal::{Continuation, FileId, SharedJournal};
 use crate::{LogId, StoreError};
 
 const MAGIC: &[u8; 8] = b"HRJOURNL";
@@ -28,10 +30,114 @@ const VERSION: u16 = 2;
 /// Size of the checksummed part of the header.
 const HEADER_BYTES: u64 = 512;
 const ROUND_MAGIC: u32 = 0x4852_4e44;
-const ROUND_HEADER_BYTES: u64 = 32;
+pub(crate) const ROUND_HEADER_BYTES: u64 = 32;
+/// The kind of the frame that names a file of the shared journal. Releases before 0.5.0 do not know
+/// it, and refuse to start.
+const CONTINUES_IN: u8 = 10;
+/// A recycled file keeps no more than this while it only holds baselines.
+const BASELINE_FILE_BYTES: u64 = 4 << 20;
 /// Size of each write during preallocation.
 const ZERO_STEP_BYTES: u64 = 1 << 20;
 static PADDING: [u8; DIRECT_BLOCK_BYTES as usize] = [0; DIRECT_BLOCK_BYTES as usize];
+
+/// Returns a random size between 75% and 100% of `journal_bytes`.
+///
+/// Replicas write at the same rate. With equal journal sizes they would all checkpoint at once and
+/// slow down every quorum.
+pub(crate) fn staggered(journal_bytes: u64, random: u64) -> u64 {
+    journal_bytes - random % (journal_bytes / 4).max(1)
+}
+
+/// Returns the zeros that extend `len` bytes to a multiple of `block`.
+pub(crate) fn padding(len: u64, block: u64) -> Bytes {
+    Bytes::from_static(&PADDING[..(len.next_multiple_of(block) - len) as usize])
+}
+
+/// Writes zeros to the blocks that `range` touches, and returns their end.
+pub(crate) fn zero_fill(file: &dyn DiskFile, range: Range<u64>) -> io::Result<u64> {
+    let mut position = range.start / DIRECT_BLOCK_BYTES * DIRECT_BLOCK_BYTES;
+    let end = range.end.next_multiple_of(DIRECT_BLOCK_BYTES);
+    let zeros = vec![0; end.saturating_sub(position).min(ZERO_STEP_BYTES) as usize];
+    while position < end {
+        let step = (end - position).min(ZERO_STEP_BYTES);
+        file.write_all_at(&zeros[..step as usize], position)?;
+        position += step;
+    }
+    Ok(position)
+}
+
+/// Returns the first result of `read` for the positions in `range` that begin with `magic`. Tries
+/// every `step` bytes.
+pub(crate) fn find_aligned<T>(
+    file: &dyn DiskFile,
+    range: Range<u64>,
+    step: u64,
+    magic: [u8; 4],
+    read: impl Fn(u64) -> io::Result<Option<T>>,
+) -> io::Result<Option<T>> {
+    const CHUNK_BYTES: u64 = 1 << 20;
+    for position in range.clone().step_by(CHUNK_BYTES as usize) {
+        let size = (range.end - position).min(CHUNK_BYTES + magic.len() as u64);
+        let chunk = file.read_vec_at(size as usize, position)?;
+        let offsets = (0..chunk.len()).step_by(step as usize);
+        for offset in offsets.filter(|&offset| chunk[offset..].starts_with(&magic)) {
+            if let Some(found) = read(position + offset as u64)? {
+                return Ok(Some(found));
+            }
+        }
+    }
+    Ok(None)
+}
+
+pub(crate) struct RoundHeader {
+    /// The sequence number of the shard's journal file.
+    pub(crate) seq: u64,
+    number: u64,
+    /// The size of the frames.
+    pub(crate) size: u32,
+    crc: u32,
+    header_crc: u32,
+}
+
+impl RoundHeader {
+    pub(crate) fn parse(head: &[u8]) -> Option<RoundHeader> {
+        let mut from = Bytes::copy_from_slice(head.strip_prefix(&ROUND_MAGIC.to_be_bytes())?);
+        let (crc, header_crc) = (codec::u32(&mut from).ok()?, crc32c::crc32c(&from));
+        let (seq, number) = (codec::counter(&mut from).ok()?, codec::counter(&mut from).ok()?);
+        Some(RoundHeader { seq, number, size: codec::u32(&mut from).ok()?, crc, header_crc })
+    }
+
+    pub(crate) fn matches(&self, frames: &[u8]) -> bool {
+        crc32c::crc32c_append(self.header_crc, frames) == self.crc
+    }
+}
+
+/// Reads the round at `position` if it is valid, ends by `len` and carries one of `seqs`.
+fn read_round(
+    file: &dyn DiskFile,
+    position: u64,
+    len: u64,
+    seqs: &RangeInclusive<u64>,
+) -> io::Result<Option<StoredRound>> {
+    let start = position + ROUND_HEADER_BYTES;
+    if start > len {
+        return Ok(None);
+    }
+    let header = RoundHeader::parse(&file.read_vec_at(ROUND_HEADER_BYTES as usize, position)?);
+    let fits = |h: &RoundHeader| seqs.contains(&h.seq) && start + u64::from(h.size) <= len;
+    let Some(header) = header.filter(fits) else { return Ok(None) };
+    let mut payload = Bytes::from(file.read_vec_at(header.size as usize, start)?);
+    if !header.matches(&payload) {
+        return Ok(None);
+    }
+    let mut continues_in = None;
+    if payload.first() == Some(&CONTINUES_IN) && payload.len() > 16 {
+        payload.advance(1);
+        continues_in = Some(FileId { run: payload.get_u64(), seq: payload.get_u64() });
+    }
+    let (seq, number, end) = (header.seq, header.number, start + u64::from(header.size));
+    Ok(Some(StoredRound { seq, number, end, continues_in, payload }))
+}
 
 /// Position of the first round, and round alignment.
 #[derive(Clone, Copy)]
@@ -65,6 +171,12 @@ pub(crate) struct JournalFile {
     /// Whether the header is corrupt, or the file is shorter than its header states.
     pub(crate) is_damaged: bool,
     unwritten_header: Option<Bytes>,
+    /// The first file of the shared journal that can have this file's rounds.
+    pub(crate) continues_in: Option<FileId>,
+    /// The shared journal and the shard's index, while it keeps files for this one.
+    attachment: Option<(Arc<SharedJournal>, u32)>,
+    /// Found at startup.
+    pub(crate) continuation: Continuation,
 }
 
 impl JournalFile {
@@ -83,9 +195,19 @@ impl JournalFile {
 
     fn new(path: PathBuf, file: Arc<dyn DiskFile>, allocated: u64) -> Self {
         let layout = Layout::NEWEST;
-        let position = layout.first;
-        let (seq, is_damaged, unwritten_header) = (0, false, None);
-        JournalFile { path, file, seq, layout, position, allocated, is_damaged, unwritten_header }
+        JournalFile {
+            path,
+            file,
+            seq: 0,
+            layout,
+            position: layout.first,
+            allocated,
+            is_damaged: false,
+            unwritten_header: None,
+            continues_in: None,
+            attachment: None,
+            continuation: Continuation::default(),
+        }
     }
 
     /// Creates an empty file. Its first round must sync the directory.
@@ -123,6 +245,13 @@ impl JournalFile {
         Ok(first.map_or(0, |round| round.seq))
     }
 
+    /// Sets [`Self::continues_in`] from the first round.
+    pub(crate) fn read_continues_in(&mut self) -> Result<(), StoreError> {
+        let first = self.read_round(self.layout.first, self.allocated, &(self.seq..=self.seq))?;
+        self.continues_in = first.and_then(|round| round.continues_in);
+        Ok(())
+    }
+
     /// Whether a round after the first carries `seq` or a later sequence number. Such a round was
     /// written only after the file's header was durable.
     pub(crate) fn was_active_since(&self, seq: u64) -> Result<bool, StoreError> {
@@ -148,9 +277,17 @@ impl JournalFile {
         self.unwritten_header = Some(Self::header(seq, self.allocated));
     }
 
+    /// Sends all rounds but the first to the shared journal, if it accepts them. Call it before the
+    /// first round.
+    pub(crate) fn attach(&mut self, shared: &Arc<SharedJournal>, shard: u32) {
+        self.continues_in = shared.attach(shard, self.seq);
+        self.attachment = self.continues_in.map(|_| (shared.clone(), shard));
+    }
+
     /// Durably clears the header so that the file can be recycled.
     pub(crate) fn retire(&mut self) -> Result<(), StoreError> {
-        self.seq = 0;
+        let seq = std::mem::take(&mut self.seq);
+        (self.continues_in, self.continuation) = Default::default();
         self.allocated = self.allocated.max(DIRECT_BLOCK_BYTES);
         let blank = || {
             self.file.write_all_at(&PADDING, 0)?;
@@ -158,7 +295,21 @@ impl JournalFile {
             self.file.set_len(self.allocated)?;
             self.file.sync_data()
         };
-        blank().map_err(StoreError::io("write", &self.path))
+        blank().map_err(StoreError::io("write", &self.path))?;
+        if let Some((shared, shard)) = self.attachment.take() {
+            shared.release(shard, seq);
+        }
+        Ok(())
+    }
+
+    /// Frees the blocks of a retired file that a baseline does not need.
+    pub(crate) fn shrink(&mut self) -> Result<(), StoreError> {
+        if self.allocated <= BASELINE_FILE_BYTES {
+            return Ok(());
+        }
+        self.allocated = DIRECT_BLOCK_BYTES;
+        let shrunk = self.file.set_len(self.allocated).and_then(|()| self.file.sync_data());
+        shrunk.map_err(StoreError::io("write", &self.path))
     }
 
     /// Whether the file has no rounds yet.
@@ -178,27 +329,20 @@ impl JournalFile {
     /// Zero-fills the file up to `limit` so that later syncs need not allocate blocks. This is
     /// slow: call it only on spare files, from a background thread.
     pub(crate) fn preallocate(&mut self, limit: u64) -> Result<(), StoreError> {
-        let zeros = vec![0; ZERO_STEP_BYTES as usize];
-        let mut position = self.allocated / DIRECT_BLOCK_BYTES * DIRECT_BLOCK_BYTES;
-        while position < limit {
-            let step = (limit - position).next_multiple_of(DIRECT_BLOCK_BYTES).min(ZERO_STEP_BYTES);
-            let write = self.file.write_all_at(&zeros[..step as usize], position);
-            write.map_err(StoreError::io("write", &self.path))?;
-            position += step;
-            self.allocated = position;
-        }
+        let filled = zero_fill(&*self.file, self.allocated..limit);
+        self.allocated = self.allocated.max(filled.map_err(StoreError::io("write", &self.path))?);
         self.file.sync_data().map_err(StoreError::io("sync", &self.path))
     }
 
     /// Encodes a round and reserves its space at the end of the file.
-    pub(crate) fn round(
-        &mut self,
-        number: u64,
-        changes: &[(LogId, Change)],
-        poisoned: &Arc<AtomicBool>,
-    ) -> Round {
+    pub(crate) fn round(&mut self, number: u64, changes: &[(LogId, Change)]) -> EncodedRound {
         let mut parts = vec![Bytes::new()];
         let mut frames = BytesMut::with_capacity(64 * changes.len());
+        if let Some(first) = self.continues_in.filter(|_| self.is_fresh()) {
+            frames.put_u8(CONTINUES_IN);
+            frames.put_u64(first.run);
+            frames.put_u64(first.seq);
+        }
         for (log_id, change) in changes {
             if let Some(batch) = change.encode(*log_id, &mut frames) {
                 parts.push(frames.split().freeze());
@@ -220,15 +364,18 @@ impl JournalFile {
         }
         head[4..8].copy_from_slice(&crc.to_be_bytes());
         parts[0] = head.freeze();
-        let (file, path, position) = (self.file.clone(), self.path.clone(), self.position);
-        let end = position + ROUND_HEADER_BYTES + len as u64;
-        self.position = end.next_multiple_of(self.layout.block);
+        let (position, size) = (self.position, ROUND_HEADER_BYTES + len as u64);
+        if self.continues_in.is_some() && !self.is_fresh() {
+            // The round still counts toward the size at which the file is full.
+            self.position += size;
+            return EncodedRound { number, parts, own: None };
+        }
+        self.position = (position + size).next_multiple_of(self.layout.block);
         self.allocated = self.allocated.max(self.position);
-        let padding = usize::try_from(self.position - end).expect("less than a block");
-        parts.push(Bytes::from_static(&PADDING[..padding]));
-        let (poisoned, first) = (poisoned.clone(), Prerequisites::default());
-        let header = self.unwritten_header.take();
-        Round { file, path, header, position, parts, number, poisoned, first, sync_cost: None }
+        parts.push(padding(position + size, self.layout.block));
+        let (file, path, header) =
+            (self.file.clone(), self.path.clone(), self.unwritten_header.take());
+        EncodedRound { number, parts, own: Some(OwnWrite { file, path, header, position }) }
     }
 
     /// Calls `apply` for each valid round, in order. With `skip_corrupt`, scans the rest of the
@@ -243,67 +390,60 @@ impl JournalFile {
         let mut position = self.layout.first;
         let seq = self.seq..=self.seq;
         loop {
-            let Some(StoredRound { number, payload, .. }) = self.read_round(position, len, &seq)?
-            else {
-                // Only one round is in flight at a time, so a later valid round rules out a torn
-                // write.
-                let next =
-                    if skip_corrupt { self.next_valid_round(position, len, &seq)? } else { None };
-                let Some(next) = next else { return Ok(rounds) };
-                rounds.damaged_at.get_or_insert(position);
-                position = next;
+            if let Some(round) = self.read_round(position, len, &seq)? {
+                let end = round.end;
+                apply(self.decode(round, position, &mut rounds)?)?;
+                position = end.next_multiple_of(self.layout.block);
                 continue;
-            };
-            let size = payload.len() as u64;
-            let mut changes = Change::decode_all(payload)
-                .map_err(|_| StoreError::NewerFormat(self.path.clone()))?;
-            for (_, change) in changes.iter_mut().filter(|_| position > self.layout.first) {
-                if let Change::Baseline(summary) = change {
-                    *change = Change::Synced(summary.clone());
-                }
             }
-            if rounds.next.is_some_and(|next| next != number) {
-                rounds.damaged_at.get_or_insert(position);
-            }
-            rounds.first.get_or_insert(number);
-            rounds.next = Some(number + 1);
-            position = (position + ROUND_HEADER_BYTES + size).next_multiple_of(self.layout.block);
-            apply(changes)?;
+            // Only one round is in flight at a time, so a later valid round rules out a torn write.
+            let scans = skip_corrupt && self.continues_in.is_none();
+            let next = if scans { self.next_valid_round(position, len, &seq)? } else { None };
+            let Some(next) = next else { break };
+            rounds.damaged_at.get_or_insert(position);
+            position = next;
         }
+        for (path, file, positions) in &self.continuation.rounds {
+            for &shared_position in positions {
+                // The scan has verified this round, so only a failing disk returns other bytes.
+                let read = read_round(&**file, shared_position, u64::MAX, &seq);
+                let round = read.and_then(|round| round.ok_or(io::ErrorKind::InvalidData.into()));
+                let round = round.map_err(StoreError::io("read", path))?;
+                apply(self.decode(round, position, &mut rounds)?)?;
+            }
+        }
+        Ok(rounds)
     }
 
-    /// Reads the round at `position` if it is valid and carries one of `seqs`.
+    /// Returns a round's changes, and adds it to `rounds`.
+    fn decode(
+        &self,
+        round: StoredRound,
+        position: u64,
+        rounds: &mut ReplaySummary,
+    ) -> Result<Vec<(LogId, Change)>, StoreError> {
+        let mut changes = Change::decode_all(round.payload)
+            .map_err(|_| StoreError::NewerFormat(self.path.clone()))?;
+        for (_, change) in changes.iter_mut().filter(|_| position > self.layout.first) {
+            if let Change::Baseline(summary) = change {
+                *change = Change::Synced(summary.clone());
+            }
+        }
+        if rounds.next.is_some_and(|next| next != round.number) {
+            rounds.damaged_at.get_or_insert(position);
+        }
+        rounds.first.get_or_insert(round.number);
+        rounds.next = Some(round.number + 1);
+        Ok(changes)
+    }
+
     fn read_round(
         &self,
         position: u64,
         len: u64,
         seqs: &RangeInclusive<u64>,
     ) -> Result<Option<StoredRound>, StoreError> {
-        if position + ROUND_HEADER_BYTES > len {
-            return Ok(None);
-        }
-        let read = StoreError::io("read", &self.path);
-        let mut head = vec![0; ROUND_HEADER_BYTES as usize];
-        if let Err(error) = self.file.read_exact_at(&mut head, position) {
-            return Err(read(error));
-        }
-        let mut from = Bytes::from(head.clone());
-        let fields = (|| {
-            let (magic, crc) = (codec::u32(&mut from)?, codec::u32(&mut from)?);
-            let (seq, number) = (codec::counter(&mut from)?, codec::counter(&mut from)?);
-            Ok::<_, codec::Malformed>((magic, crc, seq, number, codec::u32(&mut from)?))
-        })();
-        let Ok((magic, crc, seq, number, size)) = fields else { return Ok(None) };
-        let fits = position + ROUND_HEADER_BYTES + u64::from(size) <= len;
-        if magic != ROUND_MAGIC || !seqs.contains(&seq) || !fits {
-            return Ok(None);
-        }
-        let mut payload = vec![0; size as usize];
-        if let Err(error) = self.file.read_exact_at(&mut payload, position + ROUND_HEADER_BYTES) {
-            return Err(read(error));
-        }
-        let actual_crc = crc32c::crc32c_append(crc32c::crc32c(&head[8..]), &payload);
-        Ok((actual_crc == crc).then(|| StoredRound { seq, number, payload: payload.into() }))
+        read_round(&*self.file, position, len, seqs).map_err(StoreError::io("read", &self.path))
     }
 
     /// Returns the position of the next valid round after `from`.
@@ -313,25 +453,10 @@ impl JournalFile {
         len: u64,
         seqs: &RangeInclusive<u64>,
     ) -> Result<Option<u64>, StoreError> {
-        const CHUNK_BYTES: u64 = 1 << 20;
-        let magic = ROUND_MAGIC.to_be_bytes();
-        let step = usize::try_from(self.layout.block).expect("the block size fits in usize");
-        let mut chunk = vec![0; (CHUNK_BYTES + ROUND_HEADER_BYTES) as usize];
-        let mut position = from;
-        while position < len {
-            let size = (len - position).min(chunk.len() as u64) as usize;
-            let read = self.file.read_exact_at(&mut chunk[..size], position);
-            read.map_err(StoreError::io("read", &self.path))?;
-            for offset in (0..size).step_by(step) {
-                let candidate = position + offset as u64;
-                let has_magic = candidate > from && chunk[offset..size].starts_with(&magic);
-                if has_magic && self.read_round(candidate, len, seqs)?.is_some() {
-                    return Ok(Some(candidate));
-                }
-            }
-            position += CHUNK_BYTES;
-        }
-        Ok(None)
+        let (file, block) = (&*self.file, self.layout.block);
+        let read = |position| Ok(read_round(file, position, len, seqs)?.map(|_| position));
+        let found = find_aligned(file, from + block..len, block, ROUND_MAGIC.to_be_bytes(), read);
+        found.map_err(StoreError::io("read", &self.path))
     }
 
     /// Renames a corrupt file so that it is kept for inspection but never replayed.
@@ -344,26 +469,9 @@ impl JournalFile {
 struct StoredRound {
     seq: u64,
     number: u64,
+    end: u64,
+    continues_in: Option<FileId>,
     payload: Bytes,
-}
-
-/// Files that must be durable before a round is written.
-#[derive(Default)]
-pub(crate) struct Prerequisites {
-    pub(crate) segments: Vec<Arc<Segment>>,
-    pub(crate) directories: Vec<(Arc<dyn Disk>, PathBuf)>,
-}
-
-impl Prerequisites {
-    fn sync(&self) -> Result<(), StoreError> {
-        // The other segments are written while the first sync waits.
-        self.segments.iter().skip(1).for_each(|segment| segment.file.start_writeback(0, 0));
-        self.segments.iter().try_for_each(|segment| segment.sync())?;
-        for (disk, path) in &self.directories {
-            disk.sync_dir(path).map_err(StoreError::io("sync", path))?;
-        }
-        Ok(())
-    }
 }
 
 /// Summary of a replayed file.
@@ -375,51 +483,6 @@ pub(crate) struct ReplaySummary {
     pub(crate) next: Option<u64>,
     /// Position of the first gap that is followed by valid rounds.
     pub(crate) damaged_at: Option<u64>,
-}
-
-/// A shard's staged changes, encoded as one journal write.
-pub struct Round {
-    file: Arc<dyn DiskFile>,
-    path: PathBuf,
-    /// The file's header, if this is its first round.
-    header: Option<Bytes>,
-    position: u64,
-    parts: Vec<Bytes>,
-    number: u64,
-    poisoned: Arc<AtomicBool>,
-    pub(crate) first: Prerequisites,
-    pub(crate) sync_cost: Option<Arc<SyncCost>>,
-}
-
-impl std::fmt::Debug for Round {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "Round({}, {} bytes)", self.number, self.size_bytes())
-    }
-}
-
-impl Round {
-    /// Returns the round number to pass to `Store::round_done`.
-    pub fn seq(&self) -> u64 {
-        self.number
-    }
-
-    pub fn size_bytes(&self) -> usize {
-        self.parts.iter().map(Bytes::len).sum()
-    }
-
-    /// Writes and syncs the round, after which its changes may be acknowledged. Blocks the journal
-    /// thread. A failure poisons the store.
-    pub fn write_and_sync(&self) -> Result<(), StoreError> {
-        let write = || {
-            self.header.iter().try_for_each(|header| self.file.write_all_at(header, 0))?;
-            self.file.write_vectored_all_at(&self.parts, self.position)?;
-            self.file.sync_data()
-        };
-        let write = || self.sync_cost.as_ref().map_or_else(write, |cost| cost.measure(write));
-        let synced = self.first.sync();
-        let written = synced.and_then(|()| write().map_err(StoreError::io("write", &self.path)));
-        written.inspect_err(|_| self.poisoned.store(true, Ordering::Release))
-    }
 }
 
 #[cfg(test)]
@@ -439,9 +502,9 @@ mod tests {
         (old.seq, old.layout) = (7, Layout::of(1).unwrap());
         old.position = old.layout.first;
         let change = |n| (n, Change::Hard(HardState { term: n, vote: 0, commit: 0 }));
-        let poisoned = Arc::new(AtomicBool::new(false));
         for number in 1..=3 {
-            old.round(number, &[change(number)], &poisoned).write_and_sync().unwrap();
+            let round = old.round(number, &[change(number)]);
+            round.own.unwrap().write_and_sync(&round.parts).unwrap();
         }
         let opened = JournalFile::open(&sim.disk, path).unwrap();
         assert_eq!(opened.seq, 7);

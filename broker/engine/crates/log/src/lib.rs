@@ -4,6 +4,7 @@
 //! One thread per shard writes through [`Store`]; any thread reads through [`LogReader`].
 
 mod codec;
+mod disk_model;
 mod error;
 mod filler;
 mod frame;
@@ -11,22 +12,25 @@ mod io_budget;
 mod journal;
 mod log;
 mod pack;
+mod parallel;
 mod reader;
 mod recovery;
+mod round;
 mod segment;
+mod shared_journal;
 mod slice;
 mod space;
 mod store;
-mod sync_cost;
 mod types;
 
 pub use error::{ReadError, StoreError};
 pub use filler::Markers;
 pub use io_budget::IoBudget;
-pub use journal::Round;
 pub use log::Log;
 pub use reader::LogReader;
+pub use round::Round;
 pub use segment::FileRange;
+pub use shared_journal::{JournalProgress, JournalWrite, SharedJournal, MAX_JOURNAL_WRITES};
 pub use space::SpaceBudget;
 pub use store::{
     CheckpointJob, CleanJob, FileJob, Gap, InspectJob, RepairJob, RepairStatus, Resumable, Store,

@@ -117,6 +117,13 @@ fn within_reach(segments: &[Arc<Segment>], bytes: usize) -> Vec<Arc<Segment>> {
     segments[..segments.len().min(passed.count() + 2)].to_vec()
 }
 
+/// Estimates the size of a segment's batches from `offset` on.
+fn bytes_from(segment: &Segment, offset: i64) -> u64 {
+    let (end, len) = segment.with(|body| (body.next_offset, body.len));
+    let total = (end - segment.header.base_offset).max(1);
+    (u128::from(len) * (end - offset).clamp(0, total) as u128 / total as u128) as u64
+}
+
 /// Reads a log. Cheap to clone; stays valid until the log is removed, also across
 /// truncation and reset.
 #[derive(Clone)]
@@ -225,12 +232,7 @@ impl LogReader {
 
     /// Estimates the size of the batches from `offset` on, without reading from disk.
     pub fn bytes_from(&self, offset: i64) -> u64 {
-        let share = |segment: &Arc<Segment>| {
-            let (end, len) = segment.with(|body| (body.next_offset, body.len));
-            let total = (end - segment.header.base_offset).max(1);
-            (u128::from(len) * (end - offset).clamp(0, total) as u128 / total as u128) as u64
-        };
-        self.with(|s| s.segments_from_offset(offset).iter().map(share).sum())
+        self.with(|s| s.segments_from_offset(offset).iter().map(|s| bytes_from(s, offset)).sum())
     }
 
     /// Returns the size of the segments that begin at or after `offset`. Unlike
@@ -400,6 +402,28 @@ impl LogReader {
             s.segments_from_offset(offsets.start).first().filter(|_| is_stored).cloned()
         })?;
         segment.verified_range(offsets, min_bytes as u64, max_bytes as u64)
+    }
+
+    /// Estimates how much [`LogReader::verify_range`] could return for `offset`. Returns 0 if the
+    /// tail cache has it.
+    pub fn uncached_bytes(&self, offset: i64) -> u64 {
+        self.with(|s| {
+            let is_cached = s.tail.front().is_some_and(|t| t.header.base_offset <= offset);
+            let segment = s.segments_from_offset(offset).first().filter(|_| !is_cached)?;
+            let buffered = segment.len().saturating_sub(segment.file.written_before());
+            Some(bytes_from(segment, offset).saturating_sub(buffered))
+        })
+        .unwrap_or(0)
+    }
+
+    /// Like [`LogReader::file_range`], but first loads and verifies the batches, which blocks.
+    pub fn verify_range(&self, offsets: Range<i64>, max_bytes: usize) -> Option<FileRange> {
+        let _guard = self.truncating.read();
+        let segment = self.with(|s| {
+            let is_stored = (s.start.offset..s.end_offset).contains(&offsets.start);
+            s.segments_from_offset(offsets.start).first().filter(|_| is_stored).cloned()
+        })?;
+        segment.verify_range(offsets, max_bytes as u64)
     }
 
     /// Returns the size of the batches that end within `offsets`, if they are recent enough for

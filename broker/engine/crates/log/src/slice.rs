@@ -1,6 +1,7 @@
 //! Collects the batches of a consumer's read.
 
 use bytes::Bytes;
+use headrace_env::DiskFile;
 use headrace_wire::batch::BatchHeader;
 
 use crate::segment::{Boundary, Next, Segment, Walker};

@@ -9,6 +9,9 @@ use uuid::Uuid;
 /// Identifies a Raft log. The controller's is 0, and each partition has its own.
 pub type LogId = u64;
 
+/// The most rounds of one store that the shared journal can have in flight. Recovery relies on it.
+pub(crate) const MAX_ROUNDS_IN_FLIGHT: u64 = 8;
+
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreConfig {
     /// Size of one journal file in bytes. Two to four of them exist; a checkpoint frees them.
@@ -16,8 +19,11 @@ pub struct StoreConfig {
     /// Size of the tail cache, which all logs share.
     pub tail_cache_bytes: usize,
     /// A log that appends this much in one round syncs its segments instead of journaling batches.
-    /// The threshold is higher on a disk with slow syncs.
+    /// The model of the disk may raise the threshold.
     pub write_once_bytes: u64,
+    /// The budget for journaled batches that are not yet written to their segments. Unless it is 0,
+    /// the caller must keep calling [`crate::Store::write_due_buffers`].
+    pub write_buffer_bytes: u64,
 }
 
 impl Default for StoreConfig {
@@ -26,6 +32,7 @@ impl Default for StoreConfig {
             journal_bytes: 64 << 20,
             tail_cache_bytes: 8 << 20,
             write_once_bytes: 96 << 10,
+            write_buffer_bytes: 0,
         }
     }
 }

@@ -8,7 +8,7 @@ use headrace_cluster::{ControllerCommand, NodeId};
 use headrace_env::sim::BucketFault;
 use headrace_env::Clock;
 use headrace_sim_runtime::network::{Host, RequestStalls, SimNetwork};
-use headrace_sim_runtime::system::{between, hash, now_ms, one_in, pick, sample, Stream};
+use headrace_sim_runtime::system::{between, now_ms, one_in, pick, sample, Stream};
 
 use crate::damage::{self, Damage, DATA_DIR};
 use crate::machine::{Machine, Stop, DISK_RESERVE_BYTES};
@@ -74,7 +74,7 @@ impl Faults {
             nodes,
             replaced_ms: None,
             unlucky_node,
-            loses_last_journal: !hash(plan.seed, "last journal").is_multiple_of(4),
+            loses_last_journal: plan.loses_last_journal(),
             second_node: SecondNode::after(unlucky_node, nodes),
             scattered: ScatteredDamage::default(),
             restore: None,

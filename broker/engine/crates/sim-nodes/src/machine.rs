@@ -141,6 +141,11 @@ impl Machine {
             journal_bytes: 1 << 20,
             write_once_bytes: settings.write_once_bytes,
             tail_cache_bytes: settings.tail_cache_bytes,
+            // Buffered batches of an only replica have no copy but the journal's.
+            write_buffer_bytes: match plan.has_only_replicas(host) && plan.loses_journal() {
+                true => 0,
+                false => settings.tail_cache_bytes as u64,
+            },
             rpc_data_connections: settings.rpc_data_connections,
             replication_buffer_bytes: settings.replication_buffer_bytes,
             background_min_bytes_per_second: settings.background_min_bytes_per_second,
@@ -369,8 +374,11 @@ impl Machine {
     fn start(&mut self) -> Result<(), String> {
         let needs_journal = self.has_only_replicas && self.lost_page_cache;
         if std::mem::take(&mut self.loses_journal) && !needs_journal {
-            let journal =
-                format!("{DATA_DIR}/shard-{}/journal", random().below(self.config.shards as u64));
+            let shards = self.config.shards as u64;
+            let journal = match random().below(shards + 1) {
+                shard if shard < shards => format!("{DATA_DIR}/shard-{shard}/journal"),
+                _ => format!("{DATA_DIR}/journal"),
+            };
             let deleted = self.sim.disk.remove_dir_all(Path::new(&journal));
             tracing::warn!(journal, ?deleted, "deleting a journal");
             self.needs_page_cache = self.has_only_replicas;

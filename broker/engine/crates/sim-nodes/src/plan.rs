@@ -353,6 +353,15 @@ impl Plan {
         })
     }
 
+    /// Returns whether the unlucky node's journal is deleted once more after the faults.
+    pub fn loses_last_journal(&self) -> bool {
+        !headrace_sim_runtime::system::hash(self.seed, "last journal").is_multiple_of(4)
+    }
+
+    pub fn loses_journal(&self) -> bool {
+        self.loses_last_journal() || self.faults.iter().any(|fault| fault.kind == Kind::LoseJournal)
+    }
+
     /// Returns whether a reassignment leaves a partition with fewer than three replicas.
     pub fn has_small_groups(&self) -> bool {
         self.operations.iter().any(|operation| {

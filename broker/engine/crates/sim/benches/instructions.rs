@@ -1,7 +1,7 @@
 //! Callgrind instruction counts for fixed workloads. They do not depend on machine load, so `make
 //! test` can detect regressions (bench/instructions.py).
 //!
-//! `produce` replicates batches with `acks=all` across three shards on one thread and a simulated
+//! `produce` replicates batches with `acks=all` across shards on one thread and a simulated
 //! disk. `fetch` reads them from the leader. `codec` encodes and decodes Kafka messages.
 
 // The benchmark macros generate undocumented modules.
@@ -15,9 +15,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use gungraun::{library_benchmark, library_benchmark_group, main};
 use headrace_cluster::shard::{Input, NewReplica, ReplicaSettings, Shard, ShardConfig};
-use headrace_cluster::{
-    Acks, AppendOptions, Appended, Metrics, NodeId, PartitionConfig, PartitionError, ReplicaGroupId,
-};
+use headrace_cluster::{Acks, AppendOptions, Metrics, NodeId, PartitionConfig, ReplicaGroupId};
 use headrace_env::sim::SimEnv;
 use headrace_env::Moment;
 use headrace_log::{Log, LogConfig, StoreConfig};
@@ -57,16 +55,19 @@ fn batch(records: i64) -> Bytes {
     builder.build().unwrap()
 }
 
-/// Three replicas of one partition.
+/// The replicas of some partitions, with one shard on each node. Node 0 leads.
 struct Replicas {
     nodes: Vec<(SimEnv, Shard)>,
+    partitions: u64,
     now_ms: i64,
 }
 
 impl Replicas {
-    fn new() -> Replicas {
-        let mut replicas = Replicas { nodes: (0..NODES).map(open).collect(), now_ms: 0 };
-        while !replicas.nodes[0].1.status(GROUP).is_some_and(|status| status.established) {
+    fn new(nodes: NodeId, partitions: u64) -> Replicas {
+        let nodes = (0..nodes).map(|id| open(id, nodes, partitions)).collect();
+        let mut replicas = Replicas { nodes, partitions, now_ms: 0 };
+        let leads = |shard: &Shard, group| shard.status(group).is_some_and(|s| s.established);
+        while !(GROUP..=partitions).all(|group| leads(&replicas.nodes[0].1, group)) {
             replicas.now_ms += TICK_MS;
             let now_ms = replicas.now_ms;
             replicas.nodes.iter_mut().for_each(|(_, shard)| shard.tick(moment(now_ms)));
@@ -80,9 +81,9 @@ impl Replicas {
         let mut frames = VecDeque::new();
         loop {
             let mut idle = true;
-            for (from, (_, shard)) in (0..NODES).zip(&mut self.nodes) {
+            for (from, (_, shard)) in (0..).zip(&mut self.nodes) {
                 let output = shard.run_iteration();
-                idle &= !output.has_more_work;
+                idle &= !shard.write_segments() && !output.has_more_work;
                 frames.extend(output.frames.into_iter().map(|frame| (from, frame.to, frame.parts)));
                 if let Some(mut job) = output.checkpoint {
                     job.run();
@@ -124,20 +125,16 @@ impl Replicas {
         shard.handle(Input::Peer { from, messages, bytes, credit: None }, moment(self.now_ms));
     }
 
-    fn append(&mut self, batch: Bytes) -> oneshot::Receiver<Result<Appended, PartitionError>> {
-        let (reply, response) = oneshot::channel();
-        let options = AppendOptions::new(Acks::All);
-        let input = Input::Append { group: GROUP, batch, options, reply };
-        self.nodes[0].1.handle(input, moment(self.now_ms));
-        response
-    }
-
-    /// Produces the batches, either pipelined or waiting for each acknowledgment.
-    fn produce(&mut self, batches: Vec<Bytes>, at_once: bool) {
+    /// Produces the batches to the partitions in turn, and waits for each `at_once` of them.
+    fn produce(&mut self, batches: Vec<Bytes>, at_once: usize) {
         let mut responses = Vec::with_capacity(batches.len());
-        for batch in batches {
-            responses.push(self.append(batch));
-            if !at_once {
+        for (batch, group) in batches.into_iter().zip((GROUP..=self.partitions).cycle()) {
+            let (reply, response) = oneshot::channel();
+            let options = AppendOptions::new(Acks::All);
+            let input = Input::Append { group, batch, options, reply: reply.into() };
+            self.nodes[0].1.handle(input, moment(self.now_ms));
+            responses.push(response);
+            if responses.len() % at_once == 0 {
                 self.run_until_idle();
             }
         }
@@ -148,7 +145,7 @@ impl Replicas {
     }
 }
 
-fn open(id: NodeId) -> (SimEnv, Shard) {
+fn open(id: NodeId, nodes: NodeId, partitions: u64) -> (SimEnv, Shard) {
     let env = SimEnv::new(u64::try_from(id).unwrap());
     let dir = PathBuf::from(format!("/node-{id}/shard-0"));
     env.env.disk.create_dir_all(&dir).unwrap();
@@ -169,19 +166,31 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         states_interval_ms: i64::MAX,
         space: Default::default(),
         io: Default::default(),
+        journal: None,
         windows: Default::default(),
         throttle: Arc::default(),
     };
-    let store =
-        StoreConfig { journal_bytes: 8 << 20, tail_cache_bytes: 1 << 20, ..StoreConfig::default() };
+    let store = StoreConfig {
+        journal_bytes: 8 << 20,
+        tail_cache_bytes: 1 << 20,
+        write_buffer_bytes: 16 << 20,
+        ..StoreConfig::default()
+    };
     let metrics = Arc::new(Metrics::default());
     let (mut shard, _) = Shard::open(&env.env, config, 0, store, metrics).unwrap();
-    let replica = NewReplica {
-        group: GROUP,
+    for group in GROUP..=partitions {
+        shard.open_now(replica(id, nodes, group), moment(0)).unwrap();
+    }
+    (env, shard)
+}
+
+fn replica(id: NodeId, nodes: NodeId, group: ReplicaGroupId) -> NewReplica {
+    NewReplica {
+        group,
         name: "bench".into(),
         topic_id: Uuid::from_u128(1),
         partition: 0,
-        members: ConfState { voters: vec![1, 2, 3], learners: Vec::new() },
+        members: ConfState { voters: (1..=nodes as u64).collect(), learners: Vec::new() },
         settings: Arc::new(ReplicaSettings {
             racks: Default::default(),
             recoveries: Vec::new(),
@@ -190,7 +199,7 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
             log: LogConfig::default(),
             config: PartitionConfig {
                 log_append_time: false,
-                min_insync_replicas: 2,
+                min_insync_replicas: nodes as usize / 2 + 1,
                 producer_expiration_ms: i64::MAX,
                 write_caching: false,
                 internal: false,
@@ -202,18 +211,21 @@ fn open(id: NodeId) -> (SimEnv, Shard) {
         campaign: id == 0,
         joining: false,
         peers: headrace_cluster::recovery::Peers::None,
-    };
-    shard.open_now(replica, moment(0)).unwrap();
-    (env, shard)
+    }
 }
 
 fn ready(records: i64) -> (Replicas, Vec<Bytes>) {
-    (Replicas::new(), vec![batch(records); BATCHES])
+    (Replicas::new(NODES, 1), vec![batch(records); BATCHES])
+}
+
+/// Four batches of 1 KB for each partition, each in a buffer of its own.
+fn many_partitions(nodes: NodeId) -> (Replicas, Vec<Bytes>) {
+    (Replicas::new(nodes, 1_000), (0..4_000).map(|_| batch(9)).collect())
 }
 
 fn filled(records: i64) -> Replicas {
     let (mut replicas, batches) = ready(records);
-    replicas.produce(batches, true);
+    replicas.produce(batches, BATCHES);
     replicas
 }
 
@@ -221,7 +233,7 @@ fn filled(records: i64) -> Replicas {
 #[bench::of_one_record(1)]
 #[bench::of_100_records(100)]
 fn one_by_one((mut replicas, batches): (Replicas, Vec<Bytes>)) -> Replicas {
-    replicas.produce(batches, false);
+    replicas.produce(batches, 1);
     replicas
 }
 
@@ -229,7 +241,15 @@ fn one_by_one((mut replicas, batches): (Replicas, Vec<Bytes>)) -> Replicas {
 #[bench::of_one_record(1)]
 #[bench::of_100_records(100)]
 fn at_once((mut replicas, batches): (Replicas, Vec<Bytes>)) -> Replicas {
-    replicas.produce(batches, true);
+    replicas.produce(batches, BATCHES);
+    replicas
+}
+
+#[library_benchmark(setup = many_partitions)]
+#[bench::on_one_node(1)]
+#[bench::on_three_nodes(3)]
+fn to_1000_partitions((mut replicas, batches): (Replicas, Vec<Bytes>)) -> Replicas {
+    replicas.produce(batches, 320);
     replicas
 }
 
@@ -298,7 +318,7 @@ fn check_a_batch(data: Bytes) -> i32 {
     header.record_count
 }
 
-library_benchmark_group!(name = produce; benchmarks = one_by_one, at_once);
+library_benchmark_group!(name = produce; benchmarks = one_by_one, at_once, to_1000_partitions);
 library_benchmark_group!(name = fetch; benchmarks = everything);
 library_benchmark_group!(
     name = codec;

@@ -187,7 +187,7 @@ impl Client {
             let (reply, response) = oneshot::channel();
             let producer = ProducerChecks { verified: self.guard, ..ProducerChecks::default() };
             let options = AppendOptions::new(Acks::All).with_producer_checks(producer);
-            node.handle(Input::Append { group: self.group, batch, options, reply });
+            node.handle(Input::Append { group: self.group, batch, options, reply: reply.into() });
             self.pending[slot].sent = Some((response, now_ms));
             if random.below(4) == 0 {
                 break;
@@ -207,7 +207,7 @@ impl Client {
         };
         let (reply, response) = oneshot::channel();
         let (batch, options) = (marker.batch(now_ms), AppendOptions::new(Acks::All));
-        node.handle(Input::Append { group: self.group, batch, options, reply });
+        node.handle(Input::Append { group: self.group, batch, options, reply: reply.into() });
         *sent = Some((response, now_ms));
         self.markers_sent += 1;
     }

@@ -228,6 +228,7 @@ impl SimNode {
             states_interval_ms: 700,
             space: Default::default(),
             io: Default::default(),
+            journal: None,
             windows: Default::default(),
             throttle: self.throttle.clone(),
         };
@@ -235,6 +236,7 @@ impl SimNode {
             journal_bytes: JOURNAL_BYTES,
             tail_cache_bytes: TAIL_CACHE_BYTES,
             write_once_bytes: [1, 300, u64::MAX][(self.seed % 3) as usize],
+            write_buffer_bytes: [1 << 20, 2_000][(self.seed / 3 % 2) as usize],
         };
         let (disk, dir) = (&self.env.env.disk, self.dir());
         disk.create_dir_all(&dir).map_err(|e| e.to_string())?;
@@ -597,6 +599,7 @@ impl SimNode {
             events,
             ..
         } = without_sync(&self.env, || shard.run_iteration());
+        without_sync(&self.env, || shard.write_segments());
         for event in events {
             if let ShardEvent::CacheLoss { group, offset, .. } = event {
                 self.cache_losses.push((group, offset));

@@ -36,6 +36,8 @@ const RESYNC_INTERVAL: Duration = Duration::from_secs(10);
 const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum number of replicas opened concurrently.
 const MAX_CONCURRENT_OPENS: usize = 256;
+/// The feature level from which the shards share one journal.
+const SHARED_JOURNAL_LEVEL: i32 = 5;
 /// Small, because the controller state is small.
 const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
@@ -218,6 +220,9 @@ pub(crate) async fn run(inner: Arc<Inner>) {
             let checked_at = Instant::now();
             converged =
                 unchanged.then(|| Converged { image: image.clone(), registered, checked_at });
+        }
+        if image.feature_level() >= SHARED_JOURNAL_LEVEL {
+            inner.shards.journal.load().iter().for_each(|journal| journal.enable());
         }
         inner.broadcast_draining();
         let config = image.local_config();

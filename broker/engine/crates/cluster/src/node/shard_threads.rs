@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use headrace_log::StoreConfig;
+use headrace_log::{SharedJournal, StoreConfig};
 use headrace_rpc::frame::kind;
 
 use super::inner::Inner;
@@ -13,8 +13,8 @@ use crate::config::NodeConfig;
 use crate::error::StartError;
 use crate::image::{NodeId, CONTROLLER_GROUP};
 use crate::rpc::heartbeat;
-use crate::runtime::{start_shard, ShardOutput};
-use crate::shard::{Frame, ShardConfig, ShardEvent};
+use crate::runtime::{start_shard, JournalWriters, ShardOutput, ShardQueues};
+use crate::shard::{shard_queue, Frame, ShardConfig, ShardEvent};
 
 /// More ticks per heartbeat make timeouts more precise.
 const TICKS_PER_HEARTBEAT: u64 = 3;
@@ -31,12 +31,26 @@ pub(super) fn start(inner: &Arc<Inner>) -> Result<(), StartError> {
     let Some(node) = inner.node_id() else { return Ok(()) };
     let NodeConfig { shards, journal_bytes, tail_cache_bytes, write_once_bytes, .. } = inner.config;
     let count = inner.data_dir.shard_count(shards)?;
+    let write_buffer_bytes = inner.config.write_buffer_bytes / count as u64;
+    let path = inner.config.data_dir.clone();
+    let journal = SharedJournal::open(&inner.env, &path, count, journal_bytes)
+        .map_err(|error| StartError::Storage { path, reason: error.to_string() })?;
+    let journal = Arc::new(journal);
+    inner.shards.journal.store(Some(journal.clone()));
+    let queues = Vec::from_iter((0..count).map(|_| shard_queue()));
+    let senders = queues.iter().map(|(sender, _)| sender.clone()).collect();
+    let writers =
+        JournalWriters::start(&inner.env, journal.clone(), inner.metrics.clone(), senders);
+    let writers = Arc::new(writers?);
     let mut opening = Vec::new();
-    for index in 0..count {
-        let config = shard_config(inner, node, inner.data_dir.create_shard_dir(index)?);
-        let store = StoreConfig { journal_bytes, tail_cache_bytes, write_once_bytes };
+    for (index, (sender, receiver)) in queues.into_iter().enumerate() {
+        let dir = inner.data_dir.create_shard_dir(index)?;
+        let config = shard_config(inner, node, dir, journal.clone());
+        let store =
+            StoreConfig { journal_bytes, tail_cache_bytes, write_once_bytes, write_buffer_bytes };
         let (metrics, output) = (inner.metrics.clone(), Arc::new(Output(Arc::downgrade(inner))));
-        opening.push(start_shard(&inner.env, index, config, store, metrics, output)?);
+        let queues = ShardQueues { sender, receiver, shared_journal: writers.clone() };
+        opening.push(start_shard(&inner.env, index, config, store, metrics, output, queues)?);
     }
     // The shards recover in parallel. All must have finished before a failure is reported.
     let opened: Vec<_> = opening.into_iter().map(|wait| wait()).collect();
@@ -50,13 +64,19 @@ pub(super) fn start(inner: &Arc<Inner>) -> Result<(), StartError> {
     Ok(())
 }
 
-fn shard_config(inner: &Inner, node: NodeId, dir: PathBuf) -> ShardConfig {
+fn shard_config(
+    inner: &Inner,
+    node: NodeId,
+    dir: PathBuf,
+    journal: Arc<SharedJournal>,
+) -> ShardConfig {
     let config = &inner.config;
     let tick_ms = (config.heartbeat_ms / TICKS_PER_HEARTBEAT).max(1);
     let election_ticks = (config.election_timeout_ms / tick_ms) as usize;
     ShardConfig {
         node,
         dir,
+        journal: Some(journal),
         seed: inner.data_dir.initial_members().first().map_or(0, |f| f.node_uuid.as_u64_pair().0),
         tick_ms,
         election_ticks,

@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
+use headrace_log::SharedJournal;
 use tokio::sync::oneshot;
 
 use crate::error::PartitionError;
@@ -15,6 +16,7 @@ use crate::shard::{Input, ShardSender};
 pub(crate) struct Shards {
     /// Held while shards start, which continues even if the task that began it is aborted.
     pub starting: Arc<tokio::sync::Mutex<()>>,
+    pub journal: ArcSwapOption<SharedJournal>,
     threads: Mutex<Vec<ShardThread>>,
     /// Empty unless all shards are running, because their count determines a group's shard.
     senders: ArcSwap<Vec<ShardSender>>,
@@ -37,6 +39,7 @@ impl Shards {
     /// Ends routing and returns the shards to stop.
     pub fn take(&self) -> Vec<ShardThread> {
         self.senders.store(Arc::default());
+        self.journal.store(None);
         std::mem::take(&mut self.threads())
     }
 

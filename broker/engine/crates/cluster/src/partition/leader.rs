@@ -20,12 +20,11 @@ use tokio::sync::oneshot;
 
 use super::first_batch::FirstBatches;
 use super::producers::{Producers, Verdict};
+use super::reply::AppendReply;
 use super::types::{Acks, AppendOptions, Appended, PartitionConfig};
 use super::verification::{Admission, Verifications, GUARD_TTL_MS};
 use crate::error::PartitionError;
 use crate::image::NodeId;
-
-pub(crate) type AppendReply = oneshot::Sender<Result<Appended, PartitionError>>;
 
 /// Receives the log start offset after a DeleteRecords request.
 pub(crate) type DeleteReply = oneshot::Sender<Result<i64, PartitionError>>;
@@ -170,12 +169,11 @@ impl Leader {
         options: AppendOptions,
         config: &PartitionConfig,
         status: &LeaderStatus,
-        reply: AppendReply,
+        mut reply: AppendReply,
     ) {
         let header = match self.admit(&batch, options, config, status) {
             Ok(header) => header,
-            // The caller may have stopped waiting.
-            Err(error) => return drop(reply.send(Err(error))),
+            Err(error) => return reply.send(Err(error)),
         };
         // A marker has the same timestamp in all partitions of its transaction.
         let stamps_time = config.log_append_time && !options.is_mirrored && !header.is_control();
@@ -187,9 +185,13 @@ impl Leader {
             epoch: self.epoch,
         };
         let (acks, needs_sync) = (options.acks, header.is_control() && !options.is_mirrored);
-        match self.check_producer(&header, &batch, &options, status) {
+        let checked = self.check_producer(&header, &batch, &options, status);
+        if checked.is_ok() {
+            reply.admit();
+        }
+        match checked {
             Ok(ProducerCheck::New) if options.must_be_duplicate => {
-                return drop(reply.send(Err(PartitionError::OutOfOrderSequence)));
+                return reply.send(Err(PartitionError::OutOfOrderSequence));
             }
             Ok(ProducerCheck::New) => {}
             Ok(ProducerCheck::Duplicate { base_offset, end_offset }) => {
@@ -205,10 +207,10 @@ impl Leader {
                 return;
             }
             Ok(ProducerCheck::Fatal(error)) => {
-                let reject = |result: Result<(), _>| drop(reply.send(result.and(Err(error))));
+                let reject = |result: Result<(), _>| reply.send(result.and(Err(error)));
                 return self.confirm(options.expected_epoch, status, reject);
             }
-            Err(error) => return drop(reply.send(Err(error))),
+            Err(error) => return reply.send(Err(error)),
         }
         let stamped = self.stamp(batch, append_time_ms);
         let header = BatchHeader { base_offset: self.next_offset, ..header };
@@ -428,7 +430,7 @@ impl Leader {
         for waiter in self.queued_waiters.drain(..) {
             if waiter.acks == Acks::None {
                 self.bytes -= waiter.bytes;
-                let _ = waiter.reply.send(Ok(waiter.appended));
+                waiter.reply.send(Ok(waiter.appended));
             } else {
                 self.waiters.push_back(waiter);
             }
@@ -440,7 +442,7 @@ impl Leader {
     pub fn acknowledge(&mut self, config: &PartitionConfig, progress: &AckProgress<'_>) {
         while self.cached_markers.front().is_some_and(|m| m.end_offset <= progress.durable) {
             let Some(marker) = self.cached_markers.pop_front() else { break };
-            let _ = marker.reply.send(Ok(marker.appended));
+            marker.reply.send(Ok(marker.appended));
         }
         while let Some(front) = self.waiters.front() {
             let response = match front.acks {
@@ -461,7 +463,7 @@ impl Leader {
                 Ok(_) if waiter.needs_sync && waiter.end_offset > progress.durable => {
                     self.cached_markers.push_back(waiter);
                 }
-                _ => drop(waiter.reply.send(response)),
+                _ => waiter.reply.send(response),
             }
         }
     }
@@ -537,7 +539,7 @@ impl Leader {
         for waiter in
             [self.cached_markers, self.waiters].into_iter().flatten().chain(self.queued_waiters)
         {
-            let _ = waiter.reply.send(Err(error.clone()));
+            waiter.reply.send(Err(error.clone()));
         }
         for confirmation in self.confirmations {
             (confirmation.respond)(Err(error.clone()));
@@ -605,7 +607,7 @@ mod tests {
     fn append(leader: &mut Leader, batch: Bytes, acks: Acks, config: &PartitionConfig) -> Response {
         let (reply, response) = oneshot::channel();
         let options = AppendOptions::new(acks).in_epoch(4);
-        leader.append(batch, options, config, &status(), reply);
+        leader.append(batch, options, config, &status(), reply.into());
         // There is no Raft group, so treat the queued appends as proposed.
         let waiting = std::mem::take(&mut leader.queued_waiters);
         leader.waiters.extend(waiting);
@@ -644,7 +646,7 @@ mod tests {
         append(&mut leader, batch(7, 0), Acks::All, &CONFIG);
         for new in [batch(7, 1), batch(8, 0), batch(-1, -1)] {
             let (reply, mut response) = oneshot::channel();
-            leader.append(new, options, &CONFIG, &status(), reply);
+            leader.append(new, options, &CONFIG, &status(), reply.into());
             assert_eq!(response.try_recv(), Ok(Err(PartitionError::OutOfOrderSequence)));
         }
         assert_eq!(leader.next_offset(), 101);
@@ -748,7 +750,7 @@ mod tests {
             let (reply, mut response) = oneshot::channel();
             let producer = ProducerChecks { transaction_v2: true, verified, began_before: None };
             let options = AppendOptions::new(Acks::All).with_producer_checks(producer);
-            leader.append(batch, options, &CONFIG, &status(), reply);
+            leader.append(batch, options, &CONFIG, &status(), reply.into());
             leader.queued_waiters.clear();
             response
                 .try_recv()

@@ -5,6 +5,7 @@ mod first_batch;
 pub(crate) mod in_sync;
 pub(crate) mod leader;
 pub(crate) mod producers;
+pub(crate) mod reply;
 pub(crate) mod shared;
 pub(crate) mod snapshot;
 pub(crate) mod superseded;

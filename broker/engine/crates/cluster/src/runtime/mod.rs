@@ -1,5 +1,6 @@
 //! The threads that drive each shard, its journal and its background jobs.
 
+mod journal;
 mod rpc;
 
 use std::future::Future;
@@ -21,10 +22,11 @@ use crate::image::NodeId;
 use crate::metrics::Metrics;
 use crate::queue::{queue, Sender};
 use crate::shard::{
-    shard_queue, CatchUpJob, Frame, Input, Shard, ShardConfig, ShardEvent, ShardReceiver,
-    ShardSender, StatesFile,
+    CatchUpJob, Frame, Input, Shard, ShardConfig, ShardEvent, ShardReceiver, ShardSender,
+    StatesFile,
 };
 
+pub(crate) use journal::JournalWriters;
 pub(crate) use rpc::RpcRuntime;
 
 /// Inputs per iteration: enough to amortize a journal round, few enough to stay responsive.
@@ -66,7 +68,9 @@ enum Job {
 
 /// The queues of a shard's helper threads, which exit when these are dropped.
 struct Helpers {
+    /// Rounds for the shard's own journal, and those that must sync files first.
     journal: Sender<Job>,
+    shared_journal: Arc<JournalWriters>,
     /// Slow persistence work that must not block the journal.
     keeper: Sender<Job>,
     /// Truncations and resets, which must not wait for a checkpoint, and file removals.
@@ -75,6 +79,13 @@ struct Helpers {
     reader: Sender<Job>,
     /// Long-running work on closed segments, which must delay nothing else.
     cleaner: Sender<Job>,
+}
+
+/// How a shard gets its input, and how it reaches the shared journal.
+pub(crate) struct ShardQueues {
+    pub sender: ShardSender,
+    pub receiver: ShardReceiver,
+    pub shared_journal: Arc<JournalWriters>,
 }
 
 /// A running shard, what its recovery found, and its stored groups.
@@ -88,8 +99,8 @@ pub(crate) fn start_shard(
     store: StoreConfig,
     metrics: Arc<Metrics>,
     output: Arc<dyn ShardOutput>,
+    ShardQueues { sender, receiver, shared_journal }: ShardQueues,
 ) -> Result<impl FnOnce() -> Opened, StartError> {
-    let (sender, receiver) = shard_queue();
     let waker = Waker::from(Arc::new(sender.clone()));
     let (dir, tick) = (config.dir.clone(), Duration::from_millis(config.tick_ms));
     let helper = Helper {
@@ -97,8 +108,10 @@ pub(crate) fn start_shard(
         dir: dir.clone(),
         metrics: metrics.clone(),
         shard: sender.clone(),
+        shared_journal: shared_journal.clone(),
     };
     let helpers = Helpers {
+        shared_journal,
         journal: helper.clone().start(format!("journal-{index}"))?,
         keeper: helper.clone().start(format!("keeper-{index}"))?,
         files: helper.clone().start(format!("files-{index}"))?,
@@ -162,6 +175,13 @@ struct Helper {
     dir: PathBuf,
     metrics: Arc<Metrics>,
     shard: ShardSender,
+    shared_journal: Arc<JournalWriters>,
+}
+
+fn round_done(env: &Env, metrics: &Metrics, round: &Round, result: Result<(), String>) -> Input {
+    let nanos = env.clock.monotonic_ns().saturating_sub(round.taken_ns());
+    metrics.round_seconds.observe(nanos as f64 / 1e9);
+    Input::RoundDone { seq: round.seq(), result }
 }
 
 impl Helper {
@@ -170,7 +190,7 @@ impl Helper {
         spawn(&self.env.threads.clone(), name, move || async move {
             while let Some(job) = jobs.recv(&self.env.threads, None).await {
                 self.env.threads.simulate_latency().await;
-                let result = self.run(job);
+                let Some(result) = self.run(job) else { continue };
                 // The shard keeps working while the files have changed and it does not know yet.
                 self.env.threads.simulate_latency().await;
                 if self.shard.send_result(result).is_err() {
@@ -181,14 +201,18 @@ impl Helper {
         Ok(sender)
     }
 
-    fn run(&self, job: Job) -> Input {
-        match job {
+    /// Returns the result, unless the shared journal will report it.
+    fn run(&self, job: Job) -> Option<Input> {
+        Some(match job {
             Job::Round(round) => {
-                let started = self.env.clock.monotonic_ns();
-                let result = round.write_and_sync().map_err(|e| e.to_string());
-                let nanos = self.env.clock.monotonic_ns().saturating_sub(started);
-                self.metrics.round_seconds.observe(nanos as f64 / 1e9);
-                Input::RoundDone { seq: round.seq(), result }
+                let is_shared = round.is_shared();
+                let result =
+                    if is_shared { round.sync_prerequisites() } else { round.write_and_sync() };
+                if is_shared && result.is_ok() {
+                    self.shared_journal.submit(round);
+                    return None;
+                }
+                round_done(&self.env, &self.metrics, &round, result.map_err(|e| e.to_string()))
             }
             Job::Checkpoint(mut job) => {
                 job.run();
@@ -217,7 +241,7 @@ impl Helper {
                 job.run();
                 Input::RepairDone(job)
             }
-        }
+        })
     }
 }
 
@@ -272,10 +296,13 @@ impl Driver {
         let mut has_more_work = false;
         let mut clock = FollowingClock::new(self.env.clock.moment());
         loop {
-            self.receiver.set_can_wait(self.shard.can_wait());
+            let (can_wait, next_round_in) = self.shard.can_wait();
+            self.receiver.set_can_wait(can_wait);
+            let deadline =
+                next_round_in.map_or(next_tick, |wait| next_tick.min(Instant::now() + wait));
             let first = match has_more_work {
                 true => self.receiver.try_recv(),
-                false => self.receiver.recv(&self.env.threads, next_tick).await,
+                false => self.receiver.recv(&self.env.threads, deadline).await,
             };
             let (local, now) = (self.env.clock.moment(), Instant::now());
             let cluster_time = (now >= next_maintain).then(|| self.output.cluster_time()).flatten();
@@ -338,10 +365,14 @@ impl Driver {
 
     fn run_iteration(&mut self) -> bool {
         let output = self.shard.run_iteration();
-        if let Some(round) = output.round {
+        match output.round {
+            Some(round) if round.is_shared() && !round.has_prerequisites() => {
+                self.helpers.shared_journal.submit(round);
+            }
             // Cannot block: the helpers outlive this thread and their queues fit all in-flight
             // jobs.
-            let _ = self.helpers.journal.send(Job::Round(round));
+            Some(round) => drop(self.helpers.journal.send(Job::Round(round))),
+            None => {}
         }
         if let Some(job) = output.checkpoint {
             let _ = self.helpers.keeper.send(Job::Checkpoint(Box::new(job)));
@@ -370,7 +401,7 @@ impl Driver {
         for event in output.events {
             self.output.event(event);
         }
-        output.has_more_work
+        self.shard.write_segments() || output.has_more_work
     }
 
     /// Waits for the last round, checkpoint and file job, then closes the store.

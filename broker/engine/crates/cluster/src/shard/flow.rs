@@ -34,8 +34,6 @@ pub(super) struct RoundLoad {
 #[derive(Default)]
 pub(super) struct Flow {
     pub staged: RoundLoad,
-    syncing: RoundLoad,
-    round_started_ms: i64,
     /// Credit for durable catch-up traffic, which waits for the I/O budget.
     paced: VecDeque<Credit>,
     credits_paused_until_ms: i64,
@@ -161,14 +159,8 @@ impl Shard {
         }
     }
 
-    pub(super) fn account_round_start(&mut self) {
-        self.flow.syncing = std::mem::take(&mut self.flow.staged);
-        self.flow.round_started_ms = self.now.monotonic_ms;
-    }
-
-    pub(super) fn account_round_end(&mut self) {
-        let RoundLoad { credits, produced_bytes } = std::mem::take(&mut self.flow.syncing);
-        let (started_ms, now_ms) = (self.flow.round_started_ms, self.now.monotonic_ms);
+    pub(super) fn account_round(&mut self, load: RoundLoad, started_ms: i64) {
+        let (RoundLoad { credits, produced_bytes }, now_ms) = (load, self.now.monotonic_ms);
         let live = credits.iter().filter(|credit| credit.channel() == Channel::Live);
         let replicated_bytes: usize = live.map(|credit| credit.bytes()).sum();
         self.config.io.record_round(produced_bytes + replicated_bytes as u64, started_ms, now_ms);

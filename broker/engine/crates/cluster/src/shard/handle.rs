@@ -15,8 +15,10 @@ use super::{Input, ShardSender};
 use crate::error::PartitionError;
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::partition::in_sync::node_of;
+use crate::partition::reply::AppendReplies;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AbortedTxn, AppendOptions, Appended, Isolation, Offsets, ProducerInfo};
+use crate::queue::Wakeup;
 
 /// Batches read from a partition.
 #[derive(Clone, Debug, Default)]
@@ -32,6 +34,40 @@ pub struct ReadResult {
     pub log_start_offset: i64,
     /// Aborted transactions that a read_committed consumer must skip, sorted by first offset.
     pub aborted: Vec<AbortedTxn>,
+}
+
+/// Queues several appends, and wakes each of their shards once when it is dropped. Drop it soon,
+/// because an idle shard serves no other caller until then.
+pub struct AppendSubmission<'a> {
+    replies: &'a AppendReplies,
+    wakeups: Vec<Wakeup<Input>>,
+}
+
+impl<'a> AppendSubmission<'a> {
+    pub fn new(replies: &'a AppendReplies) -> Self {
+        AppendSubmission { replies, wakeups: Vec::new() }
+    }
+
+    /// Like [`PartitionHandle::append`], but returns the position for [`AppendReplies::take`].
+    /// [`AppendReplies::admitted`] waits for the batch if it `may_need_verification`.
+    pub fn append(
+        &mut self,
+        handle: &PartitionHandle,
+        batch: Bytes,
+        options: AppendOptions,
+        may_need_verification: bool,
+    ) -> usize {
+        let (position, reply) = self.replies.add(may_need_verification);
+        match handle.shard.enqueue(Input::Append { group: handle.group(), batch, options, reply }) {
+            Ok(wakeup) => self.wakeups.extend(wakeup),
+            Err((error, input)) => {
+                if let Input::Append { reply, .. } = *input {
+                    reply.send(Err(error));
+                }
+            }
+        }
+        position
+    }
 }
 
 /// A replica that is hosted on this node. Cheap to clone.
@@ -148,7 +184,7 @@ impl PartitionHandle {
         batch: Bytes,
         options: AppendOptions,
     ) -> impl Future<Output = Result<Appended, PartitionError>> + Send + 'static {
-        self.call(move |group, reply| Input::Append { group, batch, options, reply })
+        self.call(move |group, reply| Input::Append { group, batch, options, reply: reply.into() })
     }
 
     /// Reads up to `max_bytes` of committed batches on the leader, and always at least one if
@@ -205,14 +241,41 @@ impl PartitionHandle {
         max_bytes: usize,
         isolation: Isolation,
     ) -> Option<(ReadResult, FileRange)> {
+        let reader = &self.shared.reader;
+        self.locate(offset, isolation, |offsets| reader.file_range(offsets, min_bytes, max_bytes))
+    }
+
+    /// Like [`Self::file_range`], but first loads and verifies the batches. Blocks on disk I/O.
+    pub fn verify_range(
+        &self,
+        offset: i64,
+        max_bytes: usize,
+        isolation: Isolation,
+    ) -> Option<(ReadResult, FileRange)> {
+        self.locate(offset, isolation, |offsets| {
+            self.shared.reader.verify_range(offsets, max_bytes)
+        })
+    }
+
+    fn locate(
+        &self,
+        offset: i64,
+        isolation: Isolation,
+        find: impl FnOnce(Range<i64>) -> Option<FileRange>,
+    ) -> Option<(ReadResult, FileRange)> {
         let mut range = None;
         let read = self.read_with(offset, isolation, |upto| {
-            range = self.shared.reader.file_range(offset..upto, min_bytes, max_bytes);
+            range = find(offset..upto);
             Ok(range
                 .as_ref()
                 .map(|r| LogSlice { next_offset: r.next_offset, ..LogSlice::default() }))
         });
         read.ok()?.zip(range)
+    }
+
+    /// See [`headrace_log::LogReader::uncached_bytes`].
+    pub fn uncached_bytes(&self, offset: i64) -> u64 {
+        self.shared.reader.uncached_bytes(offset)
     }
 
     /// Returns the size of the batches in a range, unless that needs a disk read.

@@ -19,10 +19,10 @@ use super::machine::StateMachine;
 use super::outbox::CatchUpJob;
 use crate::error::PartitionError;
 use crate::image::{ForcedRecovery, NodeId, ReplicaGoal, ReplicaGroupId};
-use crate::partition::leader::AppendReply;
+use crate::partition::reply::AppendReply;
 use crate::partition::shared::PartitionShared;
 use crate::partition::{AppendOptions, PartitionConfig, ProducerInfo, Progress, Survey};
-use crate::queue::{queue, CanWait, Receiver, Sender, TrySendError};
+use crate::queue::{queue, CanWait, Receiver, Sender, TrySendError, Wakeup};
 
 /// Queue capacity. The shard can buffer the same number of inputs again.
 const MAX_QUEUED: usize = 8 * 1024;
@@ -302,6 +302,14 @@ impl ShardSender {
     /// # Errors
     /// `Overloaded` or `ShuttingDown`.
     pub fn offer(&self, input: Input) -> Result<(), (PartitionError, Box<Input>)> {
+        self.enqueue(input).map(drop)
+    }
+
+    /// Like [`Self::offer`], but an idle shard wakes only when the result is dropped.
+    pub(super) fn enqueue(
+        &self,
+        input: Input,
+    ) -> Result<Option<Wakeup<Input>>, (PartitionError, Box<Input>)> {
         let bytes = input.bytes();
         if bytes > 0 && self.bytes.fetch_add(bytes, Ordering::Relaxed) > MAX_QUEUED_BYTES {
             self.bytes.fetch_sub(bytes, Ordering::Relaxed);

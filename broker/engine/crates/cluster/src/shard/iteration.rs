@@ -9,6 +9,7 @@ use headrace_log::Store;
 use headrace_raft::{GroupReady, PeerId, RaftMessage, Status};
 use headrace_recovery::Health;
 
+use super::flow::RoundLoad;
 use super::leadership::Change;
 use super::replica::{Replica, Timing, Unsynced};
 use super::{IterationOutput, Outbox, Shard, ShardEvent};
@@ -20,6 +21,16 @@ const MAX_READIES: usize = 16;
 /// Above this journal backlog, write caching waits for fsync. This bounds both memory use and the
 /// data lost in a power failure.
 const MAX_CACHED_BYTES: u64 = 32 << 20;
+
+pub(super) struct RoundInFlight {
+    seq: u64,
+    /// The groups that wait for it.
+    groups: Vec<ReplicaGroupId>,
+    /// The controller's commit index that it makes durable.
+    controller_commit: u64,
+    load: RoundLoad,
+    started_ms: i64,
+}
 
 /// The result of processing one group.
 struct Processed {
@@ -69,6 +80,17 @@ impl Shard {
         }
     }
 
+    /// Writes buffered batches to their segments. Call it once an iteration's round and frames are
+    /// on their way. Returns whether there is more to do without waiting for input.
+    pub fn write_segments(&mut self) -> bool {
+        if self.poisoned.is_some() {
+            return false;
+        }
+        let written = self.store.borrow_mut().write_due_buffers();
+        // The next iteration reports a failure.
+        written.map_err(|error| self.poison(error.to_string())).unwrap_or(true)
+    }
+
     pub(super) fn process_group(&mut self, group: ReplicaGroupId) {
         let store = self.store.clone();
         let node = self.config.node;
@@ -98,7 +120,7 @@ impl Shard {
     }
 
     fn take_round(&mut self) -> Option<headrace_log::Round> {
-        if self.in_flight.is_some() || self.poisoned.is_some() {
+        if self.poisoned.is_some() {
             return None;
         }
         let taken = self.store.borrow_mut().take_round();
@@ -119,10 +141,14 @@ impl Shard {
                 }
             }
         }
-        self.in_flight = Some(groups);
         let controller = self.replicas.get(&CONTROLLER_GROUP);
-        self.controller_commit = controller.map_or(0, |replica| replica.positions.saved_commit);
-        self.account_round_start();
+        self.in_flight.push_back(RoundInFlight {
+            seq,
+            groups,
+            controller_commit: controller.map_or(0, |replica| replica.positions.saved_commit),
+            load: std::mem::take(&mut self.flow.staged),
+            started_ms: self.now.monotonic_ms,
+        });
         self.update_backlog_gauge();
         Some(round)
     }
@@ -134,18 +160,28 @@ impl Shard {
         self.backlog_bytes = backlog;
     }
 
+    /// A success implies that of all earlier rounds, whose own reports can arrive later.
     pub(super) fn round_done(&mut self, seq: u64, result: Result<(), String>) {
-        let groups = self.in_flight.take();
         if let Err(reason) = result {
+            self.in_flight.retain(|round| round.seq != seq);
             return self.poison(reason);
         }
-        let Some(groups) = groups else { return };
+        while self.in_flight.front().is_some_and(|round| round.seq <= seq) {
+            let Some(round) = self.in_flight.pop_front() else { break };
+            if self.poisoned.is_none() {
+                self.complete_round(round);
+            }
+        }
+    }
+
+    fn complete_round(&mut self, round: RoundInFlight) {
+        let RoundInFlight { seq, groups, controller_commit, load, started_ms } = round;
         self.store.borrow_mut().round_done(seq);
         if let Some(controller) = self.replicas.get(&CONTROLLER_GROUP) {
-            controller.shared.durable_commit.fetch_max(self.controller_commit, Ordering::Relaxed);
+            controller.shared.durable_commit.fetch_max(controller_commit, Ordering::Relaxed);
         }
         self.metrics.rounds.inc();
-        self.account_round_end();
+        self.account_round(load, started_ms);
         self.update_backlog_gauge();
         for group in groups {
             self.guarded(group, |replica, outbox| {
@@ -264,16 +300,18 @@ fn handle_ready(
     }
     replica.apply(std::mem::take(&mut ready.committed), time.activity_ms);
     replica.raft.staged();
-    if replica.settings.config.write_caching && may_cache(&store.borrow(), group) {
+    if replica.settings.config.write_caching && write_to_cache(&mut store.borrow_mut(), group)? {
         let cache_acks = replica.raft.cached(&ready.messages_after_persist);
         outbox.send(group, cache_acks);
     }
     Ok(await_sync(replica, outbox, ready))
 }
 
-/// Returns whether the group's staged writes survive a process crash and the backlog is in bounds.
-fn may_cache(store: &Store, group: ReplicaGroupId) -> bool {
-    store.survives_restart(group) && store.unsynced_bytes() <= MAX_CACHED_BYTES
+/// Returns whether the group's staged writes now survive a process crash, and the backlog is in
+/// bounds.
+fn write_to_cache(store: &mut Store, group: ReplicaGroupId) -> Result<bool, String> {
+    store.write_buffer(group).map_err(|e| e.to_string())?;
+    Ok(store.survives_restart(group) && store.unsynced_bytes() <= MAX_CACHED_BYTES)
 }
 
 fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady) -> bool {

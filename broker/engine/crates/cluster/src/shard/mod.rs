@@ -32,24 +32,25 @@ mod tiering;
 mod wake;
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::panic::{catch_unwind, AssertUnwindSafe};
 use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::atomic::Ordering;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_env::{Disk, Moment};
 use headrace_log::{
-    CheckpointJob, CleanJob, FileJob, IoBudget, RepairJob, Round, SpaceBudget, Store,
+    CheckpointJob, CleanJob, FileJob, IoBudget, RepairJob, Round, SharedJournal, SpaceBudget, Store,
 };
 use headrace_raft::{Body, RaftMessage, Role};
 use headrace_rpc::credits::Credit;
 use headrace_rpc::window::{Window, Windows};
 use headrace_wire::batch::BatchHeader;
 
-pub use handle::{PartitionHandle, ReadResult};
+pub use handle::{AppendSubmission, PartitionHandle, ReadResult};
 pub use input::{
     shard_queue, ForcedRecoveryOrder, FreeSpace, Input, NewReplica, Removal, ReplicaSettings,
     ShardReceiver, ShardSender, Tiering,
@@ -109,6 +110,8 @@ pub struct ShardConfig {
     pub space: Arc<SpaceBudget>,
     /// The disk bandwidth for background work, shared likewise.
     pub io: Arc<IoBudget>,
+    /// Without it, the shard writes all rounds to its own journal.
+    pub journal: Option<Arc<SharedJournal>>,
     /// The credit that peers have granted to this node.
     pub windows: Arc<Windows>,
 }
@@ -222,10 +225,8 @@ pub struct Shard {
     /// When read errors first kept each log from opening.
     unreadable_since_ms: BTreeMap<ReplicaGroupId, i64>,
     producer_limit: producer_limit::ProducerLimit,
-    /// The groups that wait for the round that is being synced, if there is one.
-    in_flight: Option<Vec<ReplicaGroupId>>,
-    /// The controller's commit index that the round in flight makes durable.
-    controller_commit: u64,
+    /// Oldest first.
+    in_flight: VecDeque<iteration::RoundInFlight>,
     draining: BTreeSet<NodeId>,
     free_space: FreeSpace,
     poisoned: Option<String>,
@@ -368,25 +369,22 @@ impl Shard {
         group: ReplicaGroupId,
         batch: Bytes,
         options: crate::partition::AppendOptions,
-        reply: crate::partition::leader::AppendReply,
+        reply: crate::partition::reply::AppendReply,
     ) {
         let bytes = batch.len() as u64;
         if let Err(error) = self.check_free_space(group, &batch) {
-            let _ = reply.send(Err(error));
-            return;
+            return reply.send(Err(error));
         }
         self.touch(group);
         let Some(replica) = self.replicas.get_mut(&group) else {
-            let _ = reply.send(Err(self.unavailable_error(group)));
-            return;
+            return reply.send(Err(self.unavailable_error(group)));
         };
         let leader_status = replica.leader_status(self.now);
         if replica.leader.is_none() {
             let status = replica.raft.status();
             let local_id = peer_of(self.config.node);
             let leader = status.leader.filter(|&peer| peer != local_id).map(node_of);
-            let _ = reply.send(Err(PartitionError::NotLeader { leader }));
-            return;
+            return reply.send(Err(PartitionError::NotLeader { leader }));
         }
         self.wake.replicates |= replica.raft.peers().nth(1).is_some();
         let is_marker = BatchHeader::parse(&batch).is_ok_and(|header| header.is_control());
@@ -594,12 +592,19 @@ impl Shard {
     /// Returns whether a journal round, checkpoint or file job is in flight.
     pub fn has_work_in_flight(&self) -> bool {
         let store = self.store.borrow();
-        self.in_flight.is_some() || store.checkpoint_in_flight() || store.file_job_in_flight()
+        !self.in_flight.is_empty() || store.checkpoint_in_flight() || store.file_job_in_flight()
     }
 
-    /// Selects the inputs that may stay queued until the next input that must not.
-    pub(crate) fn can_wait(&self) -> crate::queue::CanWait<Input> {
-        self.wake.can_wait(self.in_flight.is_some())
+    /// Selects the inputs that may stay queued until the next input that must not. Also returns
+    /// the time after which the shard can begin a round, if no input will announce that.
+    pub(crate) fn can_wait(&self) -> (crate::queue::CanWait<Input>, Option<Duration>) {
+        if self.in_flight.is_empty() || self.poisoned.is_some() {
+            return (self.wake.can_wait(false), None);
+        }
+        let store = self.store.borrow();
+        let wait = store.next_round_in();
+        let must_wait = wait != Some(Duration::ZERO);
+        (self.wake.can_wait(must_wait), wait.filter(|_| must_wait || store.has_staged_changes()))
     }
 
     /// Returns the active groups.

@@ -60,7 +60,8 @@ impl Shard {
         let saved = read_states(env.disk.as_ref(), &config.dir)?;
         // The store derives the shard directory from the data directory.
         let data_dir = config.dir.parent().unwrap_or(Path::new(""));
-        let (mut store, report) = Store::open(env, data_dir, shard, store)?;
+        let (mut store, report) =
+            Store::open_sharing(env, data_dir, shard, store, config.journal.clone())?;
         store.set_space_budget(config.space.clone());
         store.set_io_budget(config.io.clone());
         let boot = BootMarker::open(env.disk.as_ref(), &config.dir)?;
@@ -85,8 +86,7 @@ impl Shard {
             backlog_bytes: 0,
             unreadable_since_ms: BTreeMap::new(),
             producer_limit: Default::default(),
-            in_flight: None,
-            controller_commit: 0,
+            in_flight: Default::default(),
             draining: BTreeSet::new(),
             free_space: super::FreeSpace::default(),
             poisoned: None,
@@ -334,7 +334,7 @@ impl Shard {
     /// # Errors
     /// Any store error. Acknowledged writes are unaffected.
     pub fn close(mut self) -> Result<(), StoreError> {
-        assert!(self.in_flight.is_none(), "close() called with a round in flight");
+        assert!(self.in_flight.is_empty(), "close() called with a round in flight");
         if self.poisoned.is_none() {
             if let Some(states) = self.states() {
                 if let Err(error) = states.write(self.disk.as_ref(), &self.config.dir) {

@@ -31,7 +31,9 @@ impl WakePolicy {
             is_small_replicated_append
         } else {
             |input| match input {
-                Input::Append { batch, .. } => batch.len() < SMALL_BYTES,
+                Input::Append { batch, reply, .. } => {
+                    batch.len() < SMALL_BYTES && !reply.awaits_admission()
+                }
                 _ => is_small_replicated_append(input),
             }
         }

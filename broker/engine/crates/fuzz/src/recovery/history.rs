@@ -54,8 +54,12 @@ pub struct History {
 
 /// Opens the store with limits that a few entries reach.
 pub fn open(sim: &SimEnv) -> Result<(Store, RecoveryReport), StoreError> {
-    let config =
-        StoreConfig { journal_bytes: 32 << 10, tail_cache_bytes: 0, write_once_bytes: 600 };
+    let config = StoreConfig {
+        journal_bytes: 32 << 10,
+        tail_cache_bytes: 0,
+        write_once_bytes: 600,
+        write_buffer_bytes: 2_000,
+    };
     Store::open(&sim.env, Path::new(DATA_DIR), 0, config)
 }
 

@@ -1,13 +1,14 @@
 //! Appends a Produce request's validated batches: checks schemas, submits the batches, and verifies
 //! new transactions with their coordinator.
 
-use std::future::poll_fn;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::{AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle};
+use headrace_cluster::{
+    AppendOptions, AppendReplies, AppendSubmission, Appended, BoxFuture, PartitionError,
+    PartitionHandle,
+};
 use headrace_links::LinkedPartition;
 use headrace_txn::Producer;
 use headrace_wire::{ErrorCode, Str};
@@ -39,7 +40,9 @@ pub(super) struct Append<'i> {
 enum State {
     /// Not submitted yet, or returned by the partition for verification.
     Waiting,
-    Submitted(BoxFuture<Result<Appended, PartitionError>>),
+    /// Holds its position in the request's replies.
+    Submitted(usize),
+    Linked(BoxFuture<Result<Appended, PartitionError>>),
     Done(Result<Appended, BatchRejection>),
 }
 
@@ -54,69 +57,111 @@ impl<'i> Append<'i> {
         Append { target, handle, link, checked, options, state: State::Waiting }
     }
 
-    /// Waits until the batch is as durable as requested.
-    pub async fn outcome(self, deadline: Instant) -> Result<Appended, BatchRejection> {
+    /// Returns the result, once [`run`] has returned.
+    pub fn outcome(self, replies: &AppendReplies) -> Result<Appended, BatchRejection> {
         let outcome = match self.state {
             State::Done(outcome) => return outcome,
-            State::Submitted(pending) => timeout_at(deadline, pending).await.ok(),
-            State::Waiting => None,
+            State::Submitted(position) => replies.take(position),
+            State::Waiting | State::Linked(_) => None,
         };
         outcome.ok_or(ErrorCode::RequestTimedOut)?.map_err(rejected)
     }
 
-    fn submit(&mut self) {
-        let batch = match self.checked.header.is_transactional() {
+    /// Whether the partition may return the batch for verification.
+    fn is_unverified(&self) -> bool {
+        self.checked.header.is_transactional() && self.options.producer.verified.is_none()
+    }
+
+    /// Returns the batch in a buffer of its own, so that the shard can stamp it in place. A copy
+    /// here delays no other partition.
+    fn take_batch(&mut self) -> Bytes {
+        let batch = match self.is_unverified() {
             true => self.checked.batch.clone(),
             false => std::mem::take(&mut self.checked.batch),
         };
-        // The shard stamps the batch in place if nothing shares its buffer. Otherwise copy it here,
-        // where the copy delays no other partition.
-        let batch = if batch.is_unique() { batch } else { Bytes::copy_from_slice(&batch) };
-        self.state = State::Submitted(match &self.link {
-            None => Box::pin(self.handle.append(batch, self.options)),
-            Some(link) => link.append(self.checked.header, batch, self.options),
-        });
+        if batch.is_unique() {
+            batch
+        } else {
+            Bytes::copy_from_slice(&batch)
+        }
     }
 
     fn producer(&self) -> Producer {
         Producer { id: self.checked.header.producer_id, epoch: self.checked.header.producer_epoch }
     }
 
-    /// Polls the first submission; returns whether it is still pending.
-    fn poll_unverified(&mut self, task: &mut std::task::Context<'_>) -> bool {
-        let (State::Submitted(pending), None) = (&mut self.state, self.options.producer.verified)
-        else {
-            return false;
-        };
-        self.state = match pending.as_mut().poll(task) {
-            Poll::Pending => return true,
-            Poll::Ready(Err(PartitionError::Unverified { guard })) => {
+    /// Records the result of a submission, if there is one.
+    fn update(&mut self, outcome: Option<Result<Appended, PartitionError>>) {
+        self.state = match outcome {
+            None => return,
+            Some(Err(PartitionError::Unverified { guard })) if self.is_unverified() => {
                 self.options.producer.verified = Some(guard);
                 State::Waiting
             }
-            Poll::Ready(outcome) => State::Done(outcome.map_err(rejected)),
+            Some(outcome) => State::Done(outcome.map_err(rejected)),
         };
-        false
+    }
+
+    /// Waits until the deadline for the result of a batch that a link has received.
+    async fn await_link(&mut self, deadline: Instant) {
+        if let State::Linked(pending) = &mut self.state {
+            let outcome = timeout_at(deadline, unconstrained(pending)).await;
+            self.update(outcome.ok());
+        }
     }
 }
 
-/// Submits the batches after those of the session's earlier requests.
-pub(super) async fn submit(
+/// Appends the batches after those of the session's earlier requests, and waits until they are as
+/// durable as requested or the deadline has passed.
+pub(super) async fn run(
     cx: &RequestContext,
-    appends: &mut [&mut Append<'_>],
+    transactional_id: Option<&Str>,
+    mut appends: Vec<&mut Append<'_>>,
     deadline: Instant,
-) {
+) -> AppendReplies {
+    let replies = AppendReplies::with_capacity(appends.len());
     // The lock is fair, and `unconstrained` makes the first poll join its queue. All requests of
     // nodes share one session and are never pipelined.
-    let _order = match cx.session.is_node() {
+    let order = match cx.session.is_node() {
         true => None,
         false => Some(unconstrained(cx.session.produce_order.lock()).await),
     };
-    for append in appends {
-        match validate(cx, append.target, &append.checked, deadline).await {
-            Ok(()) => append.submit(),
-            Err(rejected) => append.state = State::Done(Err(rejected)),
+    for append in &mut appends {
+        if let Err(rejected) = validate(cx, append.target, &append.checked, deadline).await {
+            append.state = State::Done(Err(rejected));
         }
+    }
+    submit(&replies, &mut appends);
+    if let Some(id) = transactional_id {
+        // A later batch must not overtake one that has to be submitted again.
+        Box::pin(verify(cx, id, &replies, &mut appends, deadline)).await;
+    }
+    drop(order);
+    let _ = timeout_at(deadline, replies.completed()).await;
+    for append in appends {
+        append.await_link(deadline).await;
+    }
+    replies
+}
+
+/// Submits the waiting batches.
+fn submit(replies: &AppendReplies, appends: &mut [&mut Append<'_>]) {
+    let mut local = Vec::with_capacity(appends.len());
+    for append in appends.iter_mut().filter(|append| matches!(append.state, State::Waiting)) {
+        let batch = append.take_batch();
+        match &append.link {
+            None => local.push((append, batch)),
+            Some(link) => {
+                let pending = link.append(append.checked.header, batch, append.options);
+                append.state = State::Linked(pending);
+            }
+        }
+    }
+    let mut submission = AppendSubmission::new(replies);
+    for (append, batch) in local {
+        let (options, is_unverified) = (append.options, append.is_unverified());
+        append.state =
+            State::Submitted(submission.append(&append.handle, batch, options, is_unverified));
     }
 }
 
@@ -140,22 +185,28 @@ async fn validate(
 }
 
 /// Verifies the batches that start a transaction in their partition, then resubmits them. A single
-/// coordinator request covers all waiting batches.
-pub(super) async fn verify(
+/// coordinator request covers all batches of a producer.
+async fn verify(
     cx: &RequestContext,
     transactional_id: &Str,
+    replies: &AppendReplies,
     appends: &mut [&mut Append<'_>],
     deadline: Instant,
 ) {
+    let _ = timeout_at(deadline, replies.admitted()).await;
+    for append in appends.iter_mut().filter(|append| append.is_unverified()) {
+        match append.state {
+            State::Submitted(position) => append.update(replies.take(position)),
+            _ => append.await_link(deadline).await,
+        }
+    }
+    let is_waiting = |append: &Append<'_>| matches!(append.state, State::Waiting);
     let add = cx.version >= TRANSACTION_V2_SINCE;
-    while let Ok(Some(producer)) =
-        timeout_at(deadline, unconstrained(next_unverified(appends))).await
-    {
-        let mut waiting: Vec<_> = appends.iter_mut().collect();
-        waiting.retain(|append| {
-            matches!(append.state, State::Waiting) && append.producer() == producer
-        });
-        let mut codes = vec![ErrorCode::None; waiting.len()];
+    loop {
+        let Some(first) = appends.iter().position(|append| is_waiting(append)) else { return };
+        let producer = appends[first].producer();
+        let mut waiting: Vec<_> = appends.iter_mut().map(|append| &mut **append).collect();
+        waiting.retain(|append| is_waiting(append) && append.producer() == producer);
         if add || cx.image().local_config().transaction_partition_verification {
             let partitions = waiting
                 .iter()
@@ -167,37 +218,18 @@ pub(super) async fn verify(
                 partitions,
                 add,
             };
-            let Ok(response) =
-                Box::pin(timeout_at(deadline, txn_verify::verify(cx, &verification))).await
+            let Ok(codes) = timeout_at(deadline, txn_verify::verify(cx, &verification)).await
             else {
                 return;
             };
-            codes = response;
-        }
-        for (append, code) in waiting.into_iter().zip(codes) {
-            match code {
-                ErrorCode::None => append.submit(),
-                code => {
-                    append.state = State::Done(Err(verification_error(code, cx.version).into()))
+            for (append, code) in waiting.iter_mut().zip(codes) {
+                if code != ErrorCode::None {
+                    append.state = State::Done(Err(verification_error(code, cx.version).into()));
                 }
             }
         }
+        submit(replies, &mut waiting);
     }
-}
-
-/// Waits until a batch needs verification and returns its producer; `None` if none is left.
-async fn next_unverified(appends: &mut [&mut Append<'_>]) -> Option<Producer> {
-    poll_fn(|task| {
-        let mut pending = false;
-        for append in appends.iter_mut() {
-            pending |= append.poll_unverified(task);
-        }
-        match appends.iter().find(|append| matches!(append.state, State::Waiting)) {
-            None if pending => Poll::Pending,
-            waiting => Poll::Ready(waiting.map(|append| append.producer())),
-        }
-    })
-    .await
 }
 
 fn rejected(error: PartitionError) -> BatchRejection {

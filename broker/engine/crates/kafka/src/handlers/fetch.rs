@@ -17,7 +17,7 @@ use std::task::Poll;
 use headrace_access::{Operation, QuotaType, Resource};
 use headrace_cluster::image::Image;
 use headrace_cluster::{
-    AbortedTxn, FileRange, Isolation, NodeId, Offsets, PartitionHandle, ReadResult, ReplicaGroupId,
+    AbortedTxn, Isolation, NodeId, Offsets, PartitionHandle, ReadResult, ReplicaGroupId,
 };
 use headrace_wire::messages::fetch::{
     AbortedTransaction, EpochEndOffset, FetchPartition, FetchTopic, FetchableTopicResponse,
@@ -29,7 +29,7 @@ use tokio::sync::watch;
 use tokio::time::{timeout_at, Instant};
 
 use super::await_leaders::request_timeout;
-use super::lookup;
+use super::{fetch_files, lookup};
 use crate::context::RequestContext;
 use crate::error::partition_error;
 use crate::fetch_sessions::IdlePartition;
@@ -58,6 +58,8 @@ struct ResolvedPartition {
     counted: Option<(i64, usize)>,
     /// The last read found its records neither on disk nor downloaded.
     is_downloading: bool,
+    /// Records for the current pass that need no copy.
+    file: Option<(ReadResult, FileChunk)>,
 }
 
 impl ResolvedPartition {
@@ -87,6 +89,15 @@ impl ResolvedPartition {
             (*offset, *size) = (end, max_bytes.min(*size + handle.recent_bytes(*offset..end)?));
         }
         Some(*size)
+    }
+
+    /// Returns `None` if the response will have no records of this partition.
+    fn source(&mut self, isolation: Isolation) -> Option<fetch_files::Source<'_>> {
+        let handle = self.state.as_ref().ok().filter(|_| self.preferred_replica.is_none())?;
+        let (offsets, offset) = (handle.offsets(), self.params.fetch_offset);
+        let (end, max_bytes) = (readable_end(&offsets, isolation), self.max_bytes());
+        self.check_position(&offsets).ok().filter(|()| offset < end)?;
+        Some(fetch_files::Source { handle, offset, end, max_bytes, file: &mut self.file })
     }
 
     /// A follower serves fetches only while it knows its leader.
@@ -253,6 +264,7 @@ fn resolve(
             allow_follower,
             counted: None,
             is_downloading: false,
+            file: None,
             is_mirror: topic.is_ok_and(|topic| topic.active_mirror().is_some()),
         }
     });
@@ -368,6 +380,11 @@ async fn read_all(
     topics: &mut [ResolvedTopic],
     pass: &mut ReadPass,
 ) -> (FetchResponse, ResponseSize) {
+    let (isolation, mut sources) = (pass.isolation, Vec::new());
+    for topic in topics.iter_mut() {
+        sources.extend(topic.partitions.iter_mut().filter_map(|p| p.source(isolation)));
+    }
+    fetch_files::locate(cx, sources, pass.bytes_left, isolation).await;
     let mut total = ResponseSize::default();
     let mut hints = lookup::LeaderHints::default();
     let mut responses = Vec::with_capacity(topics.len());
@@ -410,6 +427,7 @@ async fn read_partition(
     pass: &mut ReadPass,
 ) -> Result<(PartitionData, bool), ErrorCode> {
     partition.is_downloading = false;
+    let file = partition.file.take().filter(|(_, chunk)| chunk.len() <= capacity);
     let handle = partition.state.as_ref().map_err(|&error| error)?;
     let (params, offsets) = (&partition.params, handle.offsets());
     partition.check_position(&offsets)?;
@@ -439,9 +457,15 @@ async fn read_partition(
     if at_end || (capacity == 0 && !pass.first) {
         return Ok((data, !at_end));
     }
-    let Some((read, records)) =
-        read_records(cx, handle, params.fetch_offset, capacity, pass).await?
-    else {
+    let read = match file {
+        Some((read, chunk)) => {
+            let records = Records::external(chunk.len());
+            pass.files.push(chunk);
+            Some((read, records))
+        }
+        None => read_records(cx, handle, params.fetch_offset, capacity, pass.isolation).await?,
+    };
+    let Some((read, records)) = read else {
         (partition.is_downloading, partition.counted) = (true, None);
         return Ok((data, false));
     };
@@ -470,33 +494,14 @@ async fn read_records(
     handle: &PartitionHandle,
     offset: i64,
     capacity: usize,
-    pass: &mut ReadPass,
+    isolation: Isolation,
 ) -> Result<Option<(ReadResult, Records)>, ErrorCode> {
-    if let Some((read, range)) = file_range(cx, handle, offset, capacity, pass.isolation) {
-        let records = Records::external(range.size_bytes());
-        pass.files.push(FileChunk::new(range, cx.broker.env.threads.clone()));
-        return Ok(Some((read, records)));
-    }
-    let read = cx.read(handle, offset, capacity, pass.isolation).await;
+    let read = cx.read(handle, offset, capacity, isolation).await;
     let read = read.map_err(|error| partition_error(error).code)?;
     Ok(read.map(|mut read| {
         let records = Records::from(std::mem::take(&mut read.batches));
         (read, records)
     }))
-}
-
-/// Locates records that can be sent without a copy, unless a read would return many more.
-fn file_range(
-    cx: &RequestContext,
-    handle: &PartitionHandle,
-    offset: i64,
-    capacity: usize,
-    isolation: Isolation,
-) -> Option<(ReadResult, FileRange)> {
-    let min_bytes = cx.broker.config.sendfile_min_bytes.filter(|_| cx.session.peer.is_plaintext)?;
-    let end = readable_end(&handle.offsets(), isolation);
-    let (read, range) = handle.file_range(offset, min_bytes, capacity, isolation)?;
-    (read.next_offset >= end || range.size_bytes() >= capacity / 2).then_some((read, range))
 }
 
 fn aborted(txn: &AbortedTxn) -> AbortedTransaction {

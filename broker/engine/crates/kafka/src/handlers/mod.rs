@@ -16,6 +16,7 @@ pub(crate) mod delegation_tokens;
 pub(crate) mod delete_records;
 pub(crate) mod epochs;
 pub(crate) mod fetch;
+mod fetch_files;
 mod file_capacity;
 pub(crate) mod groups;
 pub(crate) mod leadership;

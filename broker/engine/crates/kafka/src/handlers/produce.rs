@@ -1,8 +1,7 @@
 //! Produce: validates all batches, submits them together, and responds once `acks` is satisfied.
 //!
 //! Requests on one connection submit their batches in arrival order, even if one has to wait for
-//! the schema registry. A transactional request may have to resubmit after querying its
-//! coordinator, so it is not pipelined; see [`can_pipeline`].
+//! the schema registry or a transaction coordinator. They wait for durability side by side.
 
 use std::time::Duration;
 
@@ -10,14 +9,16 @@ use bytes::Bytes;
 use headrace_access::{Operation, Resource};
 use headrace_cluster::controller::names::{AUDIT_LOG, SCHEMAS, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
-use headrace_cluster::{Acks, AppendOptions, Appended, ProducerChecks, ReplicaGroupId};
+use headrace_cluster::{
+    Acks, AppendOptions, AppendReplies, Appended, ProducerChecks, ReplicaGroupId,
+};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::messages::produce::{
     LeaderIdAndEpoch, NodeEndpoint, PartitionProduceResponse, TopicProduceData,
     TopicProduceResponse,
 };
 use headrace_wire::messages::{ProduceRequest, ProduceResponse};
-use headrace_wire::{ErrorCode, Reader, Records, Str};
+use headrace_wire::{ErrorCode, Records, Str};
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -30,8 +31,6 @@ use crate::context::RequestContext;
 use crate::error::{partition_error, ApiError};
 use crate::net::{MemoryLease, Reply};
 
-/// The first version with compact strings and arrays.
-const FLEXIBLE_SINCE: i16 = 9;
 /// The first version that identifies topics by ID.
 const TOPIC_IDS_SINCE: i16 = 13;
 /// The first version with current-leader hints (KIP-951).
@@ -52,13 +51,6 @@ struct PendingPartition<'i> {
     index: i32,
     group: Option<ReplicaGroupId>,
     state: Result<Append<'i>, BatchRejection>,
-}
-
-/// Returns whether the request can be pipelined, which requires a null transactional ID (the first
-/// field of `body`). Otherwise a later batch could overtake one that awaits verification.
-pub(crate) fn can_pipeline(version: i16, body: &Reader) -> bool {
-    let null = if version >= FLEXIBLE_SINCE { 0 } else { 0xff };
-    body.peek() == Some(null)
 }
 
 struct PendingTopic<'i> {
@@ -103,11 +95,9 @@ pub(crate) async fn produce(
     for topic in &mut pending {
         appends.extend(topic.partitions.iter_mut().flat_map(|partition| &mut partition.state));
     }
-    append::submit(&cx, &mut appends, deadline).await;
-    if let Ok(ProduceParams { transactional_id: Some(id), .. }) = &acks {
-        append::verify(&cx, id, &mut appends, deadline).await;
-    }
-    let mut response = await_appends(&cx, &image, pending, deadline).await;
+    let transactional_id = acks.as_ref().ok().and_then(|params| params.transactional_id.as_ref());
+    let replies = append::run(&cx, transactional_id, appends, deadline).await;
+    let mut response = respond(&cx, &image, pending, &replies);
     response.throttle_time_ms = throttle_ms;
     if !no_response {
         return cx.reply(&response, MemoryLease::default());
@@ -232,24 +222,18 @@ fn check_batch<'i>(
     Ok(Append::new(target, handle, link, checked, options))
 }
 
-/// Waits for all appends until the deadline.
-///
-/// Waiting sequentially is fine, because submitted appends progress without being polled.
-async fn await_appends(
+fn respond(
     cx: &RequestContext,
     image: &Image,
     pending: Vec<PendingTopic<'_>>,
-    deadline: Instant,
+    replies: &AppendReplies,
 ) -> ProduceResponse {
     let mut hints = lookup::LeaderHints::default();
     let mut responses = Vec::with_capacity(pending.len());
     for topic in pending {
         let mut partitions = Vec::with_capacity(topic.partitions.len());
         for partition in topic.partitions {
-            let outcome = match partition.state {
-                Ok(append) => append.outcome(deadline).await,
-                Err(rejected) => Err(rejected),
-            };
+            let outcome = partition.state.and_then(|append| append.outcome(replies));
             partitions.push(match outcome {
                 Ok(appended) => partition_success(partition.index, &appended),
                 Err(rejected) => partition_failure(
@@ -324,24 +308,4 @@ fn reports_log_start(code: ErrorCode) -> bool {
             | ErrorCode::MessageTooLarge
             | ErrorCode::RequestTimedOut
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_non_transactional_requests_are_pipelined() {
-        for version in ProduceRequest::MIN_VERSION..=ProduceRequest::MAX_VERSION {
-            for id in [None, Some("id"), Some("")] {
-                let transactional_id = id.map(Str::from);
-                let request = ProduceRequest { transactional_id, ..Default::default() };
-                let mut out = headrace_wire::Writer::new();
-                request.encode(&mut out, version).expect("an empty request");
-                let body = Reader::new(out.into_bytes());
-                assert_eq!(can_pipeline(version, &body), id.is_none(), "v{version}, {id:?}");
-            }
-        }
-        assert!(!can_pipeline(12, &Reader::new(Bytes::new())), "an empty body is not pipelined");
-    }
 }

@@ -25,7 +25,7 @@ impl FileChunk {
         FileChunk { range, threads, checked_at: Instant::now() }
     }
 
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.range.size_bytes()
     }
 

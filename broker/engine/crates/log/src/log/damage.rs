@@ -159,6 +159,7 @@ impl Log {
         end: LogEnd,
         remains: DamagedSuffix,
     ) -> Result<LogEnd, StoreError> {
+        self.write_buffer()?;
         let end = self.resolve_last_term(disk, end)?;
         // If earlier damage is still unrepaired, keep the later of the two ends.
         let end = self.damage.filter(|before| before.is_after(&end)).unwrap_or(end);
@@ -219,6 +220,8 @@ impl Log {
         index: u64,
         end: LogEnd,
     ) -> Result<(), StoreError> {
+        // A quarantined file is only known by its path.
+        self.write_buffer()?;
         self.invalidate_segments();
         let segments = self.with(|state| state.segments.clone());
         let from = segments.partition_point(|segment| segment.next_index() <= index);

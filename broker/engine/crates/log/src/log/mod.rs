@@ -50,6 +50,9 @@ pub struct Log {
     pub(crate) barrier_round: u64,
     /// The log is empty, but a restart would still discard it again.
     pub(crate) is_discarding: bool,
+    /// At least the size of the active segment's buffer. Both fields belong to `store/buffers.rs`.
+    pub(crate) buffered_bytes: u64,
+    pub(crate) is_buffer_queued: bool,
     /// The active segment when a round last synced the directory.
     durably_named: Weak<Segment>,
     /// The previous log end, while the log is damaged.
@@ -129,6 +132,8 @@ impl Log {
             truncating_to: None,
             barrier_round: 0,
             is_discarding: false,
+            buffered_bytes: 0,
+            is_buffer_queued: false,
             durably_named: Weak::new(),
             damage: None,
             missing: None,
@@ -378,6 +383,22 @@ impl Log {
         entries: &[LogEntry],
         headers: &[BatchHeader],
     ) -> Result<(), StoreError> {
+        self.append_buffered(disk, entries, headers).and_then(|_| self.write_buffer())
+    }
+
+    /// Writes the buffered batches to their file. Only the active segment has any.
+    pub(crate) fn write_buffer(&self) -> Result<(), StoreError> {
+        let active = self.with(|state| state.segments.last().cloned());
+        active.map_or(Ok(()), |segment| segment.write_buffer())
+    }
+
+    /// Like [`Log::append`], but leaves the batches in the segment's buffer. Returns their size.
+    pub(crate) fn append_buffered(
+        &mut self,
+        disk: &dyn Disk,
+        entries: &[LogEntry],
+        headers: &[BatchHeader],
+    ) -> Result<u64, StoreError> {
         assert_eq!(entries.len(), headers.len(), "each entry needs its header");
         if let Some(first) = entries.first() {
             assert_eq!(first.index, self.last_index() + 1, "entries must follow the log end");
@@ -391,8 +412,8 @@ impl Log {
                 len + header.size_bytes as u64 <= self.config.segment_bytes
             });
             let to = from + 1 + fits.count();
-            let parts: Vec<Bytes> = entries[from..to].iter().map(|e| e.batch.clone()).collect();
-            segment.append(&parts, &headers[from..to])?;
+            let batches = entries[from..to].iter().map(|entry| entry.batch.clone());
+            segment.append_buffered(batches, &headers[from..to])?;
             from = to;
         }
         let mut state = self.write();
@@ -406,7 +427,7 @@ impl Log {
             let (index, batch) = (entry.index, entry.batch.clone());
             state.tail.push_back(TailBatch { index, header: *header, batch });
         }
-        Ok(())
+        Ok(headers.iter().map(|header| header.size_bytes as u64).sum())
     }
 
     /// Returns the segment for the next batch, creating one if needed.
@@ -438,6 +459,7 @@ impl Log {
         base_index: u64,
         base_term: u64,
     ) -> Result<Arc<Segment>, StoreError> {
+        self.write_buffer()?;
         let meta = self.meta;
         let header = Header { meta, base_offset, base_index, base_term, cleaned_ms: 0 };
         let interval = self.config.index_interval_bytes;

@@ -4,6 +4,7 @@
 //! `base_index + n`. The index file (`.idx`) covers a synced prefix; if it is missing or
 //! corrupt, the segment is scanned.
 
+mod buffered;
 mod index;
 mod lenient;
 mod merged;
@@ -25,6 +26,7 @@ use headrace_wire::batch::BatchHeader;
 use crate::codec::{self, Decoded, Malformed};
 use crate::pack::StoredBatches;
 use crate::{LogMeta, StoreError};
+use buffered::BufferedFile;
 pub(crate) use index::{IndexEntry, SegmentState, TermStart};
 pub(crate) use lenient::LenientReader;
 pub(crate) use merged::{term_of, MergedReader};
@@ -37,8 +39,6 @@ const MAGIC: &[u8; 8] = b"HRSEGMNT";
 const VERSION: u16 = 1;
 /// Bytes before the first batch.
 pub(crate) const HEADER_BYTES: u64 = 64;
-/// Writeback is started each time this many bytes have been appended.
-const WRITEBACK_BYTES: u64 = 1 << 20;
 /// No timestamp (Raft-only batches, or none yet).
 pub(crate) const NO_TIMESTAMP_MS: i64 = -1;
 
@@ -96,7 +96,7 @@ impl Header {
 /// An open segment, shared by one writer and many readers.
 pub(crate) struct Segment {
     pub(crate) path: PathBuf,
-    pub(crate) file: Arc<dyn DiskFile>,
+    pub(crate) file: Arc<BufferedFile>,
     pub(crate) header: Header,
     pub(crate) body: RwLock<SegmentState>,
     /// Whether it was modified since the last checkpoint.
@@ -114,7 +114,7 @@ pub(crate) struct Segment {
     /// Whether a read failed.
     suspect: AtomicBool,
     pub(crate) failed_repairs: AtomicU64,
-    disk: Arc<dyn Disk>,
+    pub(crate) disk: Arc<dyn Disk>,
     /// The length that the index file covers.
     indexed_len: AtomicU64,
     index_is_used: AtomicBool,
@@ -232,7 +232,7 @@ impl Segment {
     ) -> Segment {
         Segment {
             path,
-            file,
+            file: Arc::new(BufferedFile::new(file)),
             header,
             body: RwLock::new(body),
             dirty: AtomicBool::new(true),
@@ -427,42 +427,41 @@ impl Segment {
         Ok(opened)
     }
 
-    /// Appends batches. `headers[i]` describes `parts[i]`.
-    pub(crate) fn append(
+    /// Appends batches to the file's buffer, with one header for each.
+    pub(crate) fn append_buffered(
         &self,
-        parts: &[Bytes],
+        batches: impl Iterator<Item = Bytes>,
         headers: &[BatchHeader],
     ) -> Result<(), StoreError> {
-        let position = self.len();
-        self.write_at_end(parts, |body| headers.iter().for_each(|h| body.record_batch(h)))?;
+        let position =
+            self.push(batches, |body| headers.iter().for_each(|h| body.record_batch(h)))?;
         self.record_written(position, headers);
         Ok(())
     }
 
-    fn append_stored(&self, stored: &[StoredBatches]) -> Result<(), StoreError> {
-        let parts: Vec<Bytes> = stored.iter().map(|stored| stored.bytes.clone()).collect();
-        self.write_at_end(&parts, |body| {
-            stored.iter().for_each(|unit| body.record_stored(unit.bytes.len(), &unit.headers));
-        })
+    pub(crate) fn write_buffer(&self) -> Result<(), StoreError> {
+        self.file.write_buffer().map_err(StoreError::io("write", &self.path))
     }
 
-    fn write_at_end(
+    fn append_stored(&self, stored: &[StoredBatches]) -> Result<(), StoreError> {
+        self.push(stored.iter().map(|stored| stored.bytes.clone()), |body| {
+            stored.iter().for_each(|unit| body.record_stored(unit.bytes.len(), &unit.headers));
+        })?;
+        self.write_buffer()
+    }
+
+    /// Returns the position of the first part.
+    fn push(
         &self,
-        parts: &[Bytes],
+        parts: impl Iterator<Item = Bytes>,
         update: impl FnOnce(&mut SegmentState),
-    ) -> Result<(), StoreError> {
+    ) -> Result<u64, StoreError> {
         self.dirty.store(true, Ordering::Release);
         let position = self.with_index(|body| body.len)?;
-        let write = self.file.write_vectored_all_at(parts, position);
+        self.file.push(parts, position);
         self.changes.fetch_add(1, Ordering::AcqRel);
-        write.map_err(StoreError::io("write", &self.path))?;
-        let mut body = self.body.write().expect("lock poisoned");
-        update(&mut body);
-        let (from, to) = (position / WRITEBACK_BYTES, body.len / WRITEBACK_BYTES);
-        if to > from {
-            self.file.start_writeback(from * WRITEBACK_BYTES, (to - from) * WRITEBACK_BYTES);
-        }
-        Ok(())
+        update(&mut self.body.write().expect("lock poisoned"));
+        Ok(position)
     }
 
     /// Stops jobs in flight from writing the index file or replacing the segment.
@@ -565,7 +564,7 @@ impl Segment {
     fn append_located(&self, batches: Vec<LocatedBatch>) -> Result<(), StoreError> {
         let (parts, headers): (Vec<_>, Vec<_>) =
             batches.into_iter().map(|entry| (entry.batch, entry.header)).unzip();
-        self.append(&parts, &headers)
+        self.append_buffered(parts.into_iter(), &headers).and_then(|()| self.write_buffer())
     }
 
     /// Returns the part of the file before `index`.

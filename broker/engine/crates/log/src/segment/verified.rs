@@ -10,7 +10,7 @@ use bytes::Bytes;
 use headrace_env::DiskFile;
 use headrace_wire::batch::BatchHeader;
 
-use super::{IndexEntry, Segment};
+use super::{IndexEntry, LogCursor, Segment};
 use crate::StoreError;
 
 /// A run expires after this many calls of [`Segment::age_verified`], or ten minutes.
@@ -18,6 +18,8 @@ const MAX_AGE: u8 = 20;
 const MAX_RUNS: usize = 64;
 /// A fetch that starts further than this behind an index entry reads its batches instead.
 const MAX_SEEK_BYTES: u64 = 512 << 10;
+/// Bounds how long one verification delays a truncation.
+const MAX_VERIFIED_BYTES: u64 = 16 << 20;
 
 /// The start or end of a batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -170,6 +172,7 @@ impl Segment {
             (verified.epoch, verified.end_after(start)?)
         };
         let limit = verified_end.position.min(start.saturating_add(max_bytes));
+        let limit = limit.min(self.file.written_before());
         let fits = |end: Boundary| end.position <= limit && end.offset <= offsets.end;
         let end = match fits(verified_end) {
             true => verified_end,
@@ -180,6 +183,45 @@ impl Segment {
             end.position >= start + min_bytes.max(1) && self.file.is_cached(positions.clone());
         let range = FileRange { segment: self.clone(), epoch, positions, next_offset };
         (is_usable && range.is_current()).then_some(range)
+    }
+
+    /// Verifies the batches from the one that contains `offsets.start` in the page cache, up to the
+    /// first that a consumer must not get as it is. Blocks, and must not overlap a truncation.
+    /// Errors are left for an ordinary read to meet.
+    pub(crate) fn verify_range(
+        self: &Arc<Self>,
+        offsets: Range<i64>,
+        max_bytes: u64,
+    ) -> Option<FileRange> {
+        let max_bytes = max_bytes.min(MAX_VERIFIED_BYTES);
+        let seek = |body: &super::SegmentState| {
+            let after = body.marks.partition_point(|mark| mark.offset <= offsets.start);
+            let mark = body.marks[after.checked_sub(1)?];
+            let next = body.marks.get(after).map_or(body.len, |next| next.position);
+            let latest_start = if mark.offset == offsets.start { mark.position } else { next };
+            Some((mark, latest_start, body.len, body.terms.clone()))
+        };
+        let (mark, latest_start, len, terms) = self.with_index(seek).ok()??;
+        let len = len.min(self.file.written_before());
+        let end = len.min(latest_start + max_bytes);
+        if self.is_suspect() || end <= mark.position {
+            return None;
+        }
+        let mut cursor = LogCursor { index: mark.index, offset: Some(mark.offset), terms };
+        let mut verified = None;
+        let mut visit = |data: &[u8]| {
+            // The consumer's next fetch. Like any read from the disk, it starts a new epoch.
+            self.file.prefetch(end, (len - end).min(max_bytes));
+            let epoch = self.file.cache_epoch();
+            let run = verified_run(data, &mut cursor, &offsets, max_bytes);
+            verified = run.map(|(run, next_offset)| (epoch, run, next_offset));
+        };
+        self.file.inspect(mark.position..end, &mut visit).ok()?;
+        let (epoch, run, next_offset) = verified?;
+        let positions = mark.position + run.start..mark.position + run.end;
+        let end = Boundary { position: positions.end, offset: next_offset };
+        self.record_verified(epoch, positions.start, end);
+        Some(FileRange { segment: self.clone(), epoch, positions, next_offset })
     }
 
     /// Finds the batch that contains `offset` without waiting for the disk, unless fewer than
@@ -204,4 +246,33 @@ impl Segment {
         let mut batches = std::iter::from_fn(|| walker.next().ok().flatten());
         Some(batches.find(|batch| batch.header.next_offset() > offset)?.position)
     }
+}
+
+/// Returns where in `data` the valid batches for a consumer of `offsets` are, and their end offset.
+fn verified_run(
+    data: &[u8],
+    cursor: &mut LogCursor,
+    offsets: &Range<i64>,
+    max_bytes: u64,
+) -> Option<(Range<u64>, i64)> {
+    let (mut position, mut run) = (0, None::<(Range<u64>, i64)>);
+    while let Ok(header) = BatchHeader::parse(&data[position..]) {
+        let end = (position + header.size_bytes) as u64;
+        let start = run.as_ref().map_or(position as u64, |(run, _)| run.start);
+        let is_wanted = header.next_offset() > offsets.start || run.is_some();
+        let is_pack = header.is_raft_only() && header.record_count > 0;
+        let is_sendable = !header.is_raft_only()
+            && !header.is_emptied()
+            && header.next_offset() <= offsets.end
+            && end - start <= max_bytes;
+        if is_pack
+            || (is_wanted && !is_sendable)
+            || header.verify_crc(&data[position..]).and_then(|()| cursor.check(&header)).is_err()
+        {
+            break;
+        }
+        run = is_wanted.then_some((start..end, header.next_offset()));
+        position += header.size_bytes;
+    }
+    run
 }

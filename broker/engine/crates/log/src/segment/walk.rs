@@ -59,7 +59,7 @@ pub(crate) struct LogCursor {
 }
 
 impl LogCursor {
-    fn check(&mut self, header: &BatchHeader) -> Result<(), BatchError> {
+    pub(super) fn check(&mut self, header: &BatchHeader) -> Result<(), BatchError> {
         if self.offset.is_some_and(|offset| offset != header.base_offset) {
             return Err(BatchError::Inconsistent("unexpected base offset"));
         }

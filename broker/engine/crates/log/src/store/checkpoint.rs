@@ -1,15 +1,18 @@
 //! Checkpoints sync the segments so that full journal files can be recycled.
 
 use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::mem::take;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, OnceLock};
+use std::sync::Arc;
 
 use headrace_env::Disk;
 
 use crate::journal::JournalFile;
 use crate::log::MetadataFile;
+use crate::parallel::try_for_each;
 use crate::segment::{Segment, SegmentState};
+use crate::shared_journal::Upkeep;
 use crate::{Store, StoreError};
 
 /// Which changed segments get a new index file.
@@ -21,19 +24,17 @@ pub(super) enum Indexes {
     None,
 }
 
-/// Runs `operation` on the items in parallel, and starts no more after the first error.
-fn try_for_each<T: Sync>(
+/// Ignores the error if the log directory was removed, or is being emptied for its removal.
+fn ignore_if_removed(
     disk: &dyn Disk,
-    items: &[T],
-    operation: impl Fn(&T) -> Result<(), StoreError> + Sync,
+    dir: &Path,
+    result: Result<(), StoreError>,
 ) -> Result<(), StoreError> {
-    let failure = OnceLock::new();
-    disk.for_each(items.len(), &|position| {
-        if failure.get().is_none() {
-            let _ = operation(&items[position]).map_err(|error| failure.set(error));
-        }
-    });
-    failure.into_inner().map_or(Ok(()), Err)
+    match result {
+        Err(StoreError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(()),
+        Err(_) if !disk.exists(dir) => Ok(()),
+        result => result,
+    }
 }
 
 /// A checkpoint in progress. [`CheckpointJob::run`] blocks and may run on any thread.
@@ -42,7 +43,7 @@ pub struct CheckpointJob {
     segments: Vec<Arc<Segment>>,
     /// Segments to index, with their state and generation when the job was created.
     indexes: Vec<(Arc<Segment>, SegmentState, u64)>,
-    starts: Vec<MetadataFile>,
+    starts: Vec<Vec<MetadataFile>>,
     dirs: Vec<PathBuf>,
     retired: Vec<JournalFile>,
     /// How many of the retired files are reused. The others are removed.
@@ -51,6 +52,9 @@ pub struct CheckpointJob {
     spare: Option<JournalFile>,
     /// The size to preallocate.
     journal_bytes: u64,
+    /// The reused files will hold only baselines.
+    shrinks: bool,
+    upkeep: Option<Upkeep>,
     poisoned: Arc<AtomicBool>,
     result: Option<Result<(), StoreError>>,
 }
@@ -79,7 +83,7 @@ impl CheckpointJob {
         }
         for (_, log) in &store.removed {
             if log.start_dirty {
-                job.starts.extend(log.start_files());
+                job.starts.push(log.start_files());
             }
             job.dirs.push(log.dir.clone());
             let segments = log.with(|state| state.segments.clone());
@@ -87,11 +91,11 @@ impl CheckpointJob {
         }
         for id in store.log_ids() {
             let log = store.logs.get_mut(&id).expect("the ID came from log_ids");
-            if std::mem::take(&mut log.start_dirty) {
-                job.starts.extend(log.start_files());
+            if take(&mut log.start_dirty) {
+                job.starts.push(log.start_files());
                 log.dirty = true;
             }
-            if std::mem::take(&mut log.dirty) {
+            if take(&mut log.dirty) {
                 job.dirs.push(log.dir.clone());
             }
             // An index must not describe a segment whose truncation or removal is in progress.
@@ -131,9 +135,16 @@ impl CheckpointJob {
             reused: 0,
             spare,
             journal_bytes: store.journal_bytes(),
+            shrinks: store.prefers_shared_journal(),
+            upkeep: None,
             poisoned: store.poisoned.clone(),
             result: None,
         }
+    }
+
+    /// Creates a job that only works on a file of the shared journal.
+    pub(super) fn upkeep_only(store: &Store, upkeep: Upkeep) -> CheckpointJob {
+        CheckpointJob { upkeep: Some(upkeep), ..Self::preallocate_only(store, None) }
     }
 
     /// Syncs everything. The result is kept for `Store::checkpoint_done`.
@@ -146,38 +157,27 @@ impl CheckpointJob {
     }
 
     fn sync(&mut self) -> Result<(), StoreError> {
-        let disk = &*self.disk;
-        try_for_each(disk, &self.segments, |segment| segment.sync())?;
+        try_for_each(&*self.disk, take(&mut self.segments), |segment| segment.sync())?;
         // A start file and its copy are never rewritten at the same time.
-        let starts: Vec<_> = self.starts.chunk_by(|a, b| a.dir() == b.dir()).collect();
-        try_for_each(disk, &starts, |files| {
-            files.iter().try_for_each(|file| self.ignore_if_removed(file.write(disk), file.dir()))
+        let disk = self.disk.clone();
+        try_for_each(&*self.disk, take(&mut self.starts), move |files| {
+            files.iter().try_for_each(|f| ignore_if_removed(&*disk, f.dir(), f.write(&*disk)))
         })?;
-        try_for_each(disk, &self.dirs, |dir| {
-            self.ignore_if_removed(disk.sync_dir(dir).map_err(StoreError::io("sync", dir)), dir)
+        let disk = self.disk.clone();
+        try_for_each(&*self.disk, take(&mut self.dirs), move |dir| {
+            ignore_if_removed(&*disk, dir, disk.sync_dir(dir).map_err(StoreError::io("sync", dir)))
         })?;
         // Journal files may be retired only after everything above is durable.
         self.retired.iter_mut().try_for_each(JournalFile::retire)?;
         for file in self.retired.drain(self.reused.min(self.retired.len())..) {
             self.disk.remove_file(&file.path).map_err(StoreError::io("remove", &file.path))?;
         }
+        self.retired.iter_mut().filter(|_| self.shrinks).try_for_each(JournalFile::shrink)?;
+        self.upkeep.take().map_or(Ok(()), Upkeep::run)?;
         for (segment, body, generation) in &self.indexes {
             segment.write_index(&*self.disk, body, *generation)?;
         }
         self.spare.as_mut().map_or(Ok(()), |file| file.preallocate(self.journal_bytes))
-    }
-
-    /// Ignores the error if the log directory was removed, or is being emptied for its removal.
-    fn ignore_if_removed(
-        &self,
-        result: Result<(), StoreError>,
-        dir: &std::path::Path,
-    ) -> Result<(), StoreError> {
-        match result {
-            Err(StoreError::Io { source, .. }) if source.kind() == ErrorKind::NotFound => Ok(()),
-            Err(_) if !self.disk.exists(dir) => Ok(()),
-            result => result,
-        }
     }
 
     /// Returns the journal files that can be reused.

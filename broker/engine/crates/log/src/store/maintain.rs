@@ -2,6 +2,7 @@
 //! result consistently across replicas.
 
 use bytes::Bytes;
+use headrace_env::DiskFile;
 
 use crate::frame::Change;
 use crate::log::Log;
@@ -26,6 +27,7 @@ impl Store {
         let disk = self.disk.clone();
         self.maintenance_runs += 1;
         self.switch_journal_for_compaction();
+        self.buffers.expire();
         for id in self.log_ids() {
             let removable = bounds(id);
             let log = self.logs.get_mut(&id).expect("the ID came from log_ids");

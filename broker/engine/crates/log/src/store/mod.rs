@@ -1,8 +1,9 @@
 //! The durable state of one shard: a journal and its logs, owned by one thread.
 //!
 //! After [`Store::open`], each journal round calls [`Store::stage`], [`Store::take_round`],
-//! [`Round::write_and_sync`] (on the journal thread) and [`Store::round_done`].
+//! [`crate::Round`]'s write (on another thread) and [`Store::round_done`].
 
+mod buffers;
 mod checkpoint;
 mod clean;
 mod damage;
@@ -12,41 +13,41 @@ mod lost;
 mod maintain;
 mod repair;
 mod rescue;
+mod rounds;
 mod salvage;
 mod scrub;
 mod tasks;
 mod undo;
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{HashMap, VecDeque};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
-use bytes::Bytes;
 use headrace_env::{Disk, Env};
 
-use crate::frame::{Change, Summary};
+use crate::frame::Change;
 use crate::io_budget::{IoBudget, Pacer};
-use crate::journal::{JournalFile, Prerequisites, Round};
+use crate::journal::{staggered, JournalFile};
 use crate::log::{log_dir, Log, TruncationMarker};
+use crate::round::Origin;
 use crate::segment::Segment;
+use crate::shared_journal::{SharedJournal, Upkeep};
 use crate::space::SpaceBudget;
-use crate::sync_cost::SyncCost;
 use crate::types::{HardState, LogConfig, LogEntry, LogMeta, LogStart, StoreConfig};
 use crate::{recovery, LogId, RecoveryReport, StoreError};
+use buffers::Buffers;
 pub use checkpoint::CheckpointJob;
 use checkpoint::Indexes;
 pub use clean::CleanJob;
 pub use files::{FileJob, Resumable};
 use repair::Repairs;
 pub use repair::{Gap, RepairJob, RepairStatus, Unreadable};
+use rounds::RoundsInFlight;
 pub use salvage::InspectJob;
 use scrub::Scrubber;
 use tasks::{FileTasks, QueuedTask, Reset, Task, Truncation};
 
-/// Maximum number of full journal files awaiting a checkpoint. Beyond it, the shard blocks on the
-/// checkpoint, which applies backpressure.
-const RETIRED_MAX: usize = 3;
 /// Evicted batches whose headers stay in memory, so that applying them needs no disk read.
 const EVICTED_HEADERS_MAX: usize = 8192;
 
@@ -59,13 +60,14 @@ pub struct Store {
     /// Changes since the last round was taken.
     staged: Vec<(LogId, Change)>,
     staged_bytes: u64,
-    /// Bytes of the round in flight.
-    round_bytes: u64,
+    in_flight: RoundsInFlight,
+    origin: Arc<Origin>,
     journal: JournalFile,
+    shared: Option<Arc<SharedJournal>>,
     /// Bytes that bypassed the active journal file. They count toward its size, because only a
     /// checkpoint saves recovery from scanning them.
     bypassed_bytes: u64,
-    sync_cost: Arc<SyncCost>,
+    buffers: Buffers,
     pub(crate) spare: Vec<JournalFile>,
     retired: Vec<JournalFile>,
     next_journal_seq: u64,
@@ -104,20 +106,6 @@ impl std::fmt::Debug for Store {
     }
 }
 
-/// Returns a random size between 75% and 100% of `journal_bytes`.
-///
-/// Replicas write at the same rate. With equal journal sizes they would all checkpoint at once and
-/// slow down every quorum.
-fn staggered(journal_bytes: u64, random: u64) -> u64 {
-    journal_bytes - random % (journal_bytes / 4).max(1)
-}
-
-fn summary(log: &Log) -> Summary {
-    let start = LogStart { app: Bytes::new(), ..log.start() };
-    let end = log.truncating_to.unwrap_or_else(|| log.end());
-    Summary { meta: log.meta, hard: log.hard, start, end }
-}
-
 impl Store {
     /// Opens or creates `<dir>/shard-<shard>` and replays its journal. Damage is returned in the
     /// report rather than as an error.
@@ -127,6 +115,18 @@ impl Store {
         shard: usize,
         config: StoreConfig,
     ) -> Result<(Store, RecoveryReport), StoreError> {
+        Store::open_sharing(env, dir, shard, config, None)
+    }
+
+    /// Like [`Store::open`], for one of the stores of a shared journal.
+    pub fn open_sharing(
+        env: &Env,
+        dir: &Path,
+        shard: usize,
+        config: StoreConfig,
+        shared: Option<Arc<SharedJournal>>,
+    ) -> Result<(Store, RecoveryReport), StoreError> {
+        let shard = u32::try_from(shard).expect("a node has few shards");
         let disk = env.disk.clone();
         let fresh = !disk.exists(dir);
         let dir = dir.join(format!("shard-{shard}"));
@@ -139,7 +139,10 @@ impl Store {
             disk.sync_dir(path).map_err(StoreError::io("sync", path))?;
         }
         let discarded = lost::resume_discards(&*disk, &dir)?;
-        let mut recovered = recovery::recover(&*disk, &dir)?;
+        let mut recovered = recovery::recover(&*disk, &dir, shared.as_deref(), shard)?;
+        let poisoned = Arc::new(AtomicBool::new(false));
+        let model = shared.as_ref().map_or_else(Arc::default, |shared| shared.model.clone());
+        let origin = Origin { shard, poisoned: poisoned.clone(), model, clock: env.clock.clone() };
         let journal_bytes = staggered(config.journal_bytes, env.random.next_u64());
         let config = StoreConfig { journal_bytes, ..config };
         let mut store = Store {
@@ -151,9 +154,11 @@ impl Store {
             logs: recovered.logs,
             staged: Vec::new(),
             staged_bytes: 0,
-            round_bytes: 0,
+            in_flight: RoundsInFlight::default(),
+            origin: Arc::new(origin),
+            shared,
             bypassed_bytes: 0,
-            sync_cost: Arc::new(SyncCost::new(env.clock.clone())),
+            buffers: Buffers::default(),
             spare: recovered.spare,
             retired: recovered.old,
             next_journal_seq: recovered.next_journal_seq,
@@ -170,7 +175,7 @@ impl Store {
             must_switch: false,
             next_switch_run: 0,
             space: Arc::default(),
-            poisoned: Arc::new(AtomicBool::new(false)),
+            poisoned,
             tail: VecDeque::new(),
             tail_bytes: 0,
             evicted: VecDeque::new(),
@@ -183,6 +188,7 @@ impl Store {
         }
         store.finish_discards(&discarded)?;
         recovered.report.damaged.retain(|damage| !discarded.contains(&damage.log_id));
+        store.shared.iter().for_each(|shared| shared.store_recovered());
         Ok((store, recovered.report))
     }
 
@@ -291,6 +297,7 @@ impl Store {
         self.check_usable()?;
         let log = self.logs.remove(&id).ok_or(StoreError::UnknownLog(id))?;
         log.invalidate_segments();
+        self.buffers.forget(&log);
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
         let segments = log.with(|state| state.segments.clone());
@@ -332,7 +339,8 @@ impl Store {
             let written = log
                 .mark_truncation(disk, mark, self.done_round)
                 .and_then(|()| log.truncate(disk, first.index))
-                .and_then(|()| log.append(disk, &entries[stored..], &headers[stored..]));
+                .and_then(|()| log.append_buffered(disk, &entries[stored..], &headers[stored..]))
+                .and_then(|bytes| self.buffers.add(log, bytes, &self.config));
             if written.is_err() {
                 return self.poison_on_io_error(written);
             }
@@ -408,155 +416,16 @@ impl Store {
     }
 
     /// Whether a log's staged entries would survive a process restart with the page cache intact.
-    /// This holds unless they depend on a creation, reset or truncation that is not yet durable, or
-    /// on a truncation whose file job has not finished.
+    /// This holds after [`Store::write_buffer`], unless they depend on a creation, reset or
+    /// truncation that is not yet durable, or on a truncation whose file job has not finished.
     pub fn survives_restart(&self, id: LogId) -> bool {
-        let log = self.logs.get(&id);
+        let log = self.logs.get(&id).filter(|log| log.buffered_bytes == 0);
         log.is_some_and(|log| log.barrier_round <= self.done_round && log.truncating_to.is_none())
     }
 
     /// Bytes staged or in flight, which a power loss could discard.
     pub fn unsynced_bytes(&self) -> u64 {
-        self.staged_bytes + self.round_bytes
-    }
-
-    /// Collects all staged changes into one round. Returns `None` if nothing is staged or the
-    /// journal is full and waiting for a checkpoint.
-    ///
-    /// # Panics
-    /// If a round is in flight.
-    pub fn take_round(&mut self) -> Result<Option<Round>, StoreError> {
-        self.check_usable()?;
-        assert_eq!(self.rounds_in_flight(), 0, "one round at a time");
-        // Earlier files are freed first, so that this switch never waits for a checkpoint.
-        let must_switch = self.must_switch && self.retired.is_empty() && !self.checkpoint_in_flight;
-        if self.staged.is_empty() && !must_switch {
-            return Ok(None);
-        }
-        let limit = self.config.journal_bytes;
-        let full = self.journal.written_bytes() + self.bypassed_bytes + self.staged_bytes > limit;
-        if full && self.checkpoint_in_flight && self.retired.len() >= RETIRED_MAX {
-            // Wait for the checkpoint, or the journal would grow without bound.
-            return Ok(None);
-        }
-        // The first file is not preallocated. Switch as soon as a preallocated one is ready.
-        let spare_ready = !self.journal.is_preallocated(limit)
-            && self.retired.is_empty()
-            && self.spare.last().is_some_and(|spare| spare.is_preallocated(limit));
-        let staged = std::mem::take(&mut self.staged);
-        self.round_bytes = std::mem::take(&mut self.staged_bytes);
-        // If the journal is lost, only its directory shows that a log had entries and votes.
-        let creates_log = staged.iter().any(|(_, change)| matches!(change, Change::Create(_)));
-        let mut round = if full || spare_ready || must_switch {
-            let rotated = self.rotate_journal();
-            self.poison_on_io_error(rotated)?;
-            self.build_baseline_round(staged)
-        } else {
-            self.build_round(staged)
-        };
-        if creates_log {
-            round.first.directories.push((self.disk.clone(), self.dir.join("groups")));
-        }
-        Ok(Some(round))
-    }
-
-    fn rounds_in_flight(&self) -> u64 {
-        self.next_round - 1 - self.done_round
-    }
-
-    fn build_round(&mut self, mut staged: Vec<(LogId, Change)>) -> Round {
-        assert!(!self.journal.is_fresh(), "a journal file must begin with a baseline");
-        let first = self.bypass_journal(&mut staged);
-        let mut round = self.journal.round(self.next_round, &staged, &self.poisoned);
-        (round.first, round.sync_cost) = (first, Some(self.sync_cost.clone()));
-        self.next_round += 1;
-        round
-    }
-
-    /// Replaces large runs of appends with `Synced` frames, so that their batches are written only
-    /// once. Returns the files that the round must sync instead.
-    fn bypass_journal(&mut self, staged: &mut Vec<(LogId, Change)>) -> Prerequisites {
-        let mut first = Prerequisites::default();
-        let min_bytes = self.config.write_once_bytes.max(self.sync_cost.bytes());
-        // Two syncs in series delay a small round more than a second write does.
-        if self.round_bytes < min_bytes.max(self.sync_cost.bytes().saturating_mul(4)) {
-            return first;
-        }
-        let mut runs: BTreeMap<LogId, u64> = BTreeMap::new();
-        for (id, change) in staged.iter() {
-            if let Change::Append(entry) = change {
-                *runs.entry(*id).or_default() += entry.batch.len() as u64;
-            }
-        }
-        // Recovery learns of a truncation only from the appends that caused it.
-        let may_bypass =
-            |log: &Log| log.config.may_bypass_journal && log.barrier_round < self.next_round;
-        runs.retain(|id, bytes| *bytes >= min_bytes && may_bypass(&self.logs[id]));
-        staged
-            .retain(|(id, change)| !matches!(change, Change::Append(_)) || !runs.contains_key(id));
-        for (id, bytes) in runs {
-            let log = self.logs.get_mut(&id).expect("removing a log drops its staged changes");
-            let (segments, dir) = log.take_unsynced();
-            first.segments.extend(segments);
-            first.directories.extend(dir.map(|dir| (self.disk.clone(), dir)));
-            staged.push((id, Change::Synced(summary(log))));
-            self.bypassed_bytes += bytes;
-        }
-        first
-    }
-
-    fn build_baseline_round(&mut self, staged: Vec<(LogId, Change)>) -> Round {
-        self.record_switch(&staged);
-        let baseline = |id| (id, Change::Baseline(summary(&self.logs[&id])));
-        let mut changes: Vec<(LogId, Change)> = self.log_ids().into_iter().map(baseline).collect();
-        // Recovery would keep a directory that the journal does not mention.
-        let removals = self.files.all().filter(|q| matches!(q.task, Task::RemoveDirectory(..)));
-        changes.extend(removals.map(|queued| (queued.log_id, Change::Remove)));
-        changes.extend(staged);
-        self.baseline_round = self.next_round;
-        let mut round = self.journal.round(self.next_round, &changes, &self.poisoned);
-        // The file may be new.
-        round.first.directories.push((self.disk.clone(), self.dir.join("journal")));
-        self.next_round += 1;
-        round
-    }
-
-    /// Switches to a new journal file.
-    fn rotate_journal(&mut self) -> Result<(), StoreError> {
-        if self.journal.seq != 0 {
-            if self.retired.len() >= RETIRED_MAX && !self.checkpoint_in_flight {
-                tracing::warn!(dir = %self.dir.display(), "journal full; blocking on a checkpoint");
-                self.checkpoint_now()?;
-            }
-            let next = match self.spare.pop() {
-                Some(file) => file,
-                None => self.new_journal_file("")?,
-            };
-            let full = std::mem::replace(&mut self.journal, next);
-            self.retired.push(full);
-        }
-        self.journal.activate(self.next_journal_seq);
-        self.next_journal_seq += 1;
-        self.bypassed_bytes = 0;
-        Ok(())
-    }
-
-    /// `suffix` avoids a name collision with a spare that is still being preallocated.
-    fn new_journal_file(&self, suffix: &str) -> Result<JournalFile, StoreError> {
-        let name = format!("{:06}{suffix}.wal", self.next_journal_seq);
-        JournalFile::create(&*self.disk, &self.dir.join("journal"), &name)
-    }
-
-    /// Marks a round as durable. [`Store::take_file_job`] removes the files that it made obsolete.
-    ///
-    /// # Panics
-    /// If `seq` is not the round in flight.
-    pub fn round_done(&mut self, seq: u64) {
-        let in_flight = self.rounds_in_flight() == 1 && seq == self.done_round + 1;
-        assert!(in_flight, "round {seq} is not in flight");
-        self.done_round = seq;
-        self.removed.retain(|(round, _)| *round > seq);
-        self.round_bytes = 0;
+        self.staged_bytes + self.in_flight.bytes.iter().sum::<u64>()
     }
 
     /// Returns a background job that syncs segments and frees full journal files, or preallocates
@@ -575,6 +444,12 @@ impl Store {
         }
         if !self.retired.is_empty() {
             return None;
+        }
+        if let Some(shared) = self.shared.as_ref().filter(|shared| shared.is_preferred()) {
+            // A switch would have to wait for the job.
+            let upkeep = (!self.is_switch_due()).then(|| Upkeep::take(shared))??;
+            self.checkpoint_in_flight = true;
+            return Some(CheckpointJob::upkeep_only(self, upkeep));
         }
         let spare = match self.spare.pop() {
             Some(spare) if spare.is_preallocated(self.config.journal_bytes) => {
@@ -653,17 +528,6 @@ impl Store {
         self.run_file_tasks()?;
         self.checkpoint_now()
     }
-
-    fn write_baseline(&mut self) -> Result<(), StoreError> {
-        assert_eq!(self.rounds_in_flight(), 0, "one round at a time");
-        let staged = std::mem::take(&mut self.staged);
-        let rotated = self.rotate_journal();
-        self.poison_on_io_error(rotated)?;
-        let round = self.build_baseline_round(staged);
-        round.write_and_sync()?;
-        self.round_done(round.seq());
-        Ok(())
-    }
 }
 
 #[cfg(test)]
@@ -717,7 +581,7 @@ mod tests {
             assert!(rounds < 1_000, "the journal grew without bound");
         }
         let files = sim.env.disk.list(Path::new("/d/shard-0/journal")).unwrap();
-        assert!(files.len() <= RETIRED_MAX + 3, "{files:?}");
+        assert!(files.len() <= rounds::RETIRED_MAX + 3, "{files:?}");
         let mut job = slow.unwrap();
         job.run();
         store.checkpoint_done(job).unwrap();
@@ -725,13 +589,13 @@ mod tests {
     }
 
     #[test]
-    #[should_panic(expected = "one round at a time")]
-    fn second_round_in_flight_is_refused() {
+    fn own_journal_has_one_round_in_flight() {
         let (env, config) = (SimEnv::new(1).env, StoreConfig::default());
         let (mut store, _) = Store::open(&env, Path::new("/d"), 0, config).unwrap();
         store.create_log(1, LogMeta::default(), LogConfig::default()).unwrap();
-        let _in_flight = store.take_round();
-        let _ = store.take_round();
+        assert!(store.take_round().unwrap().is_some());
+        store.create_log(2, LogMeta::default(), LogConfig::default()).unwrap();
+        assert!(store.take_round().unwrap().is_none());
     }
 
     #[test]

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::{BufMut, BytesMut};
-use headrace_env::Disk;
+use headrace_env::{Disk, DiskFile};
 
 use crate::io_budget::Pacer;
 use crate::log::MetadataFile;

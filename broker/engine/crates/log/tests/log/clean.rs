@@ -505,3 +505,31 @@ fn every_flipped_bit_in_the_offset_of_an_entry_without_records_is_detected() {
         assert_eq!(log.dump(), "0:a=1", "bit {bit}");
     }
 }
+
+#[test]
+fn compaction_is_durable_only_once_the_journal_cannot_restore_its_records() {
+    let mut log = Log::new();
+    let durably_compacted = |log: &Log| log.store.log(LOG).unwrap().durably_compacted_offset();
+    log.put(&[("a", Some("1"))]);
+    log.put(&[("a", None)]);
+    log.close_segment();
+    log.clean(1_000, &[]);
+    assert_eq!((log.store.log(LOG).unwrap().compacted_offset(), durably_compacted(&log)), (2, 0));
+    // The store is idle, so it has to switch journal files for this alone.
+    log.close_segment();
+    let mut checkpoint = log.store.take_checkpoint().unwrap();
+    checkpoint.run();
+    assert_eq!(durably_compacted(&log), 0);
+    log.store.checkpoint_done(checkpoint).unwrap();
+    assert_eq!(durably_compacted(&log), 2);
+
+    drop(log.store);
+    log.sim.disk.kill();
+    for path in log.sim.disk.files(Path::new("/data/shard-0/groups")) {
+        log.sim.env.disk.remove_file(&path).unwrap();
+    }
+    let (store, report) =
+        Store::open(&log.sim.env, Path::new("/data"), 0, Default::default()).unwrap();
+    assert_eq!(store.log(LOG).unwrap().end_offset(), 0);
+    assert_eq!((report.entries_replayed, report.damaged.len()), (0, 1));
+}

@@ -3,108 +3,30 @@
 //! Synced rounds must survive, and a prefix of later writes may. After a process crash, all writes
 //! must survive if `Store::survives_restart` was true.
 
+mod model;
 mod recovery;
 mod removal;
 
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_env::sim::{SimDisk, SimEnv, SimRandom};
 use headrace_env::Random;
 use headrace_log::{
     CheckpointJob, CleanJob, Cleanable, Compaction, FileJob, HardState, LogConfig, LogEntry,
-    LogMeta, LogStart, Removable, Store, StoreConfig,
+    LogMeta, LogStart, RecoveryReport, Removable, SharedJournal, Store, StoreConfig, StoreError,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, Record, RecordIter};
 use uuid::Uuid;
 
 use crate::seeds::seeds;
+use crate::shared_journal::write_shared;
+use model::{Model, Staged};
 
 const LOGS: u64 = 3;
-
-/// The expected state of a log.
-#[derive(Clone, Default, PartialEq, Eq)]
-struct Model {
-    start: LogStart,
-    entries: Vec<(u64, Bytes)>,
-    hard: HardState,
-}
-
-impl std::fmt::Debug for Model {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let terms: Vec<u64> = self.entries.iter().map(|entry| entry.0).collect();
-        write!(f, "{:?} {:?}, terms {terms:?}", self.start, self.hard)
-    }
-}
-
-impl Model {
-    fn last_index(&self) -> u64 {
-        self.start.index + self.entries.len() as u64
-    }
-
-    fn at(&self, index: u64) -> Option<&(u64, Bytes)> {
-        self.entries.get(usize::try_from(index.checked_sub(self.start.index + 1)?).ok()?)
-    }
-
-    /// Whether this is a valid post-crash state, given the durable and in-flight states. An
-    /// unsynced truncation may be partly visible, since its entries are a newer leader's.
-    fn is_valid_recovery(
-        &self,
-        durable: Option<&Model>,
-        in_flight: Option<&Model>,
-        truncated: bool,
-        staged: &Staged,
-    ) -> bool {
-        // Without a truncation, the in-flight state has every staged entry after its start.
-        let passed = |index| in_flight.is_none_or(|in_flight| index <= in_flight.start.index);
-        let was_staged = |index, (term, batch): &(u64, Bytes)| {
-            (truncated || passed(index))
-                && staged.entries.iter().any(|s| (s.0, s.1) == (index, *term) && s.2 == *batch)
-        };
-        let states = || [durable, in_flight].into_iter().flatten();
-        let last = self.last_index();
-        let newest = self.entries.last().map_or(self.start.term, |entry| entry.0);
-        let expected = (self.start.index + 1..=last).zip(&self.entries).all(|(index, entry)| {
-            let same = states().any(|state| state.at(index) == Some(entry));
-            same || was_staged(index, entry)
-        });
-        let start =
-            states().any(|state| state.start == self.start) || staged.starts.contains(&self.start);
-        // An in-flight start may already be visible, because it covers only committed entries.
-        let lower = durable.map_or(0, Model::last_index);
-        let upper = in_flight.map_or(0, Model::last_index);
-        let ends = match staged.min_truncation {
-            Some(index) => last + 1 >= index.min(lower + 1),
-            None => truncated || (lower..=upper.max(lower)).contains(&last),
-        };
-        let in_order = self.entries.windows(2).all(|pair| pair[0].0 <= pair[1].0);
-        let ahead = durable.is_none_or(|durable| durable.start != self.start);
-        // Entries can survive in a segment even though the round with their hard state was lost.
-        let later = durable.is_none_or(|durable| newest > durable.hard.term);
-        let bumped =
-            (truncated || ahead || later) && self.hard.term == newest && self.hard.vote == 0;
-        let hard = bumped || states().any(|state| state.hard == self.hard);
-        expected && start && ends && in_order && hard && self.hard.term >= newest
-    }
-
-    fn end_offset(&self, count: usize) -> i64 {
-        match count.checked_sub(1) {
-            None => self.start.offset,
-            Some(index) => BatchHeader::parse(&self.entries[index].1).unwrap().next_offset(),
-        }
-    }
-}
-
-/// Entries (index, term, batch) and starts staged since the last synced round.
-#[derive(Default)]
-struct Staged {
-    entries: Vec<(u64, u64, Bytes)>,
-    starts: Vec<LogStart>,
-    /// The lowest index truncated by a conflict.
-    min_truncation: Option<u64>,
-}
 
 type Models = BTreeMap<u64, Model>;
 
@@ -146,7 +68,13 @@ fn config() -> LogConfig {
 /// Depending on the seed, all, some or no appends bypass the journal.
 fn store_config(seed: u64) -> StoreConfig {
     let write_once_bytes = [1, 1_500, u64::MAX][(seed % 3) as usize];
-    StoreConfig { journal_bytes: 48_000, tail_cache_bytes: 3_000, write_once_bytes }
+    let write_buffer_bytes = [0, 6_000, u64::MAX][(seed / 3 % 3) as usize];
+    StoreConfig {
+        journal_bytes: 48_000,
+        tail_cache_bytes: 3_000,
+        write_once_bytes,
+        write_buffer_bytes,
+    }
 }
 
 fn meta(id: u64) -> LogMeta {
@@ -182,11 +110,23 @@ fn newest(model: &Model) -> BTreeMap<Bytes, Bytes> {
     state
 }
 
+type Opened = (Option<Arc<SharedJournal>>, (Store, RecoveryReport));
+
+fn open_store(sim: &SimEnv, config: &StoreConfig, is_sharing: bool) -> Result<Opened, StoreError> {
+    let dir = Path::new("/data");
+    let shared = is_sharing.then(|| SharedJournal::open(&sim.env, dir, 1, 100_000)).transpose()?;
+    let shared = shared.map(Arc::new).inspect(|shared| shared.enable());
+    Ok((shared.clone(), Store::open_sharing(&sim.env, dir, 0, config.clone(), shared)?))
+}
+
 /// A store and its model.
 struct Run {
     sim: SimEnv,
     config: StoreConfig,
     store: Option<Store>,
+    /// Half of the seeds use it.
+    shared: Option<Arc<SharedJournal>>,
+    is_sharing: bool,
     /// After the last synced round.
     durable: Models,
     /// Including staged changes.
@@ -228,6 +168,8 @@ impl Run {
             sim,
             config: store_config(seed),
             store: None,
+            shared: None,
+            is_sharing: matches!(seed % 4, 1 | 2),
             durable,
             current,
             truncated: Vec::new(),
@@ -251,8 +193,9 @@ impl Run {
     }
 
     fn open(&mut self) -> Vec<u64> {
-        let (mut store, report) =
-            Store::open(&self.sim.env, Path::new("/data"), 0, self.config.clone()).unwrap();
+        let (shared, opened) = open_store(&self.sim, &self.config, self.is_sharing).unwrap();
+        let (mut store, report) = opened;
+        self.shared = shared;
         for id in store.log_ids() {
             store.set_config(id, config());
         }
@@ -443,7 +386,12 @@ impl Run {
         if below(&self.sim.random, 4) == 0 && !self.checkpoint() {
             return false;
         }
-        if round.write_and_sync().is_err() {
+        let seq = round.seq();
+        let is_durable = match self.shared.as_ref().filter(|_| round.is_shared()) {
+            Some(shared) => round.sync_prerequisites().is_ok() && write_shared(shared, round),
+            None => round.write_and_sync().is_ok(),
+        };
+        if !is_durable {
             return false;
         }
         self.durable = self.current.clone();
@@ -456,7 +404,7 @@ impl Run {
             *committed += below(&self.sim.random, more + 1);
         }
         self.durably_committed = self.committed.clone();
-        self.store().round_done(round.seq());
+        self.store().round_done(seq);
         true
     }
 
@@ -509,6 +457,7 @@ impl Run {
             35 => self.move_start(id, true),
             36 => self.store().maintain(2_000, &|_| Removable::default()).is_ok(),
             37 if below(&random, 4) == 0 => self.remove(id),
+            38 if below(&random, 2) == 0 => self.store().write_due_buffers().is_ok(),
             _ => self.checkpoint(),
         }
     }
@@ -522,7 +471,10 @@ impl Run {
     /// Simulates a process crash, possibly with a round taken but not written.
     fn kill(&mut self) {
         let staged = self.current.clone();
+        let random = self.sim.random.clone();
         let store = self.store();
+        // As with write caching. A failed write leaves the log out of `intact`.
+        (1..=LOGS).filter(|_| below(&random, 3) > 0).for_each(|id| drop(store.write_buffer(id)));
         let intact: Vec<u64> = (1..=LOGS).filter(|&id| store.survives_restart(id)).collect();
         if below(&self.sim.random.clone(), 2) == 0 {
             let _never_written = self.store().take_round();
@@ -720,6 +672,7 @@ fn a_truncation_can_outlast_its_journal_file() {
         // Take, run and complete the job, or stop before one of these steps.
         let steps = seed % 4;
         assert!((0..steps).all(|_| run.files()));
+        run.store().write_buffer(1).unwrap();
         let survives = run.store().survives_restart(1);
         (run.store, run.job, run.files) = (None, None, None);
         run.sim.disk.kill();

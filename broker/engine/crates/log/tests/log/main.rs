@@ -1,5 +1,6 @@
 //! Integration tests of the store.
 
+mod buffers;
 mod clean;
 mod crash;
 mod damage;
@@ -8,5 +9,6 @@ mod interrupted;
 mod reads;
 #[path = "../../../sim/tests/common/seeds.rs"]
 mod seeds;
+mod shared_journal;
 mod start;
 mod suspect;

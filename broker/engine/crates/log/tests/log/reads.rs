@@ -6,7 +6,7 @@ use bytes::Bytes;
 use headrace_env::sim::SimEnv;
 use headrace_env::{Disk, OpenMode};
 use headrace_log::{
-    HardState, IoBudget, LogConfig, LogEntry, LogMeta, LogStart, ReadError, Removable,
+    FileRange, HardState, IoBudget, LogConfig, LogEntry, LogMeta, LogStart, ReadError, Removable,
     RepairStatus, RetentionCheck, Store, StoreConfig, StoreError,
 };
 use headrace_wire::batch::{raft_only, stamp, BatchHeader};
@@ -602,6 +602,36 @@ fn a_file_range_holds_exactly_what_a_read_returns() {
         }
     }
     assert!(ranges > 2 * log.end_offset(), "{ranges}");
+}
+
+#[test]
+fn a_verified_range_holds_what_a_read_returns_and_nothing_corrupt() {
+    let plan: Vec<u32> = (0..80).map(|n| n * 7 % 11).collect();
+    let fixture = fixture(&plan, 0, 6_000).reopened();
+    let (log, mut ranges) = (fixture.store.log(LOG).unwrap(), 0);
+    let sent =
+        |range: &FileRange| range.file().read_vec_at(range.size_bytes(), range.positions.start);
+    for offset in 0..log.end_offset() {
+        for (upto, max_bytes) in [(offset + 20, usize::MAX), (i64::MAX, 900), (i64::MAX, 9_000)] {
+            let Some(range) = log.verify_range(offset..upto, max_bytes) else { continue };
+            assert!(offset < range.next_offset && range.next_offset <= upto && range.is_current());
+            let read = log.read(offset, max_bytes, range.next_offset, false).unwrap();
+            assert_eq!(read.batches.concat(), sent(&range).unwrap());
+            ranges += 1;
+        }
+    }
+    assert!(ranges > 2 * log.end_offset(), "{ranges}");
+    let intact = log.verify_range(10..i64::MAX, 9_000).unwrap();
+    let expected = sent(&intact).unwrap();
+    // This includes the offsets and epochs, which no checksum covers.
+    for position in intact.positions.clone() {
+        fixture.flip(&fixture.files("log")[0], position as usize);
+        if let Some(range) = log.verify_range(10..i64::MAX, 9_000) {
+            assert!(range.positions.end <= position, "{range:?} includes {position}");
+            assert!(expected.starts_with(&sent(&range).unwrap()));
+        }
+        fixture.flip(&fixture.files("log")[0], position as usize);
+    }
 }
 
 #[test]

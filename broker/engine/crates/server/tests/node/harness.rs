@@ -168,6 +168,8 @@ impl TestBroker {
             },
             heartbeat_ms: 30,
             journal_bytes: 1 << 20,
+            // Tests count the reads of segments, and change their bytes.
+            write_buffer_bytes: 0,
             tail_cache_bytes: TAIL_CACHE_BYTES,
             ..NodeConfig::default()
         };

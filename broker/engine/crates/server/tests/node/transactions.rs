@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_sim_runtime::scenario::simulate;
+use headrace_sim_runtime::scenario::{disk, simulate};
 use headrace_wire::messages::*;
 use headrace_wire::records::BatchBuilder;
 use headrace_wire::Str;
@@ -179,6 +179,31 @@ fn the_new_partitions_of_a_request_are_added_together() {
         let writes: i64 = replicas.map(|replica| replica.offsets().log_end).sum();
         // InitProducerId, the partitions that the shard returns first, and the rest.
         assert!((2..=3).contains(&writes), "{writes} writes of the coordinator");
+        broker.stop().await;
+    });
+}
+
+#[test]
+fn pipelined_transactional_requests_keep_their_order_and_share_syncs() {
+    const REQUESTS: i32 = 60;
+    simulate(async {
+        let broker = TestBroker::start().await;
+        let mut client = broker.client().await;
+        client.create_topic("t", 3, &[]).await;
+        let producer = init(&mut client).await;
+        let syncs_before = disk().stats().syncs;
+        // The first batch of each partition has to wait for the coordinator.
+        for n in 0..REQUESTS {
+            let mut request = produce_request("t", n % 3, batch_of(producer, n / 3, "v"), -1);
+            request.transactional_id = Some(Str::from(ID));
+            client.send(12, &request).await;
+        }
+        for n in 0..REQUESTS {
+            let partition = produced(&client.receive::<ProduceRequest>(12).await.1);
+            assert_eq!((partition.error_code, partition.base_offset), (0, i64::from(n / 3)));
+        }
+        let syncs = disk().stats().syncs - syncs_before;
+        assert!(syncs < REQUESTS as u64 / 2, "{syncs} syncs");
         broker.stop().await;
     });
 }

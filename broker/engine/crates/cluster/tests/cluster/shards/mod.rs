@@ -72,6 +72,7 @@ fn open_shard(sim: &SimEnv, node: usize) -> Shard {
         states_interval_ms: 10_000,
         space: Default::default(),
         io: Default::default(),
+        journal: None,
         windows: Default::default(),
         throttle: Arc::default(),
     };
@@ -172,7 +173,7 @@ impl Shards {
     fn append(&mut self, node: usize, batch: Bytes) -> Response {
         let (reply, response) = oneshot::channel();
         let options = AppendOptions::new(Acks::All);
-        self.handle(node, Input::Append { group: GROUP, batch, options, reply });
+        self.handle(node, Input::Append { group: GROUP, batch, options, reply: reply.into() });
         response
     }
 
@@ -562,7 +563,10 @@ fn unreadable_batch_does_not_move_the_high_watermark_back() {
     shards.holding = Some(0);
     for _ in 0..8_200 {
         let (reply, options) = (oneshot::channel().0, AppendOptions::new(Acks::None));
-        shards.handle(0, Input::Append { group: GROUP, batch: batch("x"), options, reply });
+        shards.handle(
+            0,
+            Input::Append { group: GROUP, batch: batch("x"), options, reply: reply.into() },
+        );
         shards.settle();
     }
     let before = shards.offsets(0);

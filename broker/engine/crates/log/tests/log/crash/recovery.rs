@@ -13,10 +13,10 @@ fn end_process(sim: &SimEnv) {
     }
 }
 
-fn interrupt_recovery(sim: &SimEnv, config: &StoreConfig) {
+fn interrupt_recovery(sim: &SimEnv, config: &StoreConfig, is_sharing: bool) {
     for _ in 0..=below(&sim.random, 3) {
         sim.disk.cut_power_after(below(&sim.random, 60));
-        drop(Store::open(&sim.env, Path::new("/data"), 0, config.clone()));
+        drop(open_store(sim, config, is_sharing));
         end_process(sim);
     }
 }
@@ -26,12 +26,12 @@ fn synced_rounds_survive_interrupted_recoveries() {
     for seed in REGRESSIONS.into_iter().chain(seeds(150)) {
         let mut run = Run::new(seed);
         for _ in 0..6 {
-            let (sim, config) = (run.sim.clone(), run.config.clone());
+            let (sim, config, is_sharing) = (run.sim.clone(), run.config.clone(), run.is_sharing);
             sim.disk.cut_power_after(below(&sim.random, 400));
             let _ = (0..300).all(|_| run.step());
             run.restart(|_| {
                 end_process(&sim);
-                interrupt_recovery(&sim, &config);
+                interrupt_recovery(&sim, &config, is_sharing);
             });
         }
     }

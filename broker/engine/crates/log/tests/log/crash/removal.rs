@@ -99,7 +99,7 @@ fn interrupted_discard_leaves_a_whole_or_an_empty_log() {
             }
             // The first restart may be interrupted too.
             run.sim.disk.cut_power_after(below(&run.sim.random, 100));
-            drop(Store::open(&run.sim.env, Path::new("/data"), 0, run.config.clone()));
+            drop(open_store(&run.sim, &run.config, run.is_sharing));
             run.sim.disk.crash(&*run.sim.random);
             assert_eq!(run.open(), []);
             let files = run.sim.disk.files(Path::new("/data"));

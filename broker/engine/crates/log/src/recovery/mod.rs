@@ -17,6 +17,8 @@
 //! 8. Recovery can be interrupted too. It syncs the journal and markers before it acts on them, and
 //!    the segments before its baseline describes them.
 
+mod journal;
+
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
 
@@ -28,8 +30,11 @@ use crate::journal::JournalFile;
 use crate::log::damage::{self, DamagedSuffix};
 use crate::log::{log_dir, Log, OpenedLog, TruncationMarker};
 use crate::segment::remove_leftovers;
-use crate::types::{Damage, HardState, LogEnd, LogEntry, LogMeta, LogStart, UNKNOWN_TERM};
-use crate::{LogId, RecoveryReport, StoreError};
+use crate::types::{
+    Damage, HardState, LogEnd, LogEntry, LogMeta, LogStart, MAX_ROUNDS_IN_FLIGHT, UNKNOWN_TERM,
+};
+use crate::{LogId, RecoveryReport, SharedJournal, StoreError};
+use journal::Journal;
 
 pub(crate) struct Recovered {
     pub(crate) logs: HashMap<LogId, Log>,
@@ -72,108 +77,15 @@ struct Replay<'a> {
     report: RecoveryReport,
 }
 
-/// The journal files found at startup.
-struct Journal {
-    /// Files with rounds, in order.
-    live: Vec<JournalFile>,
-    spare: Vec<JournalFile>,
-    /// Files too corrupt to use.
-    broken: Vec<JournalFile>,
-    /// Describes the damage, if any.
-    damage: Option<String>,
-    /// The oldest file has a round. Without one, the journal does not list the logs.
-    has_baseline: bool,
-}
-
-impl Journal {
-    fn open(disk: &dyn Disk, dir: &Path) -> Result<Journal, StoreError> {
-        let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-        let mut files = Vec::new();
-        for name in names.iter().filter(|name| name.ends_with(".wal")) {
-            files.push(JournalFile::open(disk, dir.join(name))?);
-        }
-        let (mut broken, files): (Vec<_>, Vec<_>) =
-            files.into_iter().partition(|file| file.is_damaged && file.seq == 0);
-        let (mut live, blank): (Vec<_>, Vec<_>) = files.into_iter().partition(|f| f.seq != 0);
-        live.sort_by_key(|file| file.seq);
-        let gap = live.windows(2).find(|pair| pair[1].seq != pair[0].seq + 1);
-        let gap = gap.map(|pair| format!("the file after {} is missing", pair[0].path.display()));
-        // A file whose header was overwritten with zeros looks like a spare.
-        let (next_seq, mut spare) = (live.last().map_or(1, |file| file.seq + 1), Vec::new());
-        for mut file in blank {
-            file.is_damaged = file.was_active_since(next_seq)?;
-            if file.is_damaged { &mut broken } else { &mut spare }.push(file);
-        }
-        let header = live.iter().chain(&broken).find(|file| file.is_damaged);
-        let header =
-            header.map(|file| format!("{} is cut or has a corrupt header", file.path.display()));
-        // After a failed sync, directory entries and cleared headers may exist only in the page
-        // cache.
-        disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
-        spare.iter_mut().try_for_each(JournalFile::retire)?;
-        // A killed process may not have synced its last round, which recovery is about to rely on.
-        if let Some(last) = live.last() {
-            last.file.sync_data().map_err(StoreError::io("sync", &last.path))?;
-        }
-        Ok(Journal { live, spare, broken, damage: gap.or(header), has_baseline: false })
-    }
-
-    /// First pass: builds each log's replay plan and returns the next round number.
-    fn scan(&mut self, plans: &mut HashMap<LogId, ReplayPlan>) -> Result<u64, StoreError> {
-        let (mut next, mut used) = (None, 0);
-        for (position, file) in self.live.iter().enumerate() {
-            let rounds = file.replay(true, |changes| {
-                for (id, change) in &changes {
-                    plans.entry(*id).or_default().record(change);
-                }
-                Ok(())
-            })?;
-            self.has_baseline |= position == 0 && rounds.first.is_some();
-            let follows = next.is_none() || rounds.first.is_none() || next == rounds.first;
-            let gap = rounds.damaged_at.or((!follows).then_some(0));
-            if let Some(file_position) = gap.filter(|_| self.damage.is_none()) {
-                let reason = format!("{} is damaged at byte {file_position}", file.path.display());
-                self.damage = Some(reason);
-            }
-            next = rounds.next.or(next);
-            used = rounds.next.map_or(used, |_| position + 1);
-        }
-        // A file whose first round is torn has no baseline, and must never become the oldest.
-        if self.has_baseline && self.damage.is_none() {
-            for mut file in self.live.drain(used..).rev() {
-                file.retire()?;
-                self.spare.push(file);
-            }
-        }
-        Ok(next.unwrap_or(1))
-    }
-
-    /// Returns the sequence number to continue with. It may repeat that of a lost file, so this
-    /// removes the spare files whose stale rounds could become valid again.
-    fn next_seq(&mut self, disk: &dyn Disk, dir: &Path) -> Result<u64, StoreError> {
-        let mut next = self.live.last().map_or(1, |file| file.seq + 1);
-        if self.damage.is_some() {
-            // New files are named after their sequence number, and must not replace damaged ones.
-            let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-            let numbers = names.iter().filter_map(|name| name.split(['-', '.']).next());
-            next = numbers.flat_map(str::parse::<u64>).fold(next, |next, n| next.max(n + 1));
-        }
-        for file in std::mem::take(&mut self.spare) {
-            if self.damage.is_none() && file.first_round_seq()? < next {
-                self.spare.push(file);
-                continue;
-            }
-            disk.remove_file(&file.path).map_err(StoreError::io("remove", &file.path))?;
-            disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
-        }
-        Ok(next)
-    }
-}
-
-pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
+pub(crate) fn recover(
+    disk: &dyn Disk,
+    dir: &Path,
+    shared: Option<&SharedJournal>,
+    shard: u32,
+) -> Result<Recovered, StoreError> {
     let mut rescanned = Vec::new();
     loop {
-        match try_recover(disk, dir) {
+        match try_recover(disk, dir, shared, shard) {
             // A truncation met corruption that an index file hid. It has removed that index file,
             // so the next attempt scans the segment and reports the log as damaged.
             Err(StoreError::Corrupt { path, .. }) if !rescanned.contains(&path) => {
@@ -184,9 +96,15 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreErr
     }
 }
 
-fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
+fn try_recover(
+    disk: &dyn Disk,
+    dir: &Path,
+    shared: Option<&SharedJournal>,
+    shard: u32,
+) -> Result<Recovered, StoreError> {
     let journal_dir = dir.join("journal");
     let mut journal = Journal::open(disk, &journal_dir)?;
+    journal.follow(shared, shard)?;
     let logs_dir = dir.join("groups");
     let names = disk.list(&logs_dir).map_err(StoreError::io("list", &logs_dir))?;
     // Anything else in the directory is not ours, and is left alone.
@@ -195,14 +113,16 @@ fn try_recover(disk: &dyn Disk, dir: &Path) -> Result<Recovered, StoreError> {
     };
     let log_dirs: Vec<LogId> = names.iter().filter_map(id_of).collect();
     let mut plans: HashMap<LogId, ReplayPlan> = HashMap::new();
-    let mut next_round = journal.scan(&mut plans)?;
+    let mut next_round = journal.scan(|id, change| plans.entry(id).or_default().record(change))?;
     if !journal.has_baseline && !log_dirs.is_empty() {
         journal.damage.get_or_insert_with(|| "there are logs but no journal".to_string());
     }
-    // A crash loses two rounds at most: the one in flight and the one being staged.
+    // A crash loses only the rounds in flight and the one being staged.
+    let is_shared = journal.live.last().is_some_and(|file| file.continues_in.is_some());
+    let in_flight = if is_shared { MAX_ROUNDS_IN_FLIGHT } else { 1 };
     let marks = log_dirs.iter().filter_map(|&id| TruncationMarker::read(disk, &log_dir(dir, id)));
     let marked_round = marks.map(|mark| mark.round).max().unwrap_or(0);
-    if marked_round > next_round + 1 {
+    if marked_round > next_round + in_flight {
         journal.damage.get_or_insert_with(|| "the journal is older than the logs".to_string());
     }
     if journal.damage.is_some() {
