@@ -328,7 +328,7 @@ fn a_cached_record_is_lost_only_with_its_last_copy_and_a_report() {
         losing_last_copies(seed).run();
     }
     // A change in timing may require another seed.
-    assert!(losing_last_copies(69).run().needs_operator, "no partition has stopped");
+    assert!(losing_last_copies(84).run().needs_operator, "no partition has stopped");
 }
 
 fn losing_last_copies(seed: u64) -> World {
