@@ -168,9 +168,7 @@ impl Shard {
         }
         while self.in_flight.front().is_some_and(|round| round.seq <= seq) {
             let Some(round) = self.in_flight.pop_front() else { break };
-            if self.poisoned.is_none() {
-                self.complete_round(round);
-            }
+            self.complete_round(round);
         }
     }
 
