@@ -18,7 +18,18 @@ const PATIENCE_MS: u64 = 8_000;
 /// Its last messages may still commit entries for this long.
 const IN_FLIGHT_MS: u64 = 2_500;
 
-pub struct Snapshot(Vec<(PathBuf, Vec<u8>)>);
+pub struct Snapshot {
+    files: Vec<(PathBuf, Vec<u8>)>,
+    directories: Vec<PathBuf>,
+}
+
+/// Returns `dir` and the directories below it, parents first.
+fn directories(disk: &SimDisk, dir: PathBuf) -> Vec<PathBuf> {
+    let files = disk.files(&dir);
+    let paths = disk.list(&dir).unwrap_or_default().into_iter().map(|name| dir.join(name));
+    let below = paths.filter(|path| !files.contains(path)).flat_map(|path| directories(disk, path));
+    std::iter::once(dir.clone()).chain(below).collect()
+}
 
 impl Snapshot {
     /// Returns `None` if the disk has a fault.
@@ -29,19 +40,23 @@ impl Snapshot {
         };
         let files: Vec<_> =
             disk.files(Path::new(DATA_DIR)).into_iter().map(read).collect::<Option<_>>()?;
-        (!files.is_empty()).then_some(Snapshot(files))
+        let directories = directories(disk, DATA_DIR.into());
+        (!files.is_empty()).then_some(Snapshot { files, directories })
     }
 
     /// Returns a new disk on which the files are durable.
     pub fn restore(&self) -> SimDisk {
         let disk = SimDisk::new();
-        for (path, bytes) in &self.0 {
-            let dir = path.parent().expect("in the data directory");
-            disk.create_dir_all(dir).expect("a healthy disk");
+        self.directories
+            .iter()
+            .try_for_each(|dir| disk.create_dir_all(dir))
+            .expect("a healthy disk");
+        for (path, bytes) in &self.files {
             let file = disk.open(path, OpenMode::Create).expect("a healthy disk");
             file.write_all_at(bytes, 0).and_then(|()| file.sync_data()).expect("a healthy disk");
-            dir.ancestors().try_for_each(|dir| disk.sync_dir(dir)).expect("a healthy disk");
         }
+        let mut directories = self.directories.iter().flat_map(|dir| dir.ancestors());
+        directories.try_for_each(|dir| disk.sync_dir(dir)).expect("a healthy disk");
         disk
     }
 }

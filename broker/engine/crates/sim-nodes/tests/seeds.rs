@@ -169,12 +169,12 @@ fn a_failure_is_reported_and_shrunk_to_its_cause() {
 #[test]
 fn a_blackout_loses_records_only_with_write_caching() {
     let (mut plan, directory) = (quiet_plan(), directory("caching"));
-    plan["faults"] = (1..4).map(|n| fault(n * 9_000, "PowerLossEverywhere", 0)).collect();
+    plan["faults"] = (1..7).map(|n| fault(n * 9_000, "PowerLossEverywhere", 0)).collect();
     (0..3).for_each(|node| plan["nodes"][node]["disk_latency_ms"] = json!(300));
     plan["clients"] = json!(["plain", "idempotent"]);
     let replay = |plan: &Value| {
         let (path, out) = (save(&directory, plan), directory.to_str().unwrap());
-        execute(&["replay", &path, "--runs", "6", "--shrink-seconds", "0", "--out", out], "off")
+        execute(&["replay", &path, "--runs", "10", "--shrink-seconds", "0", "--out", out], "off")
     };
     let (code, text) = replay(&plan);
     assert_eq!(code, 0, "{text}");
