@@ -114,7 +114,7 @@ impl Default for NodeConfig {
             journal_bytes: 128 << 20,
             tail_cache_bytes: 8 << 20,
             write_once_bytes: 96 << 10,
-            write_buffer_bytes: 32 << 20,
+            write_buffer_bytes: 64 << 20,
             rpc_threads: None,
             rpc_data_connections: 4,
             replication_buffer_bytes: 128 << 20,

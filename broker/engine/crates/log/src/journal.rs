@@ -1,11 +1,11 @@
-//! A shard's own journal: preallocated, recycled files. Each round takes one write and one fdatasync.
+//! A shard's own journal: preallocated, recycled files. Each round takes one write and one sync.
 //!
 //! The first block holds the header (magic, version, sequence number, length, checksum). Aligned
 //! rounds follow. Each carries a checksum and the file's sequence number, so stale data in a
 //! recycled file is ignored. Only one round is in flight at a time, so an invalid round followed by
 //! a valid one means corruption rather than a torn write.
 //!
-//! A file's first round can state that all later ones are in the shared journal (`shared_journal/`).
+//! A file's first round can state that all later ones are in the shared journal.
 //!
 //! Writes bypass the page cache: the journal is read only at startup, and copying into fresh pages
 //! would cost more than the rest of the round (docs/decisions/0006).

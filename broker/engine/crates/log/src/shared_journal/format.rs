@@ -1,8 +1,8 @@
 //! The files of the shared journal: a sequence of aligned, checksummed writes.
 //!
-//! The write in the first block only identifies the file. Each later one holds rounds of any shards,
-//! and names the last write that was durable when it began. Several writes can be in flight, so a
-//! valid write after an invalid one is evidence of corruption only if it names that one.
+//! The write in the first block only identifies the file. Each later one holds rounds of any
+//! shards, and names the last write that was durable when it began. Writes overlap, so a valid
+//! write after an invalid one is evidence of corruption only if it names that one.
 
 use std::collections::HashMap;
 use std::io;

@@ -148,7 +148,7 @@ fn pop_if<T>(queue: &mut VecDeque<T>, accept: impl FnOnce(&T) -> bool) -> Option
 
 impl SharedJournal {
     /// Opens `<data_dir>/journal` for `shards` stores. Nothing is written before all of them have
-    /// been opened, and before [`SharedJournal::enable`] has been called in this run or an earlier one.
+    /// been opened, and before [`SharedJournal::enable`] has been called once.
     ///
     /// # Errors
     /// `Io`. Damage is reported by the stores that it affects.
@@ -280,7 +280,7 @@ impl SharedJournal {
         }
     }
 
-    /// Returns how long after a round a store may begin another, unless it should wait for the first.
+    /// Returns how long after a round a store may begin another, if they may overlap.
     pub(crate) fn round_spacing(&self) -> Option<Duration> {
         let is_fast = (1..SLOW_WRITE_NS).contains(&self.latency_ns.load(Ordering::Relaxed));
         (!is_fast).then(|| Duration::from_nanos(self.write_spacing_ns() / 2))
@@ -352,7 +352,7 @@ impl SharedJournal {
         let active = active.as_mut().filter(|_| !pending.is_empty())?;
         let now_ns = self.clock.monotonic_ns();
         let end = active.position + write_bytes(pending.len(), *pending_bytes);
-        // The last write of a file runs alone, so that no gap in one file precedes data in the next.
+        // The last write of a file runs alone, so that the next file follows no gap.
         let is_last = end >= self.file_bytes && state.files.next.is_some();
         let is_due = *pending_bytes >= LARGE_WRITE_BYTES
             || now_ns.saturating_sub(state.last_start_ns) >= self.write_spacing_ns();

@@ -13,15 +13,17 @@ const FULL_BYTES: u64 = 512 << 10;
 /// Bounds how long one call of [`Store::write_due_buffers`] delays the shard's next input.
 const MAX_WRITES: usize = 16;
 
-/// The sizes are upper bounds, because a sync on another thread may have emptied a buffer.
+/// A buffered batch may keep its whole request or frame in memory. The budget therefore limits all
+/// that was staged since the oldest buffer began, including batches that were written at once.
 #[derive(Default)]
 pub(super) struct Buffers {
-    /// The logs with [`Log::is_buffer_queued`], oldest first.
-    queue: VecDeque<LogId>,
+    /// The logs with [`Log::is_buffer_queued`], oldest first, each with `staged_bytes` before it.
+    queue: VecDeque<(LogId, u64)>,
     /// How many of those are old enough to be written.
     expired: usize,
     full: Vec<LogId>,
-    bytes: u64,
+    /// Never decreases.
+    staged_bytes: u64,
 }
 
 impl Buffers {
@@ -34,13 +36,13 @@ impl Buffers {
     ) -> Result<(), StoreError> {
         let was_full = log.buffered_bytes >= FULL_BYTES;
         log.buffered_bytes += bytes;
-        self.bytes += bytes;
+        self.staged_bytes += bytes;
         // The round may sync this segment, and must not have to copy the batches first.
         if bytes >= config.write_once_bytes.min(config.write_buffer_bytes) {
-            return self.write(log);
+            return write(log);
         }
         if !std::mem::replace(&mut log.is_buffer_queued, true) {
-            self.queue.push_back(log.log_id);
+            self.queue.push_back((log.log_id, self.staged_bytes - bytes));
         }
         if !was_full && log.buffered_bytes >= FULL_BYTES {
             self.full.push(log.log_id);
@@ -48,22 +50,22 @@ impl Buffers {
         Ok(())
     }
 
-    fn write(&mut self, log: &mut Log) -> Result<(), StoreError> {
-        if log.buffered_bytes > 0 {
-            log.write_buffer()?;
-            self.bytes -= std::mem::take(&mut log.buffered_bytes);
-        }
-        Ok(())
-    }
-
-    pub(super) fn forget(&mut self, removed: &Log) {
-        self.bytes -= removed.buffered_bytes;
-    }
-
     /// Makes all current buffers due.
     pub(super) fn expire(&mut self) {
         self.expired = self.queue.len();
     }
+
+    fn exceeds(&self, budget_bytes: u64) -> bool {
+        self.queue.front().is_some_and(|(_, before)| self.staged_bytes - before > budget_bytes)
+    }
+}
+
+fn write(log: &mut Log) -> Result<(), StoreError> {
+    if log.buffered_bytes > 0 {
+        log.write_buffer()?;
+        log.buffered_bytes = 0;
+    }
+    Ok(())
 }
 
 impl Store {
@@ -78,10 +80,10 @@ impl Store {
             self.write_buffer(id)?;
         }
         let mut writes = 0;
-        while self.buffers.bytes > self.config.write_buffer_bytes
+        while self.buffers.exceeds(self.config.write_buffer_bytes)
             || (self.buffers.expired > 0 && writes < MAX_WRITES)
         {
-            let Some(id) = self.buffers.queue.pop_front() else { break };
+            let Some((id, _)) = self.buffers.queue.pop_front() else { break };
             self.buffers.expired = self.buffers.expired.saturating_sub(1);
             self.logs.entry(id).and_modify(|log| log.is_buffer_queued = false);
             self.write_buffer(id)?;
@@ -95,7 +97,7 @@ impl Store {
     /// # Errors
     /// `Io` (poisons the store).
     pub fn write_buffer(&mut self, id: LogId) -> Result<(), StoreError> {
-        let written = self.logs.get_mut(&id).map_or(Ok(()), |log| self.buffers.write(log));
+        let written = self.logs.get_mut(&id).map_or(Ok(()), write);
         self.poison_on_io_error(written)
     }
 }

@@ -88,7 +88,7 @@ pub struct Store {
     pacer: Pacer,
     /// Calls of [`Store::maintain`] so far.
     maintenance_runs: u64,
-    /// Whether the next round starts a new journal file, and when that may be set again (`undo.rs`).
+    /// Whether the next round starts a new journal file, and when it may be set again (`undo.rs`).
     must_switch: bool,
     next_switch_run: u64,
     pub(crate) space: Arc<SpaceBudget>,
@@ -297,7 +297,6 @@ impl Store {
         self.check_usable()?;
         let log = self.logs.remove(&id).ok_or(StoreError::UnknownLog(id))?;
         log.invalidate_segments();
-        self.buffers.forget(&log);
         self.staged.retain(|(log_id, _)| *log_id != id);
         self.push(id, Change::Remove);
         let segments = log.with(|state| state.segments.clone());

@@ -63,10 +63,11 @@ fn writes_are_combined_within_the_budget_and_a_kill_loses_nothing() {
     let writes_before = sim.disk.stats().writes;
     for index in 2..=100 {
         append(&mut store, index);
-        assert!((1..=BUDGET_BYTES).contains(&unwritten_bytes(&sim, &store)));
+        assert!(unwritten_bytes(&sim, &store) <= BUDGET_BYTES);
     }
     let writes = sim.disk.stats().writes - writes_before;
-    assert!(writes < 100 * LOGS / 8, "{writes} writes");
+    assert!(writes < 100 * LOGS / 6, "{writes} writes");
+    assert!(unwritten_bytes(&sim, &store) > 0);
     assert_entries(&store, 100);
     drop(store);
     sim.disk.kill();
