@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 
 from matplotlib import pyplot as plt
 
+from intervals import compare, describe, estimate
 from workloads import MORE_IS_BETTER, Curves, Metrics
 
 if TYPE_CHECKING:
@@ -41,6 +42,8 @@ HEADLINES = (
     "failover gap_ms",
     "start one node seconds",
 )
+# Metrics that are ratios within one side.
+RATIO_METRICS = ("_share", "_ratio")
 DPI = 110
 STATISTICS = ("median", "min", "max")
 # The load level of the percentile plot, in percent of the slower side's maximum throughput.
@@ -51,6 +54,10 @@ plt.switch_backend("Agg")
 
 def more_is_better(metric: str) -> bool:
     return metric.endswith(MORE_IS_BETTER)
+
+
+def _series(runs: dict[str, list[Metrics]], side: str, metric: str) -> list[float | None]:
+    return [run.get(metric) for run in runs.get(side, [])]
 
 
 def rows(runs: dict[str, list[Metrics]]) -> list[dict[str, Any]]:
@@ -64,11 +71,12 @@ def rows(runs: dict[str, list[Metrics]]) -> list[dict[str, Any]]:
             if values:
                 median = statistics.median(values)
                 row[side] = {"median": median, "min": min(values), "max": max(values)}
+                if metric.endswith(RATIO_METRICS):
+                    row[side]["estimate"] = estimate(values)
         for ours, theirs in PAIRS:
             # Not every metric is measured on every side.
-            numerator, denominator = row.get(ours), row.get(theirs)
-            if numerator and denominator and denominator["median"] > 0:
-                row[f"{ours}/{theirs}"] = numerator["median"] / denominator["median"]
+            if ratio := compare(_series(runs, ours, metric), _series(runs, theirs, metric)):
+                row[f"{ours}/{theirs}"] = ratio
         table.append(row)
     return table
 
@@ -94,10 +102,10 @@ def markdown(report: dict[str, Any]) -> str:
         *(f"- `{side['name']}`: {side['promise']}" for side in report["sides"]),
         "",
         (
-            "Each ratio is the first side's median divided by the second's. Parentheses show "
-            "each side's spread (max / min). Ladder loads are percentages of the slower side's "
-            "maximum throughput. Absolute values are in the JSON file and apply only to this "
-            "machine."
+            "Each ratio is the geometric mean of the repetitions' ratios, with its 95% confidence "
+            "interval. If the interval includes 1, the run does not show a difference. Ladder "
+            "loads are percentages of the slower side's maximum throughput. Absolute values are "
+            "in the JSON file and apply only to this machine."
         ),
         "",
     ]
@@ -122,7 +130,7 @@ def _table(metric_rows: list[dict[str, Any]], pairs: list[str]) -> Table:
         for pair in pairs:
             if pair in row:
                 cells = table.setdefault(row["figure"].replace(f" of {pair}", ""), {})
-                cells[pair] = _cell(row, pair)
+                cells[pair] = describe(row[pair])
     return table
 
 
@@ -140,9 +148,11 @@ def _raw_values(report: dict[str, Any]) -> list[str]:
     if not report.get("raw"):
         return []
 
-    def cell(values: dict[str, float] | None) -> str:
+    def cell(values: dict[str, Any] | None) -> str:
         if not values:
             return ""
+        if values.get("estimate"):
+            return describe(values["estimate"])
         return "{:g} ({:g} to {:g})".format(*(float(f"{values[key]:.3g}") for key in STATISTICS))
 
     sides = list(report["runs"])
@@ -161,30 +171,22 @@ def _steal_note(percent: dict[str, list[float]]) -> str:
 
 def _baseline_note(report: dict[str, Any]) -> list[str]:
     """Compare Headrace's throughput with the broker-less baseline."""
-    floors, by_metric = report["floors"], {row["figure"]: row for row in report["rows"]}
-    reached = by_metric.get("throughput 64 partitions mb_s", {}).get("headrace")
-    if not floors or not reached:
+    reached = _series(report["runs"], "headrace", "throughput 64 partitions mb_s")
+    alone, replicated = (
+        compare(reached, [floor[metric] for floor in report["floors"]])
+        for metric in ("mb_s", "replicated mb_s")
+    )
+    if not alone or not replicated:
         return []
-
-    def share(metric: str) -> str:
-        rates = [run[metric] for run in floors]
-        ratio = reached["median"] / statistics.median(rates)
-        return f"{ratio:.2f} of its throughput (spread {max(rates) / min(rates):.1f})"
-
     return [
         "",
         (
             "The hardware baseline is a loop that reads 64 KB frames from loopback, writes them "
             "to a zero-filled file and syncs before acknowledging. Headrace, with three replicas, "
-            f"reaches {share('mb_s')}. When three such loops share the machine, Headrace reaches "
-            f"{share('replicated mb_s')}."
+            f"reaches {describe(alone)} its throughput. When three such loops share the machine, "
+            f"Headrace reaches {describe(replicated)} the throughput of each."
         ),
     ]
-
-
-def _cell(row: dict[str, Any], pair: str) -> str:
-    spread = [row[side]["max"] / max(row[side]["min"], 1e-9) for side in pair.split("/")]
-    return f"{row[pair]:.2f} ({spread[0]:.1f}, {spread[1]:.1f})"
 
 
 def plots(report: dict[str, Any], curves: dict[str, list[Curves]], stem: Path) -> list[Path]:
@@ -291,7 +293,7 @@ def _growth(by_metric: dict[str, Any], axis: str, path: Path) -> None:
             if name.startswith(f"{axis}=") and name.endswith(unit):
                 value = float(name.split("=")[1].split(" ")[0])
                 for side, cell in row.items():
-                    if isinstance(cell, dict):
+                    if isinstance(cell, dict) and "median" in cell:
                         points.setdefault(side, []).append((value, cell["median"]))
         for side, series in points.items():
             axes.plot(*zip(*series, strict=True), marker="o", label=side)

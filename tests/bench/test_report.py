@@ -4,8 +4,12 @@ from __future__ import annotations
 
 import json
 
+import pytest
+
 import report
 import workloads
+
+TIMES = "\N{MULTIPLICATION SIGN}"
 
 
 def runs():
@@ -54,11 +58,12 @@ def make_report(by_side):
     }
 
 
-def test_ratios_compare_medians():
+def test_ratios_pair_the_repetitions():
     by_metric = {row["figure"]: row for row in report.rows(runs())}
     row = by_metric["throughput 64 partitions mb_s"]
     assert row["more_is_better"]
-    assert row["headrace/kafka"] == 11 / 31
+    assert row["headrace/kafka"]["ratio"] == pytest.approx((10 / 30 * 11 / 31 * 12 / 32) ** (1 / 3))
+    assert row["headrace/kafka_fsync"]["ratio"] == pytest.approx((11 / 41 * 12 / 42) ** (1 / 2))
     assert row["kafka_fsync"] == {"median": 41.5, "min": 41.0, "max": 42.0}
     assert not by_metric["ladder 30% of headrace/kafka ack p99_ms"]["more_is_better"]
 
@@ -68,15 +73,21 @@ def test_per_pair_ladder_metrics_share_a_row():
     rows = [line for line in text.splitlines() if line.startswith("| ladder 30% ack p99_ms")]
     # Once in the summary and once in the full table.
     assert len(rows) == 2
-    assert [cell.split()[0] for cell in rows[0].split("|")[3:6]] == ["0.25", "0.33", "0.67"]
+    assert [cell.split(TIMES)[0].strip() for cell in rows[0].split("|")[3:6]] == [
+        "0.25",
+        "0.33",
+        "0.67",
+    ]
 
 
-def test_markdown_has_ratios_spreads_and_the_baseline():
+def test_markdown_has_ratios_intervals_and_the_baseline():
     text = report.markdown(make_report(runs()))
     line = next(line for line in text.splitlines() if line.startswith("| throughput 64"))
-    assert line.split("|")[2:5] == [" higher ", " 0.27 (1.2, 1.0) ", " 0.35 (1.2, 1.1) "]
-    assert "0.10 of its throughput (spread 1.2)" in text
-    assert "0.40 of its throughput (spread 1.2)" in text
+    assert line.split(" | ")[1:4] == [
+        "higher", f"0.28{TIMES} (0.19 to 0.41)", f"0.35{TIMES} (0.31 to 0.41)"
+    ]  # fmt: skip
+    assert f"0.10{TIMES} (0.10 to 0.10) its throughput" in text
+    assert f"0.40{TIMES} (0.40 to 0.40) the throughput of each" in text
     assert "Syncs are delayed by 4 ms." in text
     assert "The load uses `linger.ms=2`." in text
     assert "mb_s (" not in text, "absolute values are not reported"
@@ -121,6 +132,9 @@ def test_a_raw_report_has_one_sided_values_and_a_cost_plot(tmp_path):
     }
     raw_report = make_report(by_side) | {"raw": {"link_mb_s": 50}}
     _, markdown, plot = report.write(raw_report, {}, tmp_path / "raw")
-    assert "| follower link_share | higher | 0.9 (0.8 to 0.95) |  |" in markdown.read_text()
+    assert (
+        f"| follower link_share | higher | 0.88{TIMES} (0.71 to 1.10) |  |" in markdown.read_text()
+    )
+    assert "1 KB mb_s | higher | 90 (90 to 90) | 90 (90 to 90) |" in markdown.read_text()
     assert "`--raw --link-mb-s 50`" in markdown.read_text()
     assert plot.read_bytes().startswith(b"\x89PNG")
