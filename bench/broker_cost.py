@@ -1,202 +1,257 @@
-"""Broker CPU time and throughput with the raw-protocol client, on one and three nodes."""
+"""Workloads that measure the brokers' own limits, mostly with the raw-protocol client."""
 
 from __future__ import annotations
 
-import contextlib
-import os
-import statistics
-import time
-from dataclasses import dataclass, field
+import math
+from dataclasses import dataclass
 from typing import TYPE_CHECKING
 
 import loads
-from machine import client_cpu_seconds, from_page_cache
-from raw import LARGE_BATCH, SMALL_BATCH, RawPlan, Results, volume, wait_for_leaders
-from systems import Side, running, running_kafka
-from workloads import WARM_JIT_FRACTION, Metrics, Plan, Run, consume
+from java_client import RECORD_BYTES
+from machine import expire_verification, from_disk, from_page_cache
+from raw import LARGE_BATCH, SMALL_BATCH, volume
+from rounds import Comparison, Round
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
-
-    Workload = Callable[["Round"], None]
-
-PARTITIONS = 12
-CONNECTIONS, IN_FLIGHT = 4, 5
-PRODUCE_LARGE = "produce 128 KB"
-TAIL_BATCHES_PER_SECOND = 50_000_000 // LARGE_BATCH
-# Above this share of JIT compilation, a comparison would be unfair to Kafka.
-MAX_JIT_PERCENT = 10
-EXERCISE_SECONDS = 10
-# Kafka would otherwise remove deleted topics a minute later, during another measurement.
-PROMPT_DELETION = ("log.segment.delete.delay.ms=500", "log.initial.task.delay.ms=0")
-DELETION_SECONDS = 1
+    from cost import Cost
+    from loads import LoadStats
+    from workloads import Metrics
 
 
-@dataclass
-class Round:
-    """One pass through a workload on one side."""
+@dataclass(frozen=True)
+class Shape:
+    """How a producer spreads its batches over partitions, requests and connections."""
 
-    run: Run
-    megabytes: float
-    metrics: Metrics = field(default_factory=dict)
-    cpu_seconds: float = 0
-    jit_seconds: float = 0
+    label: str
+    batch_bytes: int
+    partitions: int
+    # The data to produce, as a share of the round's megabytes.
+    share: float
+    per_request: int = 1
+    # To all leaders together.
+    connections: int | None = None
+    in_flight: int = 5
 
-    def topic(self, name: str) -> str:
-        topic = self.run.topic(name, PARTITIONS)
-        wait_for_leaders(self.run.cluster.bootstrap, topic)
-        return topic
-
-    def measure(self, label: str, topic: str, **options: int) -> None:
-        """Run a load and record its throughput and CPU time."""
-        cluster = self.run.cluster
-        # Writeback of the previous load would compete with this one.
-        os.sync()
-        jit, cpu, client = cluster.jit_seconds(), cluster.cpu_seconds(), client_cpu_seconds()
-        stats = loads.raw(cluster.bootstrap, topic, **options)
-        jit, cpu = cluster.jit_seconds() - jit, cluster.cpu_seconds() - cpu
-        self.cpu_seconds += cpu
-        self.jit_seconds += jit
-        gigabytes = stats["bytes"] / 1e9
-        self.metrics |= {
-            f"{label} broker cpu_s_per_gb": (cpu - jit) / gigabytes,
-            f"{label} client cpu_s_per_gb": (client_cpu_seconds() - client) / gigabytes,
-            f"{label} mb_s": stats["mb_s"],
+    def options(self, megabytes: float, nodes: int = 1) -> dict[str, int]:
+        return volume(megabytes * self.share, self.batch_bytes, self.partitions) | {
+            "per_request": self.per_request,
+            "connections": math.ceil(self.connections / nodes) if self.connections else 4,
+            "in_flight": self.in_flight,
         }
 
 
-def one_node(plan: RawPlan) -> Results:
-    """Measure produce, fetch and tailing, and compare the produce rate with a bare loop."""
-    sides = [side for side in plan.sides if side.name != "kafka_fsync"]
-    with contextlib.closing(compare(plan, sides, 1, produce_and_fetch)) as results:
-        for side, repetition, metrics in results:
-            if side.system != "kafka":
-                bare = loads.floor(
-                    plan.directory, bytes=LARGE_BATCH, in_flight=CONNECTIONS * IN_FLIGHT, seconds=1
-                )["mb_s"]
-                metrics["bare loop mb_s"] = bare
-                metrics["bare_loop_share"] = metrics[f"{PRODUCE_LARGE} mb_s"] / bare
-            yield side, repetition, metrics
+LARGE = Shape("128 KB", LARGE_BATCH, 16, 1)
+MEDIUM = Shape("16 KB", 16 << 10, 64, 1, per_request=16)
+ONE_NODE = (
+    LARGE,
+    MEDIUM,
+    Shape("1 KB 1000 partitions", SMALL_BATCH, 1000, 1 / 3, per_request=64),
+    Shape("1 KB 200 connections", SMALL_BATCH, 16, 1 / 8, connections=200, in_flight=1),
+)
+THREE_NODES = (
+    Shape("128 KB", LARGE_BATCH, 12, 1 / 2),
+    Shape("16 KB", 16 << 10, 48, 1 / 2, per_request=16),
+    Shape("1 KB 200 connections", SMALL_BATCH, 12, 1 / 16, connections=200, in_flight=1),
+)
+FETCH_LARGE = Shape("128 KB", LARGE_BATCH, 12, 1)
+FETCH_SMALL = Shape("1 KB", SMALL_BATCH, 12, 1 / 4, per_request=12)
+# A cached pass is too short for the 10 ms resolution of the machine's CPU time.
+PASSES = 4
+TAIL_BATCHES_PER_SECOND = 50_000_000 // LARGE_BATCH
+# Several times what a Headrace node keeps in its own memory.
+DISPLACING_MEGABYTES = 100
+# The share of the round's megabytes that a load on the cloud volume has.
+CLOUD_SHARE = 0.4
+RECORDS_PER_TRANSACTION = 4000
 
 
-def three_nodes(plan: RawPlan) -> Results:
-    """Measure replicated produce throughput."""
-    return compare(plan, plan.sides, 3, produce)
+def prefixed(label: str, metrics: Metrics) -> Metrics:
+    return {f"{label} {name}": value for name, value in metrics.items()}
 
 
-def consumers(plan: RawPlan) -> Results:
-    """Measure the Java and librdkafka consumers on one node that the raw client has warmed up."""
-    sides = [side for side in plan.sides if side.name != "kafka_fsync"]
-    return compare(plan, sides, 1, consume_with_libraries, warm_up=produce_and_fetch)
+def produce(current: Round, shape: Shape, megabytes: float) -> Cost:
+    """Produce to a new topic until the data or the time is used up."""
+    topic, nodes = current.topic(shape.partitions), len(current.cluster.pids)
+    # The first writes to a partition open files and allocate buffers.
+    current.raw(topic, seconds=current.seconds / 10, **shape.options(megabytes / 10, nodes))
+    options = shape.options(megabytes, nodes)
+    result = current.measure(lambda: current.raw(topic, seconds=current.seconds, **options))
+    current.clean()
+    return result
 
 
-def consume_with_libraries(current: Round) -> None:
-    cluster = current.run.cluster
-    jit, cpu = cluster.jit_seconds(), cluster.cpu_seconds()
-    current.metrics = consume(current.run, int(current.megabytes * 1e6))
-    current.jit_seconds = cluster.jit_seconds() - jit
-    current.cpu_seconds = cluster.cpu_seconds() - cpu
+def produce_all(current: Round, *shapes: Shape) -> Metrics:
+    metrics: Metrics = {}
+    for shape in shapes:
+        result = produce(current, shape, current.megabytes)
+        metrics |= prefixed(f"produce {shape.label}", result.produce_rates() | result.cpu_per_gb())
+    return metrics
 
 
-def produce(current: Round) -> None:
-    large = volume(current.megabytes, LARGE_BATCH, PARTITIONS)
-    topic = current.topic("large")
-    current.measure(PRODUCE_LARGE, topic, connections=CONNECTIONS, in_flight=IN_FLIGHT, **large)
+@dataclass(frozen=True)
+class Backlog:
+    """A topic whose batches the raw client has produced, and fetches again."""
 
+    current: Round
+    topic: str
+    options: dict[str, int]
+    bytes: int
 
-def produce_and_fetch(current: Round) -> None:
-    large_mb, small_mb = current.megabytes, current.megabytes / 8
-    large, small = (
-        volume(large_mb, LARGE_BATCH, PARTITIONS),
-        volume(small_mb, SMALL_BATCH, PARTITIONS),
-    )
-    large_topic, small_topic, tail_topic = map(current.topic, ("large", "small", "tail"))
-    current.measure(
-        PRODUCE_LARGE, large_topic, connections=CONNECTIONS, in_flight=IN_FLIGHT, **large
-    )
-    current.measure("produce 1 KB", small_topic, connections=200, in_flight=1, **small)
-    # This load also displaces the other topics from Headrace's tail caches.
-    current.measure(
-        "paced tail to 8 readers", tail_topic, connections=1, readers=8,
-        rate=TAIL_BATCHES_PER_SECOND, **volume(small_mb, LARGE_BATCH, PARTITIONS),
-    )  # fmt: skip
-    cluster = current.run.cluster
-    with from_page_cache(cluster.data_dirs, cluster.pids, (large_mb + small_mb) * 1e6):
-        current.measure("fetch old 128 KB", large_topic, readers=1, replays=4, **large)
-        current.measure("fetch old 1 KB", small_topic, readers=1, replays=10, **small)
+    @classmethod
+    def produce(cls, current: Round, shape: Shape, megabytes: float) -> Backlog:
+        topic, options = current.topic(shape.partitions), shape.options(megabytes)
+        size = current.raw(topic, **options)["bytes"]
+        # Otherwise Headrace would serve the newest batches from its tail caches.
+        current.raw(current.topic(LARGE.partitions), **LARGE.options(DISPLACING_MEGABYTES))
+        return cls(current, topic, options, size)
 
+    def fetch(self, passes: int = 1) -> LoadStats:
+        return self.current.raw(self.topic, readers=1, replays=passes, **self.options)
 
-def compare(
-    plan: RawPlan,
-    sides: list[Side],
-    nodes: int,
-    workload: Workload,
-    warm_up: Workload | None = None,
-) -> Results:
-    """Warm up each system, then alternate between the sides."""
-    runs: list[Run] = []
-    jit_percent: dict[str, list[float]] = {side.name: [] for side in sides}
-    with contextlib.ExitStack() as stack:
-        for system in dict.fromkeys(side.system for side in sides):
-            directory = plan.directory / system
-            cluster = stack.enter_context(
-                running_kafka(directory, nodes, properties=PROMPT_DELETION)
-                if system == "kafka"
-                else running(system, directory, nodes)
-            )
-            system_runs = [Run(cluster, side, Plan()) for side in sides if side.system == system]
-            if system == "kafka":
-                for rehearsal in filter(None, (warm_up, workload)):
-                    warm_up_kafka(plan, system_runs, rehearsal)
-            else:
-                run_round(system_runs[0], workload, plan.megabytes / 4)
-            runs += system_runs
-        for repetition in range(plan.repeat):
-            for run in reversed(runs) if repetition % 2 else runs:
-                metrics = run_round(run, workload, plan.megabytes)
-                jit_percent[run.side.name].append(metrics["jit_percent"])
-                yield run.side, repetition, metrics
-    require_warm(jit_percent)
+    def fetch_unverified(self) -> LoadStats:
+        seconds = 0
+        for _ in range(PASSES):
+            expire_verification(self.current.cluster.data_dirs)
+            seconds += self.fetch()["seconds"]
+        return {"bytes": PASSES * self.bytes, "seconds": seconds}
 
-
-def require_warm(jit_percent: dict[str, list[float]]) -> None:
-    """Raise RuntimeError if a side was still compiling in its median repetition."""
-    for side, repetitions in jit_percent.items():
-        if (percent := statistics.median(repetitions)) > MAX_JIT_PERCENT:
-            raise RuntimeError(
-                f"{side} was not warm: JIT compilation used {percent:.0f}% of its CPU time; "
-                "raise --warm-up-seconds"
+    def cached(self, *, verified: bool = True) -> Cost:
+        cluster = self.current.cluster
+        with from_page_cache(cluster.data_dirs, cluster.pids, PASSES * self.bytes):
+            # Verifies whatever was evicted before it was pinned.
+            self.fetch()
+            return self.current.measure(
+                (lambda: self.fetch(PASSES)) if verified else self.fetch_unverified
             )
 
-
-def run_round(run: Run, workload: Workload, megabytes: float) -> Metrics:
-    current = Round(run, megabytes)
-    workload(current)
-    run.clean()
-    time.sleep(DELETION_SECONDS)
-    return current.metrics | {"jit_percent": 100 * current.jit_seconds / current.cpu_seconds}
+    def cold(self) -> Cost:
+        cluster = self.current.cluster
+        with from_disk(cluster.data_dirs, cluster.pids, self.bytes):
+            return self.current.measure(self.fetch)
 
 
-def warm_up_kafka(plan: RawPlan, runs: list[Run], workload: Workload) -> None:
-    """Rehearse until the JIT compiler is nearly idle or the time limit has passed."""
-    deadline = time.monotonic() + plan.warm_up_seconds
-    while True:
-        for run in runs:
-            exercise(run, min(EXERCISE_SECONDS, plan.warm_up_seconds) / len(runs))
-        percent = max(run_round(run, workload, plan.megabytes / 4)["jit_percent"] for run in runs)
-        plan.log(f"  warming up Kafka: compiling {percent:.0f}%")
-        if percent < 100 * WARM_JIT_FRACTION or time.monotonic() > deadline:
-            return
+def read_metrics(results: dict[str, Cost]) -> Metrics:
+    metrics: Metrics = {}
+    for label, result in results.items():
+        metrics |= prefixed(label, result.rate() | result.cpu_per_gb())
+    return metrics
 
 
-def exercise(run: Run, seconds: float) -> None:
-    """Send many cheap requests, because the JVM compiles a method after a number of calls."""
-    topic, bootstrap = run.topic("warm-up", PARTITIONS), run.cluster.bootstrap
-    wait_for_leaders(bootstrap, topic)
-    # The replicated workload has no consumers.
-    readers = 2 if len(run.cluster.pids) == 1 else 0
-    deadline = time.monotonic() + seconds
-    while time.monotonic() < deadline:
-        loads.raw(
-            bootstrap, topic, bytes=SMALL_BATCH, batches=100, readers=readers, fetch_bytes=2500
-        )
+def fetch(current: Round) -> Metrics:
+    """Fetch from the page cache, from the disk and at the log end."""
+    large = Backlog.produce(current, FETCH_LARGE, current.megabytes)
+    results = {
+        "cached 128 KB": large.cached(),
+        "unverified 128 KB": large.cached(verified=False),
+        "from disk 128 KB": large.cold(),
+    }
+    current.clean()
+    results["cached 1 KB"] = Backlog.produce(current, FETCH_SMALL, current.megabytes).cached()
+    current.clean()
+    topic = current.topic(FETCH_LARGE.partitions)
+    tail = volume(current.megabytes / 8, LARGE_BATCH, FETCH_LARGE.partitions)
+    results["paced tail to 8 readers"] = current.measure(
+        lambda: current.raw(topic, connections=1, readers=8, rate=TAIL_BATCHES_PER_SECOND, **tail)
+    )
+    return read_metrics(results)
+
+
+def tls(current: Round) -> Metrics:
+    """Produce and fetch large batches."""
+    metrics = produce_all(current, LARGE)
+    backlog = Backlog.produce(current, FETCH_LARGE, current.megabytes / 2)
+    return metrics | read_metrics({"fetch cached 128 KB": backlog.cached()})
+
+
+def consumers(current: Round) -> Metrics:
+    """Consume from the page cache with the Java and librdkafka consumers."""
+    backlog, cluster = Backlog.produce(current, FETCH_LARGE, current.megabytes), current.cluster
+    # The raw client's records take 1 KB each.
+    records, topic = backlog.bytes // 1024, backlog.topic
+    clients = {
+        "java": lambda: current.java.consume(cluster.bootstrap, topic, records),
+        "librdkafka": lambda: loads.run("read", cluster.bootstrap, topic, records=records),
+    }
+    with from_page_cache(cluster.data_dirs, cluster.pids, len(clients) * backlog.bytes):
+        backlog.fetch()
+        return read_metrics({name: current.measure(read) for name, read in clients.items()})
+
+
+def paced(current: Round, partitions: int, per_request: int, rate: int) -> Metrics:
+    """Measure the latency of `rate` requests per second, each with batches of 1 KB."""
+    topic = current.topic(partitions)
+
+    def load(seconds: float) -> LoadStats:
+        batches = math.ceil(seconds * rate * per_request / partitions)
+        return current.raw(
+            topic, bytes=SMALL_BATCH, batches=batches, per_request=per_request, rate=rate,
+            connections=16,
+        )  # fmt: skip
+
+    load(current.seconds / 10)
+    latency = current.measure(lambda: load(current.seconds)).stats["latency"]["ms"]
+    current.clean()
+    return {
+        "paced p50_ms": latency["p50"],
+        "paced p99_ms": latency["p99"],
+        "paced p50 to disk write_ratio": latency["p50"] / current.comparison.volume_latency_ms,
+    }
+
+
+def spread_over_shards(current: Round) -> Metrics:
+    """Measure the latency at 8 MB/s of requests that each reach many partitions."""
+    return paced(current, partitions=64, per_request=16, rate=500)
+
+
+def cloud(current: Round) -> Metrics:
+    """Measure rates and latency. The machine's CPU time would include the simulated volume."""
+    megabytes = current.megabytes * CLOUD_SHARE
+    metrics: Metrics = {}
+    for shape in (LARGE, MEDIUM):
+        rates = produce(current, shape, megabytes).produce_rates()
+        metrics |= prefixed(f"produce {shape.label}", rates)
+    rate = Backlog.produce(current, FETCH_LARGE, megabytes).cold().rate()
+    current.clean()
+    metrics |= prefixed("fetch from disk 128 KB", rate)
+    # Kafka with fsync cannot sustain the paced load, which would measure only its queue.
+    return metrics if current.side.name == "kafka_fsync" else metrics | spread_over_shards(current)
+
+
+def transactions(current: Round) -> Metrics:
+    """Measure a Java producer with its defaults, with and without transactions, and latency."""
+    records = math.ceil(current.megabytes * CLOUD_SHARE * 1e6 / RECORD_BYTES)
+
+    def rates(properties: dict[str, str]) -> Metrics:
+        topic = current.topic(LARGE.partitions)
+        result = current.measure(
+            lambda: current.java.produce(
+                current.cluster.bootstrap, topic, records, properties,
+                chunk=RECORDS_PER_TRANSACTION, seconds=current.seconds,
+            )
+        )  # fmt: skip
+        current.clean()
+        return result.produce_rates()
+
+    idempotent, transactional = rates({}), rates({"transactional.id": "bench"})
+    return {
+        **prefixed("idempotent", idempotent),
+        **prefixed("transactional", transactional),
+        "transactional to idempotent_share": transactional["mb_s"] / idempotent["mb_s"],
+        **paced(current, partitions=16, per_request=1, rate=1000),
+    }
+
+
+# Sixteen journals of the default size would take 4 GiB of the volume, and so of memory.
+SIXTEEN_SHARDS = {"headrace.shards": "16", "headrace.journal_bytes": str(16 << 20)}
+COMPARISONS = {
+    "one_node": Comparison(lambda current: produce_all(current, *ONE_NODE)),
+    "three_nodes": Comparison(lambda current: produce_all(current, *THREE_NODES), nodes=3),
+    "fetch": Comparison(fetch, with_fsync=False),
+    "consumers": Comparison(consumers, with_fsync=False),
+    "tls": Comparison(tls, tls=True),
+    "cloud": Comparison(cloud, volume_latency_ms=1),
+    "cloud_16_shards": Comparison(
+        spread_over_shards, volume_latency_ms=1, with_fsync=False, headrace=SIXTEEN_SHARDS
+    ),
+    "cloud_4_ms": Comparison(transactions, volume_latency_ms=4, with_fsync=False),
+}

@@ -1,30 +1,43 @@
-"""Run the load generator in load/ and Apache Kafka's performance tools."""
+"""Run the load generator in load/."""
 
 from __future__ import annotations
 
 import json
 import os
-import re
 import subprocess
 from pathlib import Path
 from typing import Any
 
-import encryption
 import peer
 
 HERE = Path(__file__).resolve().parent
 BUILD_SECONDS = 900
 RUN_SECONDS = 1800
 LoadStats = dict[str, Any]
+# Passes librdkafka properties to the load generator, one per line.
+CLIENT_CONFIG_VARIABLE = "HEADRACE_LOAD_CLIENT"
 
 
-def build(*, tls: bool = False) -> Path:
+def client_properties() -> dict[str, str]:
+    """Return the load generator's extra librdkafka properties.
+
+    Raises:
+        ValueError: If a line is not `name=value`.
+    """
+    properties = {}
+    for line in filter(str.strip, os.environ.get(CLIENT_CONFIG_VARIABLE, "").splitlines()):
+        name, equals, value = line.partition("=")
+        if not equals:
+            raise ValueError(f"{CLIENT_CONFIG_VARIABLE}: expected name=value, got {line!r}")
+        properties[name] = value
+    return properties
+
+
+def build() -> Path:
     """Build the load generator in the cache and return its path."""
     target = peer.cache_dir() / "rdkafka"
-    # TLS is optional because compiling OpenSSL takes minutes.
-    features = ["--features", "tls"] if tls else []
     subprocess.run(
-        ["cargo", "build", "-q", "--release", "--locked", *features],
+        ["cargo", "build", "-q", "--release", "--locked"],
         check=True,
         cwd=HERE / "load",
         env={**os.environ, "CARGO_TARGET_DIR": str(target)},
@@ -65,7 +78,7 @@ def run(mode: str, bootstrap: str, topic: str, **options: float) -> LoadStats:
     return result(start(mode, bootstrap, topic, **options))
 
 
-def raw(bootstrap: str, topic: str, **options: float) -> LoadStats:
+def raw(bootstrap: str, topic: str, **options: float | Path) -> LoadStats:
     """Run the raw-protocol client. Raise RuntimeError with its message if it fails."""
     completed = subprocess.run(
         command_line("raw", bootstrap=bootstrap, topic=topic, **options),
@@ -81,47 +94,3 @@ def floor(directory: Path, **options: float) -> LoadStats:
     """Measure the broker-less baseline on the disk that holds `directory`."""
     command = command_line("floor", folder=directory, **options)
     return result(subprocess.Popen(command, stdout=subprocess.PIPE, text=True))
-
-
-def java_produce(bootstrap: str, topic: str, records: int, record_bytes: int) -> float:
-    """Run Kafka's ProducerPerformance and return MB/s."""
-    output = _tool(
-        "org.apache.kafka.tools.ProducerPerformance",
-        *("--topic", topic, "--num-records", str(records), "--record-size", str(record_bytes)),
-        *("--throughput", "-1", "--producer-props", f"bootstrap.servers={bootstrap}"),
-        *("acks=all", "linger.ms=5", "batch.size=131072"),
-        *(f"{name}={value}" for name, value in encryption.java_client().items()),
-    )
-    rates = re.findall(rf"^{records} records sent, ([\d.]+) records/sec", output, re.MULTILINE)
-    if len(rates) != 1:
-        raise RuntimeError(f"ProducerPerformance printed no result:\n{output[-2000:]}")
-    return float(rates[0]) * record_bytes / 1e6
-
-
-def java_consume(bootstrap: str, topic: str, records: int) -> float:
-    """Run Kafka's ConsumerPerformance and return MB/s, excluding the rebalance time."""
-    output = _tool(
-        "org.apache.kafka.tools.ConsumerPerformance",
-        *("--topic", topic, "--num-records", str(records), "--bootstrap-server", bootstrap),
-        *(f"--command-property={name}={value}" for name, value in encryption.java_client().items()),
-    )
-    # The output ends with a CSV header and one row.
-    lines = [line.split(",") for line in output.splitlines() if "," in line][-2:]
-    names = [name.strip() for name in lines[0]]
-    values = dict(zip(names, (value.strip() for value in lines[-1]), strict=True))
-    return float(values["fetch.MB.sec"]) * (1 << 20) / 1e6
-
-
-def _tool(name: str, *arguments: str) -> str:
-    libs = peer.assemble(peer.cache_dir())
-    command = ["java", "-Xmx512m", *peer.JVM_FLAGS, "-Dlog4j2.level=ERROR", "-cp", f"{libs}/*"]
-    completed = subprocess.run(
-        [*command, name, *arguments],
-        check=False,
-        capture_output=True,
-        text=True,
-        timeout=RUN_SECONDS,
-    )
-    if completed.returncode != 0:
-        raise RuntimeError(f"{name} failed:\n{completed.stdout[-2000:]}{completed.stderr[-2000:]}")
-    return completed.stdout

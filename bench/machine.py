@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import mmap
 import os
 import resource
 import subprocess
+import time
 from pathlib import Path
 from typing import TYPE_CHECKING
 
@@ -28,6 +30,8 @@ STEP_BYTES = 1 << 20
 MAP_LOCKED = 0x2000
 # The share of a page-cache workload's data that may come from disk.
 MAX_DISK_SHARE = 0.02
+# The share of a cold workload's data that must come from disk.
+MIN_DISK_SHARE = 0.9
 
 
 @contextlib.contextmanager
@@ -41,13 +45,13 @@ def autogroup_disabled() -> Iterator[bool]:
     with contextlib.ExitStack() as stack:
         if not disabled:
             with contextlib.suppress(PermissionError):
-                stack.enter_context(_set(AUTOGROUP, "0"))
+                stack.enter_context(kernel_parameter(AUTOGROUP, "0"))
                 disabled = True
         yield disabled
 
 
 @contextlib.contextmanager
-def _set(parameter: Path, value: str) -> Iterator[None]:
+def kernel_parameter(parameter: Path, value: str) -> Iterator[None]:
     """Temporarily set a kernel parameter."""
     before = parameter.read_text(encoding="ascii")
     parameter.write_text(value, encoding="ascii")
@@ -75,9 +79,9 @@ def prefaulted_memory(directory: Path) -> Iterator[bool]:
     with contextlib.ExitStack() as stack:
         with contextlib.suppress(OSError):
             for name, value in REPORTING_DELAY.items():
-                stack.enter_context(_set(REPORTING / name, value))
+                stack.enter_context(kernel_parameter(REPORTING / name, value))
             pages = str(int(HUGE_PAGES.read_text(encoding="ascii")) + _pages_to_reserve())
-            stack.enter_context(_set(HUGE_PAGES, pages))
+            stack.enter_context(kernel_parameter(HUGE_PAGES, pages))
             # The kernel may allocate fewer than requested.
             reserved = HUGE_PAGES.read_text(encoding="ascii").strip() == pages
         if reserved:
@@ -117,6 +121,25 @@ def client_cpu_seconds() -> float:
     return usage.ru_utime + usage.ru_stime
 
 
+def busy_seconds() -> float:
+    """Return a counter of the CPU time of all processes, kernel threads and interrupts."""
+    lines = Path("/proc/stat").read_text(encoding="ascii").splitlines()
+    cores = sum(line.startswith("cpu") for line in lines) - 1
+    # The kernel times idle periods exactly, but only samples the busy ones at each timer tick.
+    idle, iowait, _, _, steal = map(int, lines[0].split()[4:9])
+    return cores * time.monotonic() - (idle + iowait + steal) / os.sysconf("SC_CLK_TCK")
+
+
+def sync_file_system(directory: Path) -> None:
+    """Write all dirty data of the file system that holds `directory`."""
+    descriptor = os.open(directory, os.O_RDONLY)
+    try:
+        if ctypes.CDLL(None, use_errno=True).syncfs(descriptor) != 0:
+            raise OSError(ctypes.get_errno(), "syncfs failed", str(directory))
+    finally:
+        os.close(descriptor)
+
+
 def cpu_ticks() -> tuple[int, int]:
     """Return the steal and total CPU ticks since boot."""
     line = Path("/proc/stat").read_text(encoding="ascii").splitlines()[0]
@@ -146,28 +169,51 @@ def evict_page_cache(data_dirs: list[Path], suffix: str = ".log") -> None:
             os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
+def expire_verification(data_dirs: list[Path]) -> None:
+    """Make Headrace verify the segments again, as it does ten minutes after the last time.
+
+    It takes a new modification time for a write by another process.
+    """
+    for path in data_files(data_dirs):
+        with contextlib.suppress(FileNotFoundError):
+            os.utime(path)
+
+
+def _read_bytes(pids: list[int]) -> int:
+    return sum(proc_value(pid, "io", "read_bytes") for pid in pids)
+
+
+@contextlib.contextmanager
+def from_disk(data_dirs: list[Path], pids: list[int], data_bytes: float) -> Iterator[None]:
+    """Evict the segments, and raise RuntimeError if the nodes still serve them from memory."""
+    evict_page_cache(data_dirs)
+    before = _read_bytes(pids)
+    yield
+    if (read := _read_bytes(pids) - before) < MIN_DISK_SHARE * data_bytes:
+        raise RuntimeError(
+            f"the nodes read only {read / 1e6:.1f} MB from disk while serving "
+            f"{data_bytes / 1e6:.0f} MB of evicted data; check that --directory is on a disk"
+        )
+
+
 @contextlib.contextmanager
 def from_page_cache(data_dirs: list[Path], pids: list[int], data_bytes: float) -> Iterator[None]:
     """Pin the segments in memory, and raise RuntimeError if the nodes still read from disk.
 
     `data_bytes` is the size of the data that the workload reads.
     """
-
-    def read_bytes() -> int:
-        return sum(proc_value(pid, "io", "read_bytes") for pid in pids)
-
     with contextlib.ExitStack() as stack:
         for path in data_files(data_dirs):
             with contextlib.suppress(FileNotFoundError):
                 # Kafka renames the directories of deleted topics and removes them later.
                 if path.stat().st_size and not path.parent.name.endswith("-delete"):
                     stack.enter_context(_pin(path))
-        before = read_bytes()
+        before = _read_bytes(pids)
         yield
-        from_disk = read_bytes() - before
-    if from_disk > MAX_DISK_SHARE * data_bytes:
+        read = _read_bytes(pids) - before
+    if read > MAX_DISK_SHARE * data_bytes:
         raise RuntimeError(
-            f"the nodes read {from_disk / 1e6:.1f} MB from disk while serving "
+            f"the nodes read {read / 1e6:.1f} MB from disk while serving "
             f"{data_bytes / 1e6:.0f} MB of cached data; pinning it needs root or `ulimit -l`"
         )
 

@@ -11,8 +11,6 @@ import time
 from dataclasses import dataclass, field
 from pathlib import Path
 
-import encryption
-
 VERSION = "4.4.0"
 LOG4J_VERSION = "2.25.4"
 CLUSTER_ID = "AAAAAAAAQACAAAAAAAAAAQ"
@@ -27,6 +25,8 @@ JVM_FLAGS = [
     "-XX:+ExplicitGCInvokesConcurrent",
     "-Djava.awt.headless=true",
 ]
+# The CPU time of a compiler thread that has exited could not be identified.
+FIXED_COMPILER_THREADS = "-XX:-UseDynamicNumberOfCompilerThreads"
 POM = """<project><modelVersion>4.0.0</modelVersion>
 <groupId>peer</groupId><artifactId>peer</artifactId><version>1</version><packaging>pom</packaging>
 <dependencies>{}</dependencies></project>"""
@@ -115,22 +115,12 @@ class KafkaPeer:
         """Return a node's server.properties; anything not listed keeps Kafka's default."""
         voters = ",".join(f"{i + 1}@127.0.0.1:{self._port(i) + 1}" for i in range(self.nodes))
         port, replicas = self._port(position), min(3, self.nodes)
-        tls_properties = encryption.kafka_properties()
-        protocol = "SSL" if tls_properties else "PLAINTEXT"
-        listeners = {
-            protocol: port,
-            "CONTROLLER": port + 1,
-            # Inter-broker traffic is not encrypted.
-            **({"PLAINTEXT": port + 2} if tls_properties else {}),
-        }
-        advertised = {name: port for name, port in listeners.items() if name != "CONTROLLER"}
         lines = [
-            *tls_properties,
             "process.roles=broker,controller",
             f"node.id={position + 1}",
             f"controller.quorum.voters={voters}",
-            f"listeners={_addresses(listeners)}",
-            f"advertised.listeners={_addresses(advertised)}",
+            f"listeners=PLAINTEXT://127.0.0.1:{port},CONTROLLER://127.0.0.1:{port + 1}",
+            f"advertised.listeners=PLAINTEXT://127.0.0.1:{port}",
             "inter.broker.listener.name=PLAINTEXT",
             "controller.listener.names=CONTROLLER",
             f"log.dirs={self.directory}/node{position}/data",
@@ -186,8 +176,7 @@ class KafkaPeer:
         options = [
             f"-Xms{self.heap}",
             f"-Xmx{self.heap}",
-            # The CPU time of a compiler thread that has exited could not be identified.
-            "-XX:-UseDynamicNumberOfCompilerThreads",
+            FIXED_COMPILER_THREADS,
             f"-Dpeer.log={node_dir}/server.log",
             f"-Dlog4j2.configurationFile={self.directory}/log4j2.properties",
         ]
@@ -230,10 +219,6 @@ class KafkaPeer:
     def wipe(self) -> None:
         """Delete the data of the stopped nodes."""
         shutil.rmtree(self.directory, ignore_errors=True)
-
-
-def _addresses(listeners: dict[str, int]) -> str:
-    return ",".join(f"{name}://127.0.0.1:{port}" for name, port in listeners.items())
 
 
 def cache_dir() -> Path:

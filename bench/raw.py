@@ -25,11 +25,12 @@ Results = Generator[tuple[Side, int, Metrics], None, None]
 
 @dataclass(frozen=True)
 class RawPlan:
-    """A workload's parameters. Those with defaults are command-line options."""
+    """A workload's parameters. Those with defaults are the options for --raw."""
 
     directory: Path
     sides: list[Side]
     repeat: int
+    seconds: float
     log: Callable[[str], None]
     megabytes: int = 800
     warm_up_seconds: int = 150

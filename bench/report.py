@@ -23,17 +23,19 @@ PAIRS = (
     ("headrace", "headrace_before"),
 )
 AUTOGROUP_WARNING = (
-    "Scheduler autogrouping was on (disabling it requires root), so the load may have starved "
-    "the nodes of CPU for seconds at a time."
+    "Scheduler autogrouping was not disabled (no root, or --no-tuning), so the load may have "
+    "starved the nodes of CPU for seconds at a time."
 )
 MEMORY_WARNING = (
-    "This VM returned free memory to its host, so writes to fresh pages may have been slow."
+    "Memory was not reserved. If this VM returns free memory to its host, writes to fresh pages "
+    "may have been slow."
 )
 # The metrics in the summary table.
 HEADLINES = (
     "throughput 64 partitions mb_s",
-    "throughput cpu_s_per_gb",
-    "throughput loaded rss_mib",
+    "throughput 64 partitions synced mb_s",
+    "throughput 64 partitions machine cpu_s_per_gb",
+    "throughput 64 partitions rss_mib",
     "ladder 30% ack p99_ms",
     "ladder 30% ack p99.9_ms",
     "ladder 30% end to end p99_ms",
@@ -41,6 +43,15 @@ HEADLINES = (
     "transactions transactions_s",
     "failover gap_ms",
     "start one node seconds",
+    "one_node produce 1 KB 1000 partitions mb_s",
+    "one_node produce 1 KB 1000 partitions synced mb_s",
+    "three_nodes produce 128 KB mb_s",
+    "three_nodes produce 128 KB synced mb_s",
+    "fetch from disk 128 KB mb_s",
+    "tls produce 128 KB machine cpu_s_per_gb",
+    "cloud produce 128 KB synced mb_s",
+    "cloud_16_shards paced p50_ms",
+    "cloud_4_ms transactional mb_s",
 )
 # Metrics that are ratios within one side.
 RATIO_METRICS = ("_share", "_ratio")
@@ -91,7 +102,6 @@ def markdown(report: dict[str, Any]) -> str:
         (
             f"{report['machine']}; load average at the start {report['load_average']:.2f}; "
             f"{report['repetitions']} alternating repetitions; commit {report['commit']}."
-            + (" Clients use TLS." if report["tls"] else "")
             + "".join(f" The load uses `{k}={v}`." for k, v in report["load_properties"].items())
             + (f" Syncs are delayed by {delay} ms." if (delay := report["sync_delay_ms"]) else "")
             + ("" if report["shared_by_thread"] else f" {AUTOGROUP_WARNING}")
@@ -108,9 +118,17 @@ def markdown(report: dict[str, Any]) -> str:
             "in the JSON file and apply only to this machine."
         ),
         "",
+        (
+            "A producer's `mb_s` is the acknowledged rate. `synced mb_s` includes a final sync, "
+            "and Kafka's sustained rate lies between the two. `machine` CPU time includes the "
+            "kernel's writeback and excludes the clients and JIT compilation. `broker` CPU time "
+            "is that of the broker processes, also without JIT compilation."
+        ),
+        "",
     ]
-    if report["failed"]:
-        lines += ["Failed measurements:", "", *(f"- {f}" for f in report["failed"]), ""]
+    for kind in ("failed", "skipped"):
+        if report[kind]:
+            lines += [f"{kind.title()} measurements:", "", *(f"- {m}" for m in report[kind]), ""]
     table = _table(report["rows"], pairs)
     if headlines := {name: table[name] for name in HEADLINES if name in table}:
         lines += [*_lines(headlines, pairs), "", "All metrics:", ""]
@@ -145,7 +163,7 @@ def _lines(table: Table, pairs: list[str]) -> list[str]:
 
 def _raw_values(report: dict[str, Any]) -> list[str]:
     """List the values of the raw-protocol workloads, many of which have only one side."""
-    if not report.get("raw"):
+    if not report["raw_workloads"]:
         return []
 
     def cell(values: dict[str, Any] | None) -> str:
@@ -157,8 +175,13 @@ def _raw_values(report: dict[str, Any]) -> list[str]:
 
     sides = list(report["runs"])
     flags = " ".join(f"--{name.replace('_', '-')} {n}" for name, n in report["raw"].items())
-    table = {row["figure"]: {side: cell(row.get(side)) for side in sides} for row in report["rows"]}
-    return ["", f"Medians and ranges with `--raw {flags}`:", "", *_lines(table, sides)]
+    table = {
+        row["figure"]: {side: cell(row.get(side)) for side in sides}
+        for row in report["rows"]
+        if row["figure"].split()[0] in report["raw_workloads"]
+    }
+    title = f"Medians and ranges with `--raw {flags}`. Ratios within a side have their interval:"
+    return ["", title, "", *_lines(table, sides)]
 
 
 def _steal_note(percent: dict[str, list[float]]) -> str:
@@ -209,9 +232,9 @@ def plots(report: dict[str, Any], curves: dict[str, list[Curves]], stem: Path) -
         path = stem.with_name(f"{stem.name}-growth-{axis.rsplit(maxsplit=1)[-1]}.png")
         _growth(by_metric, axis, path)
         paths.append(path)
-    if costs := [f for f in by_metric if f.endswith(" broker cpu_s_per_gb")]:
+    if costs := [f for f in by_metric if f.endswith(" machine cpu_s_per_gb")]:
         paths.append(stem.with_name(f"{stem.name}-broker-cost.png"))
-        workloads = [name.removesuffix(" broker cpu_s_per_gb") for name in costs]
+        workloads = [name.removesuffix(" machine cpu_s_per_gb") for name in costs]
         _broker_cost(by_metric, workloads, list(report["runs"]), paths[-1])
     return paths
 
@@ -223,7 +246,7 @@ def _broker_cost(by_metric: dict[str, Any], names: list[str], sides: list[str], 
     """
     figure, panels = plt.subplots(1, 2, figsize=(11, 1.5 + 0.6 * len(names)), sharey=True)
     units = (
-        ("broker cpu_s_per_gb", "Broker CPU seconds per GB (lower is better)", ".2f"),
+        ("machine cpu_s_per_gb", "Machine CPU seconds per GB (lower is better)", ".2f"),
         ("mb_s", "MB/s (higher is better)", ".0f"),
     )
     height, legend = 0.85 / len(sides), {}

@@ -1,9 +1,9 @@
 """Run the same workloads on Headrace and Apache Kafka alternately, and report the ratios.
 
-make bench                          the standard workloads
+make bench                          the workloads of the client libraries and the raw client
 bench/run.py --only ladder,small    selected workloads
 bench/run.py --long                 the long workloads: 5,000 partitions, scaling, endurance
-bench/run.py --raw                  the workloads of the raw-protocol client
+bench/run.py --raw                  only those of the raw client, and follower and segments
 """
 
 from __future__ import annotations
@@ -27,14 +27,14 @@ from typing import TYPE_CHECKING, Any
 from confluent_kafka import KafkaException
 
 import broker_cost
+import cloud_volume
 import coordinator
-import encryption
 import loads
 import peer
 import recovery
 import report as reports
 from machine import autogroup_disabled, cpu_ticks, delay_syncs, prefaulted_memory
-from raw import RawPlan
+from raw import RawPlan, Results
 from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, exit_on_signals, running
 from workloads import (
     LONG,
@@ -60,16 +60,12 @@ RESTART_RECORD_BYTES = 10_000
 FLOOR_BATCH_BYTES = 65_536
 FLOOR_RATE = 500
 REPLICAS = 3
-RAW = {
-    "one_node": broker_cost.one_node,
-    "three_nodes": broker_cost.three_nodes,
-    "consumers": broker_cost.consumers,
-    "follower": recovery.follower,
-    "segments": recovery.segments,
-}
+# These measure only Headrace, so a run without --raw or --only leaves them out.
+RECOVERY = {"follower": recovery.follower, "segments": recovery.segments}
+RAW: dict[str, Callable[[RawPlan], Results]] = {**broker_cost.COMPARISONS, **RECOVERY}
 RAW_OPTIONS = {
     "megabytes": "data per produce load of 128 KB batches; the other loads scale with it",
-    "warm_up_seconds": "time limit for warming up each Kafka cluster",
+    "warm_up_seconds": "time limit for warming up each system",
     "link_mb_s": "bandwidth into the follower",
     "round_trip_ms": "round-trip time added between the follower workload's nodes",
     "backlog_mb": "data that the follower catches up on",
@@ -89,7 +85,16 @@ class Bench:
 
     def __init__(self, options: argparse.Namespace) -> None:
         self.options = options
-        self.names = options.only or choices(options)
+        self.names = options.only or [
+            name for name in choices(options) if options.raw or name not in RECOVERY
+        ]
+        self.skipped: list[str] = []
+        if not options.only and (missing := cloud_volume.missing_requirement()):
+            for name, comparison in broker_cost.COMPARISONS.items():
+                if comparison.volume_latency_ms and name in self.names:
+                    self.names.remove(name)
+                    self.skipped.append(f"{name}: the simulated cloud volume needs {missing}")
+        self.raw_names = [name for name in self.names if name in RAW]
         available = LONG if options.long else STANDARD
         self.workloads = {name: available[name] for name in self.names if name in available}
         self.sides = [SIDES[name] for name in options.sides]
@@ -102,19 +107,26 @@ class Bench:
         self.runs: dict[str, list[Metrics]] = {side.name: [] for side in self.sides}
         self.curves: dict[str, list[Curves]] = {side.name: [] for side in self.sides}
         self.floors: list[Metrics] = []
-        # CPU steal in percent, per system and repetition.
-        self.stolen: dict[str, list[float]] = {system: [] for system in self.systems}
+        # CPU steal in percent, per system and repetition, or per raw-protocol workload.
+        self.stolen: dict[str, list[float]] = defaultdict(list)
         # Maximum records per second, by side.
         self.calibrated: Metrics = {}
         self.failed: list[str] = []
 
     def run(self, base: Path, save: Callable[[], object]) -> None:
-        """Run all repetitions, calling `save` after each.
+        """Run the selected measurements, calling `save` whenever there are new results."""
+        if self.names != self.raw_names:
+            self.run_libraries(base, save)
+        self.run_raw(base, save)
+
+    def run_libraries(self, base: Path, save: Callable[[], object]) -> None:
+        """Run all repetitions of the client libraries' workloads, saving after each.
 
         The clusters are reused because a JVM takes long to warm up. Those not being measured are
         suspended.
         """
         with contextlib.ExitStack() as stack:
+            stack.callback(self.plan.java.close)
             clusters = [stack.enter_context(running(name, base / name)) for name in self.systems]
             for cluster in clusters:
                 # A suspended process cannot shut down.
@@ -139,16 +151,18 @@ class Bench:
     def run_raw(self, base: Path, save: Callable[[], object]) -> None:
         """Run the raw-protocol workloads, which start their own nodes, saving after each."""
         repeat = self.options.repeat
-        self.runs = {side.name: [{} for _ in range(repeat)] for side in self.sides}
-        # The systems run side by side, so steal time is recorded by workload.
-        self.stolen = {}
-        for name in self.names:
+        for runs in self.runs.values():
+            runs.extend({} for _ in range(repeat - len(runs)))
+        for name in self.raw_names:
             log(name)
             (base / name).mkdir(exist_ok=True)
-            plan = RawPlan(base / name, self.sides, repeat, log, **raw_options(self.options))
+            plan = RawPlan(
+                base / name, self.sides, repeat, self.plan.seconds, log, **raw_options(self.options)
+            )
             stolen, ticks = cpu_ticks()
-            with self.recording_failure(name):
-                for side, repetition, metrics in RAW[name](plan):
+            # Closing stops the nodes at once if the loop is interrupted.
+            with self.recording_failure(name), contextlib.closing(RAW[name](plan)) as results:
+                for side, repetition, metrics in results:
                     log(f"  repetition {repetition + 1} of {repeat}: {side.name}")
                     self.runs[side.name][repetition] |= {
                         f"{name} {figure}": value for figure, value in metrics.items()
@@ -218,7 +232,7 @@ class Bench:
                 }
                 gap_ms = failover_gap_ms(Run(cluster, self.sides_of(system)[0], self.plan))
                 self.add(system, startup | {f"{FAILOVER} gap_ms": gap_ms})
-        if COORDINATOR in self.names and not self.options.tls:
+        if COORDINATOR in self.names:
             log(f"  {COORDINATOR}: {system}")
             with running(system, directory, secondary=True) as cluster:
                 run = Run(cluster, self.sides_of(system)[0], self.plan)
@@ -298,7 +312,7 @@ def choices(options: argparse.Namespace) -> list[str]:
     """Return the names of the available measurements."""
     if options.raw:
         return list(RAW)
-    return [*LONG, RESTART] if options.long else [*STANDARD, FAILOVER, COORDINATOR, START]
+    return [*LONG, RESTART] if options.long else [*STANDARD, FAILOVER, COORDINATOR, START, *RAW]
 
 
 def int_list(text: str) -> tuple[int, ...]:
@@ -311,7 +325,7 @@ def int_list(text: str) -> tuple[int, ...]:
 
 
 def add_raw_options(parser: argparse.ArgumentParser) -> None:
-    group = parser.add_argument_group("options for --raw")
+    group = parser.add_argument_group("options for the raw-protocol workloads")
     for name, text in RAW_OPTIONS.items():
         group.add_argument(
             f"--{name.replace('_', '-')}", type=int, default=getattr(RawPlan, name),
@@ -324,8 +338,8 @@ def raw_options(options: argparse.Namespace) -> dict[str, int]:
 
 
 def check_raw_options(parser: argparse.ArgumentParser, options: argparse.Namespace) -> None:
-    if options.raw and (options.tls or options.long):
-        parser.error("--raw cannot be combined with --tls or --long")
+    if options.raw and options.long:
+        parser.error("--raw cannot be combined with --long")
     for name, value in raw_options(options).items():
         if value < (minimum := 0 if name == "round_trip_ms" else 1):
             parser.error(f"--{name.replace('_', '-')} must be at least {minimum}")
@@ -337,18 +351,22 @@ def parse_args() -> argparse.Namespace:
         "--only", type=lambda text: text.split(","), help="comma-separated workloads"
     )
     parser.add_argument("--long", action="store_true", help="run the long workloads instead")
-    parser.add_argument("--raw", action="store_true", help="run the raw-protocol workloads instead")
+    parser.add_argument("--raw", action="store_true", help="run only the raw-protocol workloads")
     parser.add_argument(
         "--sides",
         type=lambda text: text.split(","),
         help=f"comma-separated subset of {', '.join(SIDES)}; the last runs the built checkout "
         f"in ${BEFORE_VARIABLE}",
     )
-    parser.add_argument("--tls", action="store_true", help="use TLS 1.3 for all clients")
+    parser.add_argument(
+        "--no-tuning", action="store_true", help="change no scheduler or memory settings"
+    )
     parser.add_argument(
         "--sync-delay-ms", type=int, default=0, help="model a slow disk by delaying every sync"
     )
-    parser.add_argument("--seconds", type=float, default=10, help="measured duration of each load")
+    parser.add_argument(
+        "--seconds", type=float, default=10, help="duration or time limit of each load"
+    )
     parser.add_argument("--repeat", type=int, default=3)
     parser.add_argument(
         "--partitions",
@@ -383,7 +401,7 @@ def parse_args() -> argparse.Namespace:
         pairs = "; ".join(",".join(pair) for pair in reports.PAIRS)
         parser.error(f"the ladder needs two sides to calibrate; include one of: {pairs}")
     try:
-        options.load_properties = encryption.load_properties()
+        options.load_properties = loads.client_properties()
     except ValueError as error:
         parser.error(str(error))
     if any(SIDES[name].system == "before" for name in options.sides):
@@ -408,9 +426,10 @@ def report_metadata(bench: Bench) -> dict[str, Any]:
         "kafka_heap": peer.KafkaPeer.heap,
         "repetitions": bench.options.repeat,
         "sync_delay_ms": bench.options.sync_delay_ms,
-        "tls": bench.options.tls,
         "load_properties": bench.options.load_properties,
-        "raw": raw_options(bench.options) if bench.options.raw else None,
+        "raw": raw_options(bench.options),
+        "raw_workloads": bench.raw_names,
+        "skipped": bench.skipped,
         "seconds": bench.plan.seconds,
         "loads": bench.plan.loads,
         "sides": [{"name": side.name, "promise": side.durability} for side in bench.sides],
@@ -422,7 +441,7 @@ def main() -> None:
     exit_on_signals()
     bench = Bench(options)
     log("building the load generator")
-    loads.build(tls=options.tls)
+    loads.build()
     peer.assemble(peer.cache_dir())
     report = report_metadata(bench)
     stem = ROOT / "bench/results" / report["began"].replace(":", "").split("+")[0]
@@ -436,16 +455,16 @@ def main() -> None:
         return list(reports.write(report, bench.curves, stem))
 
     scratch = tempfile.TemporaryDirectory(prefix="headrace-bench-", dir=options.directory)
-    with scratch as name, autogroup_disabled() as report["shared_by_thread"]:
+    with scratch as name, contextlib.ExitStack() as stack:
         base = Path(name)
-        if options.tls:
-            encryption.enable(base / "tls")
         if options.sync_delay_ms > 0:
             delay_syncs(options.sync_delay_ms, base)
-        log("prefaulting memory")
-        with prefaulted_memory(base) as report["memory_kept"]:
-            run = bench.run_raw if options.raw else bench.run
-            run(base, save)
+        report["shared_by_thread"] = report["memory_kept"] = False
+        if not options.no_tuning:
+            log("prefaulting memory")
+            report["shared_by_thread"] = stack.enter_context(autogroup_disabled())
+            report["memory_kept"] = stack.enter_context(prefaulted_memory(base))
+        bench.run(base, save)
     print(reports.markdown(report))
     for path in save():
         print(f"written: {path.relative_to(ROOT)}")

@@ -21,11 +21,9 @@ from typing import TYPE_CHECKING
 from confluent_kafka import KafkaError, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic  # type: ignore[attr-defined]
 
-import encryption
 import peer
 from engine_build import require_optimized
 from headrace.cli.dev.ports import port_plan
-from machine import client_cpu_seconds
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -42,7 +40,8 @@ LEADERS_SECONDS = 120
 SAMPLE_SECONDS = 0.5
 CLOCK_TICKS = os.sysconf("SC_CLK_TCK")
 HEADRACE_BASE_PORT = 28092
-BEFORE_BASE_PORT = 27092
+# The client port of each system's first node.
+BASE_PORTS = {"headrace": HEADRACE_BASE_PORT, "before": 27092, "kafka": peer.KafkaPeer.base_port}
 # Points to the built checkout that `headrace_before` runs.
 BEFORE_VARIABLE = "BEFORE"
 # Added to the ports of a temporary cluster that runs while the main ones are suspended.
@@ -108,7 +107,7 @@ class Cluster:
 
     def client(self) -> ClientConfig:
         """Return the client connection properties."""
-        return {"bootstrap.servers": self.bootstrap, **encryption.client()}
+        return {"bootstrap.servers": self.bootstrap}
 
     def create(self, name: str, partitions: int, config: dict[str, str]) -> None:
         """Create a topic and wait until each partition is in sync and has accepted a record."""
@@ -183,14 +182,11 @@ class Cluster:
 
     def jit_seconds(self) -> float:
         """Return the total CPU time of the nodes' JIT compiler threads."""
-        return sum(map(_jit_seconds, self.pids))
+        return sum(map(jit_seconds, self.pids))
 
     @contextlib.contextmanager
     def sampled(self) -> Iterator[dict[str, float]]:
-        """Track the peak per-node `rss_mib` and the total `cpu_s` during the context.
-
-        `client_cpu_s` is the CPU time of the child processes that exit within it.
-        """
+        """Track the peak per-node `rss_mib` and the total `cpu_s` during the context."""
         usage = {"rss_mib": 0.0, "cpu_s": 0.0}
         stop = threading.Event()
 
@@ -201,7 +197,7 @@ class Cluster:
                     return
 
         thread = threading.Thread(target=sample)
-        before, client_before = self.cpu_seconds(), client_cpu_seconds()
+        before = self.cpu_seconds()
         thread.start()
         try:
             yield usage
@@ -209,7 +205,6 @@ class Cluster:
             stop.set()
             thread.join()
             usage["cpu_s"] = self.cpu_seconds() - before
-            usage["client_cpu_s"] = client_cpu_seconds() - client_before
 
 
 def first_records(client: ClientConfig, topic: str, partitions: int) -> None:
@@ -240,7 +235,6 @@ def readiness_probe(ports: list[int]) -> Iterator[Callable[[], float]]:
     """
     client: ClientConfig = {
         "bootstrap.servers": ",".join(f"127.0.0.1:{port}" for port in ports),
-        **encryption.client(),
         "reconnect.backoff.ms": RETRY_MS,
         "reconnect.backoff.max.ms": RETRY_MS,
         "log_level": 0,
@@ -290,7 +284,8 @@ def cpu_seconds(pid: int) -> float:
     return time.clock_gettime(clock.value)
 
 
-def _jit_seconds(pid: int) -> float:
+def jit_seconds(pid: int) -> float:
+    """Return the CPU time of a process's JIT compiler threads."""
     seconds = 0.0
     for thread in Path(f"/proc/{pid}/task").iterdir():
         # Threads may exit during the scan.
@@ -309,15 +304,22 @@ def start_time(pid: int) -> float:
 
 @contextlib.contextmanager
 def running(
-    system: str, directory: Path, nodes: int = 3, *, keep: bool = False, secondary: bool = False
+    system: str,
+    directory: Path,
+    nodes: int = 3,
+    *,
+    keep: bool = False,
+    secondary: bool = False,
+    settings: dict[str, str] | None = None,
 ) -> Iterator[Cluster]:
     """Run a cluster in `directory`.
 
     `keep` reuses and preserves its data. `secondary` selects ports that do not conflict with the
-    suspended main clusters.
+    suspended main clusters. `settings` override the system's node settings.
     """
-    start = running_kafka if system == "kafka" else partial(_headrace, system)
-    with start(directory, nodes, keep, SECONDARY_PORT_OFFSET if secondary else 0) as cluster:
+    start = _kafka if system == "kafka" else partial(_headrace, system=system)
+    base_port = BASE_PORTS[system] + (SECONDARY_PORT_OFFSET if secondary else 0)
+    with start(directory, nodes, keep, base_port, settings or {}) as cluster:
         yield cluster
 
 
@@ -332,15 +334,20 @@ def node_environment(system: str) -> dict[str, str]:
 
 @contextlib.contextmanager
 def _headrace(
-    system: str, directory: Path, nodes: int, keep: bool, port_offset: int
+    directory: Path,
+    nodes: int,
+    keep: bool,
+    base_port: int,
+    settings: dict[str, str],
+    *,
+    system: str,
 ) -> Iterator[Cluster]:
-    base_port = (BEFORE_BASE_PORT if system == "before" else HEADRACE_BASE_PORT) + port_offset
     command = [sys.executable, "-m", "headrace", "dev"]
     env = node_environment(system)
     up = ["up", "--dir", str(directory)]
     if not (directory / "cluster.json").exists():
         up += ["--nodes", str(nodes), "--base-port", str(base_port)]
-        for key, value in (HEADRACE_SETTINGS | encryption.headrace_settings()).items():
+        for key, value in (HEADRACE_SETTINGS | settings).items():
             up += ["--set", f"{key}={value}"]
     try:
         with readiness_probe(
@@ -370,17 +377,11 @@ def _headrace(
 
 
 @contextlib.contextmanager
-def running_kafka(
-    directory: Path,
-    nodes: int,
-    keep: bool = False,
-    port_offset: int = 0,
-    properties: tuple[str, ...] = (),
+def _kafka(
+    directory: Path, nodes: int, keep: bool, base_port: int, settings: dict[str, str]
 ) -> Iterator[Cluster]:
-    """Run Apache Kafka with additional broker `properties`."""
-    cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_dir()), nodes)
-    cluster.base_port += port_offset
-    cluster.extra_properties = properties
+    cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_dir()), nodes, base_port)
+    cluster.extra_properties = tuple(f"{name}={value}" for name, value in settings.items())
     if not (keep and directory.exists()):
         cluster.format()
     try:

@@ -5,15 +5,15 @@ Metric names end in their unit. Higher is better for rates and shares, and lower
 
 from __future__ import annotations
 
-import contextlib
-import os
 import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
+import cost
 import loads
 import stalls
-from machine import evict_page_cache, from_page_cache
+from java_client import JavaClient
+from machine import evict_page_cache
 from systems import Cluster, Side, kill
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ WARM_WINDOW = 3
 MAX_WARM_ROUNDS = 40
 # Small enough for three replicas to fit in the page cache.
 BACKLOG_BYTES = 3_000_000_000
-CONSUMED_BYTES = 1_000_000_000
+JAVA_PRODUCER = {"acks": "all", "linger.ms": "5", "batch.size": "131072"}
 
 
 @dataclass
@@ -45,10 +45,11 @@ class Plan:
     seconds: float = 10
     warm_seconds: float = 3
     record_bytes: int = 1024
-    partitions: tuple[int, ...] = (1, 64, 1000)
+    partitions: tuple[int, ...] = (1, 64)
     loads: tuple[int, ...] = (10, 30, 60, 90)
     # The records per second that both sides sustain, by pair name.
     sustained: dict[str, float] = field(default_factory=dict)
+    java: JavaClient = field(default_factory=JavaClient)
 
 
 @dataclass
@@ -81,18 +82,16 @@ class Run:
 
     def costed_write(self, topic: str, **options: float) -> Metrics:
         """Like `write`, but return the throughput and the resources that it took."""
-        options.setdefault("warm_seconds", self.plan.warm_seconds)
+        # The CPU time and the final sync include the warm-up, so the bytes must too.
+        seconds = self.plan.seconds + options.setdefault("warm_seconds", self.plan.warm_seconds)
+
+        def load() -> loads.LoadStats:
+            rate = self.write(topic, **options)["mb_s"] * 1e6
+            return {"bytes": rate * seconds, "seconds": seconds}
+
         with self.cluster.sampled() as usage:
-            stats = self.write(topic, **options)
-        # The CPU time includes the warm-up, so the byte count must too.
-        seconds = self.plan.seconds + options["warm_seconds"]
-        gigabytes = stats["mb_s"] * seconds / 1000
-        return {
-            "mb_s": stats["mb_s"],
-            "rss_mib": usage["rss_mib"],
-            "cpu_s_per_gb": usage["cpu_s"] / gigabytes,
-            "client cpu_s_per_gb": usage["client_cpu_s"] / gigabytes,
-        }
+            result = cost.measure(load, self.cluster, self.plan.java)
+        return result.produce_rates() | result.cpu_per_gb() | {"rss_mib": usage["rss_mib"]}
 
     def open(self, topic: str, rate: float, **options: float) -> loads.LoadStats:
         """Produce at a fixed rate for the planned duration."""
@@ -124,10 +123,8 @@ def throughput(run: Run) -> Metrics:
         longer = {"warm_seconds": 10.0} if partitions >= MANY_PARTITIONS else {}
         stats = run.costed_write(topic, **longer)
         label = f"{partitions} partitions"
-        metrics[f"{label} mb_s"] = stats["mb_s"]
+        metrics |= {f"{label} {name}": value for name, value in stats.items()}
         if partitions == LADDER_PARTITIONS:
-            metrics["loaded rss_mib"] = stats["rss_mib"]
-            metrics |= {name: stats[name] for name in ("cpu_s_per_gb", "client cpu_s_per_gb")}
             records = stats["mb_s"] * 1e6 * run.plan.seconds / run.plan.record_bytes
             metrics |= java(run, topic, int(records))
         run.clean()
@@ -139,13 +136,14 @@ MANY_PARTITIONS = 1000
 
 
 def java(run: Run, topic: str, records: int) -> Metrics:
-    """Measure produce and consume throughput with Apache Kafka's tools."""
-    bootstrap, size = run.cluster.bootstrap, run.plan.record_bytes
-    records = max(records, STEP_RECORDS)
-    return {
-        "java produce mb_s": loads.java_produce(bootstrap, topic, records, size),
-        "java consume mb_s": loads.java_consume(bootstrap, topic, records),
-    }
+    """Measure the Java producer's throughput."""
+    client, records = run.plan.java, max(records, STEP_RECORDS)
+    result = cost.measure(
+        lambda: client.produce(run.cluster.bootstrap, topic, records, JAVA_PRODUCER),
+        run.cluster,
+        client,
+    )
+    return {f"java produce {name}": rate for name, rate in result.produce_rates().items()}
 
 
 def one_producer(run: Run) -> Metrics:
@@ -155,34 +153,6 @@ def one_producer(run: Run) -> Metrics:
         stats = run.costed_write(run.topic(f"o{partitions}-{size}", partitions), bytes=size)
         metrics |= {f"{partitions} partitions {size} bytes {name}": stats[name] for name in stats}
         run.clean()
-    return metrics
-
-
-def consume(run: Run, total_bytes: int = CONSUMED_BYTES) -> Metrics:
-    """Measure both consumers' throughput and CPU time, from the page cache and from disk."""
-    topic, size = run.topic("n", 12), run.plan.record_bytes
-    records = total_bytes // size
-    run.write(topic, records=records, seconds=600, warm_seconds=0)
-    # Writeback would compete with the first consumer.
-    os.sync()
-    consumers: dict[str, Callable[[], float]] = {
-        "librdkafka": lambda: run.load("read", topic, records=records)["mb_s"],
-        "java": lambda: loads.java_consume(run.cluster.bootstrap, topic, records),
-    }
-    metrics: Metrics = {}
-    data_dirs, pids = run.cluster.data_dirs, run.cluster.pids
-    for source in ("page cache", "disk"):
-        for name, read in consumers.items():
-            with contextlib.ExitStack() as stack:
-                if source == "disk":
-                    evict_page_cache(data_dirs)
-                else:
-                    stack.enter_context(from_page_cache(data_dirs, pids, total_bytes))
-                usage = stack.enter_context(run.cluster.sampled())
-                metrics[f"{name} {source} mb_s"] = read()
-            gigabytes = total_bytes / 1e9
-            metrics[f"{name} {source} client cpu_s_per_gb"] = usage["client_cpu_s"] / gigabytes
-            metrics[f"{name} {source} cpu_s_per_gb"] = usage["cpu_s"] / gigabytes
     return metrics
 
 
@@ -201,7 +171,7 @@ def idle_partitions(run: Run) -> Metrics:
     records = MANY_PARTITIONS + int(rate * (run.plan.warm_seconds + seconds - 1))
     started = time.monotonic()
     with run.cluster.sampled() as usage:
-        loads.java_consume(run.cluster.bootstrap, topic, records)
+        run.plan.java.consume(run.cluster.bootstrap, topic, records)
     elapsed = time.monotonic() - started
     loads.result(producer)
     return {"cpu_percent": usage["cpu_s"] / elapsed * 100}
@@ -361,7 +331,6 @@ def backlog(run: Run) -> Metrics:
 STANDARD: dict[str, Callable[[Run], Metrics]] = {
     "throughput": throughput,
     "one_producer": one_producer,
-    "consume": consume,
     "idle_partitions": idle_partitions,
     "ladder": ladder,
     "small": small,

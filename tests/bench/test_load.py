@@ -1,6 +1,7 @@
-"""The raw-protocol client against a broker double that misbehaves, and the relay."""
+"""The raw-protocol client against a broker double that misbehaves, the relay and the volume."""
 
 import contextlib
+import os
 import socket
 import socketserver
 import struct
@@ -11,6 +12,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
+import cloud_volume
 import loads
 from raw import wait_for
 
@@ -37,13 +39,33 @@ def serving(handler):
             server.shutdown()
 
 
+def run_against(respond, **options):
+    """Run the client. `respond` gets the API key and the port, and returns a response's body."""
+
+    class Broker(socketserver.StreamRequestHandler):
+        def handle(self):
+            with contextlib.suppress(ConnectionError):
+                while size := self.rfile.read(4):
+                    request = self.rfile.read(int.from_bytes(size))
+                    response = request[4:8] + respond(request[1], self.server.server_address[1])
+                    self.wfile.write(len(response).to_bytes(4) + response)
+
+    with serving(Broker) as port:
+        return loads.raw(f"{HOST}:{port}", "t", bytes=BATCH_BYTES, **options)
+
+
+def metadata(port, partitions):
+    brokers = struct.pack(">4xiih9sihhi", 1, 0, 9, HOST.encode(), port, -1, -1, 0)
+    topic = struct.pack(">ihh1sxi", 1, 0, 1, b"t", partitions)
+    return brokers + topic + b"".join(struct.pack(">2xi12x", n) for n in range(partitions))
+
+
 def run_client(acknowledged=(0, 1, 2), fetched=(0, 1, 2), produce_error=0, fetch_error=0):
     offsets = iter(acknowledged)
 
     def respond(key, port):
         if key == METADATA:
-            brokers = struct.pack(">4xiih9sihhi", 1, 0, 9, HOST.encode(), port, -1, -1, 0)
-            return brokers + struct.pack(">ihh1sxi18x", 1, 0, 1, b"t", 1)
+            return metadata(port, 1)
         if key == LIST_OFFSETS:
             return PARTITION + bytes(18)
         if key == PRODUCE:
@@ -56,16 +78,39 @@ def run_client(acknowledged=(0, 1, 2), fetched=(0, 1, 2), produce_error=0, fetch
             )
         return bytes(6)
 
-    class Broker(socketserver.StreamRequestHandler):
-        def handle(self):
-            with contextlib.suppress(ConnectionError):
-                while size := self.rfile.read(4):
-                    request = self.rfile.read(int.from_bytes(size))
-                    response = request[4:8] + respond(request[1], self.server.server_address[1])
-                    self.wfile.write(len(response).to_bytes(4) + response)
+    return run_against(respond, batches=3, readers=2)
 
-    with serving(Broker) as port:
-        return loads.raw(f"{HOST}:{port}", "t", bytes=BATCH_BYTES, batches=3, readers=2)
+
+def run_requests(*responses, **options):
+    """Produce to three partitions. Each response is a list of (partition, offset) pairs."""
+    remaining = iter(responses)
+
+    def topic(layout, entries):
+        header = struct.pack(">ih1si", 1, 1, b"t", len(entries))
+        return header + b"".join(struct.pack(layout, *entry) for entry in entries)
+
+    def respond(key, port):
+        if key == METADATA:
+            return metadata(port, 3)
+        if key == LIST_OFFSETS:
+            return topic(">i18x", [(0,), (1,), (2,)])
+        return topic(">i2xq22x", next(remaining)) + bytes(4) if key == PRODUCE else bytes(6)
+
+    return run_against(respond, connections=1, per_request=2, **options)
+
+
+def test_requests_rotate_through_the_partitions():
+    stats = run_requests([(1, 0), (0, 0)], [(2, 0)], batches=1)
+    assert (stats["bytes"], stats["latency"]["count"]) == (3 * BATCH_BYTES, 2)
+
+
+def test_every_partition_of_a_request_must_be_acknowledged():
+    with pytest.raises(RuntimeError, match="expected 2 partitions in the response, got 1"):
+        run_requests([(0, 0)], [(2, 0)], batches=1)
+
+
+def test_nothing_is_sent_or_counted_after_the_time_limit():
+    assert run_requests(batches=1000, seconds=0)["bytes"] == 0
 
 
 def test_the_client_counts_the_bytes_of_every_reader():
@@ -118,3 +163,30 @@ def test_relayed_connections_are_delayed_and_share_the_bandwidth():
         *bulk, small = pool.map(transfer, (2_000_000, 2_000_000, 1))
     assert max(bulk) > 2
     assert 0.1 <= small < 0.7 * max(bulk) < min(bulk)
+
+
+@pytest.mark.parametrize(
+    ("limits", "writes", "write_bytes"),
+    [
+        ({"latency_ms": 10}, 50, 4096),
+        ({"latency_ms": 0, "iops": 200}, 105, 4096),
+        ({"latency_ms": 0, "mib_s": 100}, 52, 1 << 20),
+    ],
+)
+def test_each_limit_slows_the_volume_down(tmp_path, limits, writes, write_bytes):
+    if missing := cloud_volume.missing_requirement():
+        pytest.skip(f"the simulated cloud volume needs {missing}")
+    data = os.urandom(write_bytes)
+    with (
+        cloud_volume.mounted(tmp_path, 320, **limits) as volume,
+        (volume / "file").open("w+b", buffering=0) as file,
+    ):
+        started = time.monotonic()
+        for _ in range(writes):
+            file.write(data)
+            os.fdatasync(file)
+        assert time.monotonic() - started > 0.5
+        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+        assert (volume / "file").read_bytes() == data * writes
+    assert not volume.is_mount()
+    assert (tmp_path / "volume.img").stat().st_size == 0

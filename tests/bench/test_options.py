@@ -2,7 +2,8 @@
 
 import pytest
 
-import encryption
+import cloud_volume
+import loads
 import run
 
 STICKY = {"sticky.partitioning.linger.ms": "2"}
@@ -10,7 +11,7 @@ STICKY = {"sticky.partitioning.linger.ms": "2"}
 
 @pytest.fixture
 def sticky_partitioner(monkeypatch):
-    monkeypatch.setenv(encryption.CLIENT_CONFIG_VARIABLE, "sticky.partitioning.linger.ms=2\r\n\n")
+    monkeypatch.setenv(loads.CLIENT_CONFIG_VARIABLE, "sticky.partitioning.linger.ms=2\r\n\n")
 
 
 def parse(monkeypatch, *arguments):
@@ -30,32 +31,37 @@ def test_other_workloads_run_on_one_side(monkeypatch):
 
 
 def test_a_malformed_client_property_is_refused(monkeypatch, capsys):
-    monkeypatch.setenv(encryption.CLIENT_CONFIG_VARIABLE, "linger.ms 2")
+    monkeypatch.setenv(loads.CLIENT_CONFIG_VARIABLE, "linger.ms 2")
     with pytest.raises(SystemExit, match="2"):
         parse(monkeypatch)
     assert "expected name=value, got 'linger.ms 2'" in capsys.readouterr().err
 
 
 @pytest.mark.usefixtures("sticky_partitioner")
-def test_client_properties_are_reported_and_do_not_enable_tls(monkeypatch):
+def test_client_properties_are_reported(monkeypatch):
     assert run.report_metadata(run.Bench(parse(monkeypatch)))["load_properties"] == STICKY
-    assert encryption.headrace_settings() == {}
-    assert encryption.kafka_properties() == []
-    assert encryption.java_client() == {}
 
 
-@pytest.mark.usefixtures("sticky_partitioner")
-def test_tls_keeps_the_client_properties(tmp_path):
-    encryption.enable(tmp_path / "tls")
-    tls = {"security.protocol": "ssl", "ssl.ca.location": str(tmp_path / "tls/ca.crt")}
-    assert encryption.client() == tls
-    assert encryption.load_properties() == STICKY | tls
+def test_the_default_run_has_the_library_and_raw_workloads(monkeypatch):
+    monkeypatch.setattr(cloud_volume, "missing_requirement", lambda: None)
+    names = set(run.Bench(parse(monkeypatch)).names)
+    assert {"throughput", "one_node", "fetch", "tls", "cloud", "cloud_16_shards"} <= names
+    assert "segments" not in names
+    assert run.Bench(parse(monkeypatch, "--raw")).names == list(run.RAW)
+
+
+def test_cloud_workloads_are_skipped_without_root_unless_selected(monkeypatch):
+    monkeypatch.setattr(cloud_volume, "missing_requirement", lambda: "root")
+    bench = run.Bench(parse(monkeypatch))
+    assert not any(name.startswith("cloud") for name in bench.names)
+    assert "cloud: the simulated cloud volume needs root" in bench.skipped
+    assert run.Bench(parse(monkeypatch, "--only", "cloud")).names == ["cloud"]
 
 
 @pytest.mark.parametrize(
     ("argument", "message"),
     [
-        ("--tls", "--raw cannot be combined with --tls"),
+        ("--long", "--raw cannot be combined with --long"),
         ("--only=ladder", "choose from one_node, three_nodes"),
         ("--link-mb-s=0", "--link-mb-s must be at least 1"),
     ],

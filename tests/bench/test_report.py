@@ -44,7 +44,8 @@ def make_report(by_side):
         "repetitions": 3,
         "commit": "c",
         "shared_by_thread": True,
-        "tls": False,
+        "raw_workloads": [],
+        "skipped": ["cloud: needs root"],
         "load_properties": {"linger.ms": "2"},
         "sync_delay_ms": 4,
         "memory_kept": True,
@@ -93,6 +94,7 @@ def test_markdown_has_ratios_intervals_and_the_baseline():
     assert "mb_s (" not in text, "absolute values are not reported"
     assert "CPU steal reached 12% for headrace." in text
     assert "- growth: kafka: queue full" in text
+    assert "Skipped measurements:\n\n- cloud: needs root" in text
 
 
 def test_write_creates_json_markdown_and_plots(tmp_path):
@@ -125,12 +127,15 @@ def test_warm_up_ends_when_throughput_is_stable_and_the_jit_is_idle():
 
 
 def test_a_raw_report_has_one_sided_values_and_a_cost_plot(tmp_path):
-    cost = {"one_node produce 1 KB broker cpu_s_per_gb": 2.0, "one_node produce 1 KB mb_s": 90.0}
+    cost = {"one_node produce 1 KB machine cpu_s_per_gb": 2.0, "one_node produce 1 KB mb_s": 90.0}
     by_side = {
         "headrace": [cost | {"follower link_share": share} for share in (0.8, 0.95, 0.9)],
         "kafka": [cost] * 3,
     }
-    raw_report = make_report(by_side) | {"raw": {"link_mb_s": 50}}
+    raw_report = make_report(by_side) | {
+        "raw": {"link_mb_s": 50},
+        "raw_workloads": ["one_node", "follower"],
+    }
     _, markdown, plot = report.write(raw_report, {}, tmp_path / "raw")
     assert (
         f"| follower link_share | higher | 0.88{TIMES} (0.71 to 1.10) |  |" in markdown.read_text()

@@ -1,19 +1,19 @@
-"""The checks that fail a measurement on a cold JVM or a cold page cache."""
+"""The checks that fail a measurement on a cold JVM or with the wrong cache state."""
 
 import os
 
 import pytest
 
-import broker_cost
 import machine
+import rounds
 
 SIZE = 1 << 20
 
 
 def test_kafka_must_be_warm_in_the_median_repetition():
-    broker_cost.require_warm({"headrace": [0, 0, 0], "kafka": [30, 4, 3]})
+    rounds.require_warm({"headrace": [0, 0, 0], "kafka": [30, 4, 3]})
     with pytest.raises(RuntimeError, match="kafka was not warm: JIT compilation used 12%"):
-        broker_cost.require_warm({"kafka": [30, 12, 3]})
+        rounds.require_warm({"kafka": [30, 12, 3]})
 
 
 def write_uncached(path):
@@ -38,3 +38,20 @@ def test_a_page_cache_workload_fails_only_if_it_reads_from_disk(tmp_path):
         machine.from_page_cache([tmp_path], [pid], 25 * SIZE),
     ):
         unpinned.read_bytes()
+
+
+def test_a_cold_workload_fails_unless_it_reads_from_disk(tmp_path, monkeypatch):
+    # Eviction would otherwise wait for the writes of all other tests.
+    monkeypatch.setattr(os, "sync", lambda: None)
+    segment, pids = write_uncached(tmp_path / "0.log"), [os.getpid()]
+    before = machine.proc_value(*pids, "io", "read_bytes")
+    segment.read_bytes()
+    if machine.proc_value(*pids, "io", "read_bytes") - before < SIZE:
+        pytest.skip("the temporary directory is not on a disk")
+    with machine.from_disk([tmp_path], pids, SIZE):
+        segment.read_bytes()
+    with (
+        pytest.raises(RuntimeError, match="the nodes read only"),
+        machine.from_disk([tmp_path], pids, 100 * SIZE),
+    ):
+        segment.read_bytes()

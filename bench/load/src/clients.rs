@@ -112,7 +112,7 @@ fn base_config(bootstrap: &str) -> ClientConfig {
         .set("bootstrap.servers", bootstrap)
         .set("log_level", "3");
     config.set("socket.nagle.disable", "true");
-    // Extra librdkafka properties such as TLS settings, one per line.
+    // Extra librdkafka properties, one per line.
     let extra = std::env::var("HEADRACE_LOAD_CLIENT").unwrap_or_default();
     for (name, value) in extra.lines().filter_map(|line| line.split_once('=')) {
         config.set(name, value);

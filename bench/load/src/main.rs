@@ -11,6 +11,7 @@ mod raw;
 mod read;
 mod relay;
 mod transactions;
+mod volume;
 mod write;
 
 use std::time::Duration;
@@ -40,6 +41,8 @@ enum Mode {
     Raw(raw::Options),
     /// Forward loopback connections with a delay and a bandwidth limit, until killed.
     Relay(relay::Options),
+    /// Serve a file with the latency and limits of a cloud volume, until it is unmounted.
+    Volume(volume::Options),
 }
 
 /// Options shared by the librdkafka loads.
@@ -97,6 +100,7 @@ fn main() {
         Mode::Floor(options) => floor::run(&options),
         Mode::Raw(options) => raw::run(&options).map_err(|error| error.to_string()),
         Mode::Relay(options) => relay::run(&options).map_err(|error| error.to_string()),
+        Mode::Volume(options) => volume::run(&options).map_err(|error| error.to_string()),
     };
     match outcome {
         Ok(metrics) => println!("{metrics}"),

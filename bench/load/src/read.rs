@@ -44,6 +44,7 @@ pub fn run(options: &Options) -> Result<serde_json::Value, String> {
         .fold(0.0, f64::max);
     let bytes: u64 = outcomes.iter().map(|(_, bytes)| bytes).sum();
     Ok(serde_json::json!({
+        "bytes": bytes,
         "seconds": slowest,
         "records_s": (options.records * options.groups as u64) as f64 / slowest,
         "mb_s": bytes as f64 / 1e6 / slowest,

@@ -21,7 +21,7 @@ const MAX_BYTES: i32 = 50 << 20;
 
 /// Fetches the run's batches from one leader, and returns their total size.
 pub fn read(load: &Load, leader: &Leader) -> io::Result<usize> {
-    let mut connection = Connection::open(&leader.address)?;
+    let mut connection = Connection::open(&leader.address, load.options.ca.as_deref())?;
     let (mut bytes, mut progressed) = (0, Instant::now());
     for _ in 0..load.options.replays.map_or(1, NonZeroUsize::get) {
         // Batches received, by partition.

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::wire::{Api, Connection};
+use super::Options;
 
 const METADATA: Api = Api { key: 3, version: 4 };
 const LIST_OFFSETS: Api = Api { key: 2, version: 1 };
@@ -15,8 +16,10 @@ pub struct Leader {
 }
 
 /// Returns the brokers that lead at least one partition of the topic.
-pub fn discover(bootstrap: &str, topic: &str) -> io::Result<Vec<Leader>> {
-    let mut connection = Connection::open(bootstrap.split(',').next().unwrap_or_default())?;
+pub fn discover(options: &Options) -> io::Result<Vec<Leader>> {
+    let topic = &options.topic;
+    let address = options.bootstrap.split(',').next().unwrap_or_default();
+    let mut connection = Connection::open(address, options.ca.as_deref())?;
     let mut request = connection.request(METADATA);
     request.topic(topic).i8(0); // no auto-creation
     connection.call(request)?;
@@ -54,13 +57,13 @@ pub fn discover(bootstrap: &str, topic: &str) -> io::Result<Vec<Leader>> {
 }
 
 /// Returns the log end offsets, by partition.
-pub fn end_offsets(leaders: &[Leader], topic: &str) -> io::Result<Vec<i64>> {
+pub fn end_offsets(leaders: &[Leader], options: &Options) -> io::Result<Vec<i64>> {
     let mut offsets = vec![-1; leaders.iter().map(|leader| leader.partitions.len()).sum()];
     for leader in leaders {
-        let mut connection = Connection::open(&leader.address)?;
+        let mut connection = Connection::open(&leader.address, options.ca.as_deref())?;
         let mut request = connection.request(LIST_OFFSETS);
         request.i32(-1); // replica ID
-        request.topic(topic).count(leader.partitions.len());
+        request.topic(&options.topic).count(leader.partitions.len());
         for &partition in &leader.partitions {
             request.count(partition).i64(LATEST);
         }

@@ -15,10 +15,12 @@ mod batch;
 mod fetch;
 mod leaders;
 mod produce;
+mod stream;
 mod wire;
 
 use std::io;
 use std::num::{NonZeroU32, NonZeroUsize};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Instant;
 
@@ -42,13 +44,22 @@ pub struct Options {
     /// Batches per partition.
     #[arg(long)]
     batches: usize,
+    /// Stop producing after this time, even if batches remain.
+    #[arg(long, conflicts_with = "readers")]
+    seconds: Option<f64>,
+    /// Partitions in each produce request, with one batch each.
+    #[arg(long, default_value = "1")]
+    per_request: NonZeroUsize,
+    /// Use TLS, and trust the certificate authority in this PEM file.
+    #[arg(long)]
+    ca: Option<PathBuf>,
     /// Producer connections per leader.
     #[arg(long, default_value = "4")]
     connections: NonZeroUsize,
     /// Maximum unacknowledged requests per connection.
     #[arg(long, default_value = "5")]
     in_flight: NonZeroUsize,
-    /// Batches per second (open loop). Default: as fast as they are acknowledged.
+    /// Produce requests per second (open loop). Default: as fast as they are acknowledged.
     #[arg(long)]
     rate: Option<NonZeroU32>,
     /// Number of readers, each of which fetches every batch.
@@ -81,8 +92,8 @@ impl Load {
 /// Runs the load. The result counts the bytes fetched or, without readers, the bytes produced.
 pub fn run(options: &Options) -> io::Result<serde_json::Value> {
     let batch = Batch::new(options.bytes as usize);
-    let leaders = leaders::discover(&options.bootstrap, &options.topic)?;
-    let mut first_offsets = leaders::end_offsets(&leaders, &options.topic)?;
+    let leaders = leaders::discover(options)?;
+    let mut first_offsets = leaders::end_offsets(&leaders, options)?;
     if options.replays.is_some() {
         for offset in &mut first_offsets {
             *offset -= (options.batches * batch.records) as i64;
@@ -93,7 +104,6 @@ pub fn run(options: &Options) -> io::Result<serde_json::Value> {
             );
         }
     }
-    let mut bytes = first_offsets.len() * options.batches * batch.bytes.len();
     let load = Arc::new(Load {
         options: options.clone(),
         batch,
@@ -116,16 +126,19 @@ pub fn run(options: &Options) -> io::Result<serde_json::Value> {
             })
         })
         .collect();
-    let latency = producer.map(produce::Producer::run).transpose()?;
+    let (batches, latency) = producer.map(produce::Producer::run).transpose()?.unzip();
+    let mut bytes = batches.unwrap_or(0) * load.batch.bytes.len();
     if !readers.is_empty() {
         let results = readers
             .into_iter()
             .map(|reader| reader.join().expect("a reader panicked"));
         bytes = results.sum::<io::Result<usize>>()?;
     }
+    let seconds = start.elapsed().as_secs_f64();
     Ok(serde_json::json!({
         "bytes": bytes,
-        "mb_s": bytes as f64 / 1e6 / start.elapsed().as_secs_f64(),
+        "seconds": seconds,
+        "mb_s": bytes as f64 / 1e6 / seconds,
         "latency": latency.map(|latency| latency.summary()),
     }))
 }

@@ -1,4 +1,4 @@
-//! A single-threaded producer with `acks=all` and one batch per request.
+//! A single-threaded producer with `acks=all` and one batch per partition in a request.
 
 use std::collections::VecDeque;
 use std::fs::File;
@@ -19,14 +19,14 @@ use crate::latency::Latency;
 const PRODUCE: Api = Api { key: 0, version: 8 };
 const ACKS_ALL: i16 = -1;
 const TIMEOUT_MS: i32 = 30_000;
-/// Smaller batches are copied, which saves a system call.
+/// Smaller batches are copied, which saves a system call. So are those that share a request.
 const SENDFILE_BYTES: usize = 16 << 10;
 
 struct Pipeline {
     connection: Connection,
     leader: usize,
-    /// The partition and due time of each unacknowledged request.
-    pending: VecDeque<(usize, Instant)>,
+    /// The partitions and due time of each unacknowledged request.
+    pending: VecDeque<(Vec<usize>, Instant)>,
 }
 
 pub struct Producer<'a> {
@@ -36,8 +36,10 @@ pub struct Producer<'a> {
     pipelines: Vec<Pipeline>,
     /// A pipeline's index, once for each further request that it may send.
     free_slots: VecDeque<usize>,
-    /// Requests sent, by leader.
+    /// Batches sent, by leader.
     sent: Vec<usize>,
+    requests: u64,
+    responses: u64,
     /// Acknowledged base offsets, by partition.
     offsets: Vec<Vec<i64>>,
     latency: Latency,
@@ -52,7 +54,8 @@ impl<'a> Producer<'a> {
         let mut pipelines = Vec::new();
         for index in 0..count {
             let leader = index % load.leaders.len();
-            let connection = Connection::open(&load.leaders[leader].address)?;
+            let connection =
+                Connection::open(&load.leaders[leader].address, load.options.ca.as_deref())?;
             let token = epoll::EventData::new_u64(index as u64);
             epoll::add(&epoll, connection.socket(), token, epoll::EventFlags::IN)?;
             pipelines.push(Pipeline {
@@ -70,18 +73,22 @@ impl<'a> Producer<'a> {
                 .flat_map(|_| 0..count)
                 .collect(),
             sent: vec![0; load.leaders.len()],
+            requests: 0,
+            responses: 0,
             offsets: vec![Vec::new(); load.first_offsets.len()],
             latency: Latency::default(),
         })
     }
 
-    /// Produces all batches and returns their acknowledgment latency.
-    pub fn run(mut self) -> io::Result<Latency> {
+    /// Produces the batches, and returns their number and the latency of the requests.
+    pub fn run(mut self) -> io::Result<(usize, Latency)> {
         let start = Instant::now();
-        let mut remaining = self.load.options.batches * self.offsets.len();
         let mut events = Vec::with_capacity(self.pipelines.len());
-        while remaining > 0 {
+        loop {
             let pause = self.send_due(start)?;
+            if pause.is_none() && self.responses == self.requests {
+                break;
+            }
             let timeout =
                 Timespec::try_from(pause.unwrap_or(STALL_TIMEOUT)).map_err(io::Error::other)?;
             epoll::wait(&self.epoll, spare_capacity(&mut events), Some(&timeout))?;
@@ -90,7 +97,6 @@ impl<'a> Producer<'a> {
                 let index = event.data.u64() as usize;
                 loop {
                     self.receive(index)?;
-                    remaining -= 1;
                     if !self.pipelines[index].connection.has_buffered_input() {
                         break;
                     }
@@ -98,48 +104,63 @@ impl<'a> Producer<'a> {
             }
         }
         self.check_offsets()?;
-        Ok(self.latency)
+        Ok((self.sent.iter().sum(), self.latency))
     }
 
     /// Fills the free slots. If the rate prevents that, returns the time until the next request.
     fn send_due(&mut self, start: Instant) -> io::Result<Option<Duration>> {
+        let options = &self.load.options;
         while let Some(&index) = self.free_slots.front() {
             let leader = self.pipelines[index].leader;
-            let partitions = &self.load.leaders[leader].partitions;
-            if self.sent[leader] < partitions.len() * self.load.options.batches {
-                let now = Instant::now();
-                let due = self.load.options.rate.map_or(now, |rate| {
-                    start + Duration::from_secs(self.sent.iter().sum::<usize>() as u64) / rate.get()
+            let (partitions, sent) = (&self.load.leaders[leader].partitions, self.sent[leader]);
+            let unsent = partitions.len() * options.batches - sent;
+            let now = Instant::now();
+            let elapsed = (now - start).as_secs_f64();
+            if unsent > 0 && options.seconds.is_none_or(|limit| elapsed < limit) {
+                let due = options.rate.map_or(now, |rate| {
+                    start + Duration::from_secs(self.requests) / rate.get()
                 });
                 if due > now {
                     return Ok(Some(due - now));
                 }
-                self.send(index, partitions[self.sent[leader] % partitions.len()], due)?;
-                self.sent[leader] += 1;
+                let count = options.per_request.get().min(partitions.len()).min(unsent);
+                let next = (sent..sent + count).map(|n| partitions[n % partitions.len()]);
+                self.send(index, next.collect(), due)?;
+                self.sent[leader] += count;
+                self.requests += 1;
             }
             self.free_slots.pop_front();
         }
         Ok(None)
     }
 
-    fn send(&mut self, index: usize, partition: usize, due: Instant) -> io::Result<()> {
-        let (pipeline, batch) = (&mut self.pipelines[index], &self.load.batch.bytes);
-        pipeline.pending.push_back((partition, due));
-        let mut request = pipeline.connection.request(PRODUCE);
+    fn send(&mut self, index: usize, partitions: Vec<usize>, due: Instant) -> io::Result<()> {
+        let (options, batch) = (&self.load.options, &self.load.batch.bytes);
+        let Pipeline {
+            connection,
+            pending,
+            ..
+        } = &mut self.pipelines[index];
+        let mut request = connection.request(PRODUCE);
         request.i16(-1).i16(ACKS_ALL).i32(TIMEOUT_MS); // no transactional ID
-        request.topic(&self.load.options.topic).count(1);
-        request.count(partition).count(batch.len());
-        let mut socket = pipeline.connection.socket();
-        if batch.len() < SENDFILE_BYTES {
-            return socket.write_all(request.bytes(batch).frame(0));
+        request.topic(&options.topic).count(partitions.len());
+        if partitions.len() == 1 && batch.len() >= SENDFILE_BYTES && options.ca.is_none() {
+            request.count(partitions[0]).count(batch.len());
+            let (mut socket, header) = (connection.socket(), request.frame(batch.len()));
+            let written = send(socket, header, SendFlags::MORE)?;
+            socket.write_all(&header[written..])?;
+            let mut position = 0;
+            while position < batch.len() as u64 {
+                sendfile(socket, &self.batch_file, Some(&mut position), batch.len())?;
+            }
+        } else {
+            request.0.reserve(partitions.len() * (8 + batch.len()));
+            for &partition in &partitions {
+                request.count(partition).count(batch.len()).bytes(batch);
+            }
+            connection.send(request)?;
         }
-        let header = request.frame(batch.len());
-        let written = send(socket, header, SendFlags::MORE)?;
-        socket.write_all(&header[written..])?;
-        let mut position = 0;
-        while position < batch.len() as u64 {
-            sendfile(socket, &self.batch_file, Some(&mut position), batch.len())?;
-        }
+        pending.push_back((partitions, due));
         Ok(())
     }
 
@@ -150,16 +171,22 @@ impl<'a> Producer<'a> {
             ..
         } = &mut self.pipelines[index];
         connection.begin_response()?;
-        let (partition, due) = pending
+        let (partitions, due) = pending
             .pop_front()
             .ok_or_else(|| io::Error::other("received a response without a request"))?;
+        let (actual, expected) = (connection.topic()?, partitions.len());
         ensure!(
-            connection.topic()? == 1,
-            "expected one partition in the response"
+            actual == expected,
+            "expected {expected} partitions in the response, got {actual}"
         );
-        connection.partition("Produce", &[partition])?;
-        self.offsets[partition].push(connection.i64()?);
+        for _ in 0..actual {
+            let partition = connection.partition("Produce", &partitions)?;
+            self.offsets[partition].push(connection.i64()?);
+            connection.skip(20)?; // append time, log start offset, no record errors
+            connection.string()?; // error message
+        }
         self.latency.record(due.elapsed().as_nanos() as u64);
+        self.responses += 1;
         self.free_slots.push_back(index);
         connection.end_response()
     }

@@ -1,11 +1,10 @@
 //! Request encoding and response decoding, for API versions without tagged fields.
 
-use std::io::{self, BufRead, BufReader, Read, Write};
+use std::io::{self, BufRead, BufReader, Read};
 use std::net::TcpStream;
+use std::path::Path;
 
-use rustix::net::{recv, RecvFlags};
-
-use crate::clients::STALL_TIMEOUT;
+use super::stream::Stream;
 
 /// Small, so that reading a header copies few of the records after it.
 const BUFFER_BYTES: usize = 512;
@@ -72,7 +71,7 @@ impl Encoder {
 }
 
 pub struct Connection {
-    reader: BufReader<TcpStream>,
+    reader: BufReader<Stream>,
     requests: i32,
     responses: i32,
     /// The bytes left in the current response.
@@ -82,12 +81,8 @@ pub struct Connection {
 }
 
 impl Connection {
-    pub fn open(address: &str) -> io::Result<Self> {
-        let stream = TcpStream::connect(address)
-            .map_err(|error| io::Error::other(format!("cannot connect to {address}: {error}")))?;
-        stream.set_nodelay(true)?;
-        stream.set_read_timeout(Some(STALL_TIMEOUT))?;
-        stream.set_write_timeout(Some(STALL_TIMEOUT))?;
+    pub fn open(address: &str, ca: Option<&Path>) -> io::Result<Self> {
+        let stream = Stream::connect(address, ca)?;
         let reader = BufReader::with_capacity(BUFFER_BYTES, stream);
         let mut connection = Connection {
             reader,
@@ -105,11 +100,11 @@ impl Connection {
     }
 
     pub fn socket(&self) -> &TcpStream {
-        self.reader.get_ref()
+        self.reader.get_ref().socket()
     }
 
     pub fn has_buffered_input(&self) -> bool {
-        !self.reader.buffer().is_empty()
+        !self.reader.buffer().is_empty() || self.reader.get_ref().has_buffered_input()
     }
 
     /// Returns the header of the next request.
@@ -121,9 +116,13 @@ impl Connection {
         request
     }
 
+    pub fn send(&mut self, mut request: Encoder) -> io::Result<()> {
+        self.reader.get_mut().write_all(request.frame(0))
+    }
+
     /// Sends a request and reads the header of its response.
-    pub fn call(&mut self, mut request: Encoder) -> io::Result<()> {
-        self.socket().write_all(request.frame(0))?;
+    pub fn call(&mut self, request: Encoder) -> io::Result<()> {
+        self.send(request)?;
         self.begin_response()
     }
 
@@ -206,7 +205,7 @@ impl Connection {
         self.skip(elements * element_bytes)
     }
 
-    /// Drops bytes. Those that are still in the kernel are not copied.
+    /// Drops bytes. Without TLS, those that are still in the kernel are not copied.
     pub fn skip(&mut self, bytes: usize) -> io::Result<()> {
         self.advance(bytes)?;
         let buffered = bytes.min(self.reader.buffer().len());
@@ -215,8 +214,7 @@ impl Connection {
         self.discard.resize(self.discard.len().max(remaining), 0);
         while remaining > 0 {
             let buffer = &mut self.discard[..remaining];
-            let flags = RecvFlags::TRUNC | RecvFlags::WAITALL;
-            let (_, dropped) = recv(self.reader.get_ref(), buffer, flags)?;
+            let dropped = self.reader.get_mut().discard(buffer)?;
             ensure!(dropped > 0, "the broker closed the connection");
             remaining -= dropped;
         }
