@@ -34,7 +34,8 @@ class Copy(ResponseModel):
     is_recommended: bool = Field(
         default=False,
         description="Whether it has the latest leader epoch, and then the last record. False for "
-        "all replicas if one of them runs a release before 0.4.0.",
+        "all replicas if one of them runs a release before 0.4.0, or if the latest epoch may be "
+        "corrupt and another replica has more and newer records.",
     )
     error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
 

@@ -248,9 +248,9 @@ class NodeSettings(Model):
     )
     write_buffer_bytes: int = prop(
         64 * MIB,
-        "Memory limit for small batches that are durable in the journal and wait, for about a second at "
-        "most, to be written to their segments together. All shards share it. With 0, each batch "
-        "is written at once, which takes more CPU time with many partitions.",
+        "Memory limit for small batches that are durable in the journal and wait, for about a "
+        "second at most, to be written to their segments together. All shards share it. With 0, "
+        "each batch is written at once, which takes more CPU time with many partitions.",
         unit="bytes",
         ge=0,
         le=4 * GIB,

@@ -120,9 +120,13 @@ async fn inspect(node: &Node, group: ReplicaGroupId) -> Option<Logs> {
     Some(logs)
 }
 
-/// Recovers from the recommended replica. Returns false if the command must be repeated.
+/// Recovers from the recommended replica, or else from the longest one. Returns false if the
+/// command must be repeated.
 async fn recover(node: &Node, group: ReplicaGroupId, logs: &Logs) -> bool {
-    let Some((&source, _)) = logs.iter().max_by_key(|(_, log)| log.rank()) else { return false };
+    let preference = |log: &RecoverableLog| (log.is_recommended(logs.values()), log.log_end);
+    let Some((&source, _)) = logs.iter().max_by_key(|(_, log)| preference(log)) else {
+        return false;
+    };
     tracing::warn!(group, source, ?logs, "forcing a recovery");
     let recovered = node.recover(group, source).await;
     recovered.inspect_err(|why| tracing::warn!(group, why, "the recovery failed")).is_ok()

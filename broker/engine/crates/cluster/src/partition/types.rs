@@ -208,6 +208,16 @@ impl RecoverableLog {
         let lost: i64 = self.missing.iter().map(|(from, upto)| upto - from).sum();
         Some((self.last_epoch?, readable_end, -lost, !self.is_damaged))
     }
+
+    /// Whether this is one of the best of `logs`, and no operator has to confirm that. Only the
+    /// journal can confirm an epoch, so a log without one must not displace more and newer records.
+    pub fn is_recommended<'a>(&self, mut logs: impl Iterator<Item = &'a RecoverableLog>) -> bool {
+        logs.all(|other| {
+            let has_more = other.log_end > self.log_end && other.newest_ms > self.newest_ms;
+            let is_in_doubt = !self.is_end_known && self.is_damaged && has_more;
+            !is_in_doubt && other.rank().is_some() && other.rank() <= self.rank()
+        })
+    }
 }
 
 impl From<SalvagePreview> for RecoverableLog {
@@ -250,4 +260,42 @@ pub struct PeerProgress {
     pub last_contact_ms: Option<i64>,
     /// When the member was last caught up, Unix ms.
     pub caught_up_ms: Option<i64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn log(epoch: u64, log_end: i64, newest_ms: i64, has_journal: bool) -> RecoverableLog {
+        RecoverableLog {
+            log_start: 0,
+            log_end,
+            missing: Vec::new(),
+            newest_ms,
+            term: epoch,
+            last_epoch: Some(epoch),
+            is_damaged: !has_journal,
+            is_end_known: has_journal,
+            last_index: log_end as u64,
+        }
+    }
+
+    fn recommended(logs: [RecoverableLog; 2]) -> [bool; 2] {
+        logs.each_ref().map(|log| log.is_recommended(logs.iter()))
+    }
+
+    #[test]
+    fn an_unconfirmed_epoch_displaces_no_log_with_more_and_newer_records() {
+        assert_eq!(recommended([log(9, 11, 1, false), log(2, 385, 30, true)]), [false, false]);
+        assert_eq!(recommended([log(9, 11, 1, true), log(2, 385, 30, true)]), [true, false]);
+        // The uncommitted tail of a former leader.
+        assert_eq!(recommended([log(3, 11, 30, false), log(2, 15, 20, true)]), [true, false]);
+        assert_eq!(recommended([log(2, 11, 1, false), log(2, 385, 30, true)]), [false, true]);
+    }
+
+    #[test]
+    fn no_log_is_recommended_if_one_reports_no_epoch() {
+        let old = RecoverableLog { last_epoch: None, ..log(1, 5, 1, true) };
+        assert_eq!(recommended([old, log(2, 9, 2, true)]), [false, false]);
+    }
 }

@@ -79,11 +79,9 @@ pub async fn inspect_replicas(
         });
     }
     let mut logs: BTreeMap<_, _> = requests.join_all().await.into_iter().collect();
-    let ranks = logs.values().filter_map(|log| log.copy.as_ref()).map(RecoverableLog::rank);
-    if let Some(best) = ranks.collect::<Option<Vec<_>>>().into_iter().flatten().max() {
-        for log in logs.values_mut() {
-            log.is_recommended = log.copy.as_ref().and_then(RecoverableLog::rank) == Some(best);
-        }
+    let copies: Vec<_> = logs.values().filter_map(|log| log.copy.clone()).collect();
+    for log in logs.values_mut() {
+        log.is_recommended = log.copy.as_ref().is_some_and(|own| own.is_recommended(copies.iter()));
     }
     to_json(&logs)
 }
