@@ -10,6 +10,7 @@ mod filler;
 mod frame;
 mod io_budget;
 mod journal;
+mod journal_blocks;
 mod log;
 mod pack;
 mod parallel;

@@ -8,7 +8,7 @@ use headrace_env::{Disk, DiskFile, OpenMode};
 
 use super::format::{FileId, WriteHeader};
 use super::{SharedJournal, MAX_JOURNAL_WRITES};
-use crate::journal::zero_fill;
+use crate::journal_blocks::zero_fill;
 use crate::StoreError;
 
 /// A file whose first block is durable.

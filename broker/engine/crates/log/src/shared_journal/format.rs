@@ -12,7 +12,7 @@ use std::sync::Arc;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use headrace_env::{Disk, DiskFile, OpenMode, DIRECT_BLOCK_BYTES};
 
-use crate::journal::{find_aligned, padding, RoundHeader, ROUND_HEADER_BYTES};
+use crate::journal_blocks::{find_aligned, padding, RoundHeader, ROUND_HEADER_BYTES};
 use crate::StoreError;
 
 /// Ends with the journal's version.

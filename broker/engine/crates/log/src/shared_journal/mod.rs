@@ -17,7 +17,7 @@ use std::time::Duration;
 use headrace_env::{Clock, Disk, Env, DIRECT_BLOCK_BYTES};
 
 use crate::disk_model::{DiskModel, RoundCost};
-use crate::journal::staggered;
+use crate::journal_blocks::staggered;
 use crate::{Round, StoreError};
 pub(crate) use files::Upkeep;
 use files::{Files, OpenFile};

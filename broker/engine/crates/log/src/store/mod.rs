@@ -28,7 +28,8 @@ use headrace_env::{Disk, Env};
 
 use crate::frame::Change;
 use crate::io_budget::{IoBudget, Pacer};
-use crate::journal::{staggered, JournalFile};
+use crate::journal::JournalFile;
+use crate::journal_blocks::staggered;
 use crate::log::{log_dir, Log, TruncationMarker};
 use crate::round::Origin;
 use crate::segment::Segment;
