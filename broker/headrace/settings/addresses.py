@@ -398,3 +398,15 @@ def check_security(
             raise conflict(f"{key}.client_certificates", message)
         if tls is None or tls.ca is None:
             raise conflict(f"{key}.client_certificates", "needs a CA to verify clients: set tls.ca")
+
+
+def check_openid(console: ConsoleListener | None, provider: TokenLogin | None) -> None:
+    """Check that the console's single sign-on has the settings that it depends on."""
+    if console is None or console.openid is None:
+        return
+    if not console.login:
+        raise conflict("console.openid", "requires console.login to be true")
+    client = console.openid.client_id
+    if provider is None or client not in provider.audience:
+        message = f"needs an identity provider: set token_login, with {client!r} in its audience"
+        raise conflict("console.openid", message)

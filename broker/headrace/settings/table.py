@@ -25,6 +25,7 @@ from headrace.settings.addresses import (
     TlsFiles,
     TokenLogin,
     absolute,
+    check_openid,
     check_security,
     is_wildcard,
     join_host_port,
@@ -521,18 +522,6 @@ class NodeSettings(Model):
                     f"{listener.name!r} to advertised_kafka_api",
                 )
 
-    def _check_openid(self) -> None:
-        if self.console is None or self.console.openid is None:
-            return
-        if not self.console.login:
-            raise conflict("console.openid", "requires console.login to be true")
-        client, provider = self.console.openid.client_id, self.token_login
-        if provider is None or client not in provider.audience:
-            message = (
-                f"needs an identity provider: set token_login, with {client!r} in its audience"
-            )
-            raise conflict("console.openid", message)
-
     def _check_other_addresses(self) -> None:
         http_listeners = {
             "admin": self.admin,
@@ -543,7 +532,7 @@ class NodeSettings(Model):
         for key, listener in http_listeners.items():
             if listener and listener.tls and self.tls is None:
                 raise conflict(f"{key}.tls", "needs a certificate: set tls")
-        self._check_openid()
+        check_openid(self.console, self.token_login)
         if self.rpc_tls != "off" and (self.tls is None or self.tls.ca is None):
             raise conflict("rpc_tls", "needs certificates: set tls, including tls.ca")
         if is_wildcard((self.advertised_rpc_api or self.rpc_server).address):
