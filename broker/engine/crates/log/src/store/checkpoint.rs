@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use headrace_env::Disk;
 
+use crate::disk_model::DiskModel;
 use crate::journal::JournalFile;
 use crate::log::MetadataFile;
 use crate::parallel::try_for_each;
@@ -40,6 +41,7 @@ fn ignore_if_removed(
 /// A checkpoint in progress. [`CheckpointJob::run`] blocks and may run on any thread.
 pub struct CheckpointJob {
     disk: Arc<dyn Disk>,
+    model: Arc<DiskModel>,
     segments: Vec<Arc<Segment>>,
     /// Segments to index, with their state and generation when the job was created.
     indexes: Vec<(Arc<Segment>, SegmentState, u64)>,
@@ -127,6 +129,7 @@ impl CheckpointJob {
     pub(crate) fn preallocate_only(store: &Store, spare: Option<JournalFile>) -> CheckpointJob {
         CheckpointJob {
             disk: store.disk.clone(),
+            model: store.origin.model.clone(),
             segments: Vec::new(),
             indexes: Vec::new(),
             starts: Vec::new(),
@@ -149,7 +152,7 @@ impl CheckpointJob {
 
     /// Syncs everything. The result is kept for `Store::checkpoint_done`.
     pub fn run(&mut self) {
-        let result = self.sync();
+        let result = self.model.clone().checkpoint(|| self.sync());
         if result.is_err() {
             self.poisoned.store(true, Ordering::Release);
         }
