@@ -345,6 +345,16 @@ mod tests {
     }
 
     #[test]
+    fn a_long_checkpoint_sends_no_batches_back_to_the_journal() {
+        let mut run = Run::on(CLOUD);
+        run.load(CLOUD, 5, 16, 128, 0);
+        run.checkpoint_bytes = 500_000_000;
+        run.load(CLOUD, 1, 16, 128, 0);
+        assert!(run.checkpoint_bytes > 0);
+        assert!(run.model.state_at(0).sync_limit.is_none());
+    }
+
+    #[test]
     fn a_disk_with_spare_bandwidth_uses_the_journal() {
         let mut run = Run::on(CLOUD);
         assert_eq!(run.load(CLOUD, 10, 1, 128, 20), 0);
