@@ -63,11 +63,6 @@ impl Reader {
         self.end - self.position
     }
 
-    /// Returns the next byte without consuming it.
-    pub fn peek(&self) -> Option<u8> {
-        self.data[self.position..self.end].first().copied()
-    }
-
     /// Checks that everything was read.
     ///
     /// # Errors

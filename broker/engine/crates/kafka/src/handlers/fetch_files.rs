@@ -1,8 +1,6 @@
 //! Finds the records of a fetch that can be sent from the page cache without a copy.
 
-use std::future::{poll_fn, Future};
-use std::task::Poll;
-
+use futures_util::future::join_all;
 use headrace_cluster::{FileRange, Isolation, PartitionHandle, ReadResult};
 
 use crate::context::RequestContext;
@@ -61,19 +59,11 @@ pub(super) async fn locate(
         bytes_left -= uncached_bytes;
         if uncached_bytes >= min_bytes {
             let handle = handle.clone();
-            loads.push(Box::pin(async move {
+            loads.push(async move {
                 let found = cx.on_disk(move || handle.verify_range(offset, capacity, isolation));
                 source.offer(cx, capacity, found.await);
-            }));
+            });
         }
     }
-    poll_fn(|task| {
-        loads.retain_mut(|load| load.as_mut().poll(task).is_pending());
-        if loads.is_empty() {
-            Poll::Ready(())
-        } else {
-            Poll::Pending
-        }
-    })
-    .await;
+    join_all(loads).await;
 }
