@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 use std::str::FromStr;
 
 use headrace_cluster::controller::links::Transition;
+use headrace_cluster::controller::names::{CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE};
+use headrace_cluster::controller::properties::Scope;
+use headrace_cluster::controller::FEATURE_LEVEL_MAX;
 use headrace_sim_runtime::network::Host;
 use serde::{Deserialize, Serialize};
 
@@ -273,9 +276,19 @@ impl Plan {
         let mut hosts = self.faults.iter().map(|fault| fault.node).chain([self.unlucky_node]);
         let is_node = |host: Host| usize::from(host) < self.nodes.len();
         require(hosts.all(is_node), "a fault or unlucky_node names a node that the plan lacks")?;
+        let has_racks = self.nodes.iter().flat_map(|node| node.rack).all(|n| n < self.nodes.len());
+        require(has_racks, "a rack must be below the number of nodes")?;
+        // A node only logs a property that it rejects.
+        for (key, value) in &self.properties {
+            Scope::Cluster
+                .check(FEATURE_LEVEL_MAX, key, &value.to_string())
+                .map_err(|e| e.to_string())?;
+        }
         let is_possible = |operation: &Operation| match operation {
             Operation::Reassign { topic, partition, replicas, .. } => {
-                let is_created_later = topic.starts_with("__") || topic == SCRATCH;
+                let is_created_later =
+                    [CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE, SCRATCH]
+                        .contains(&topic.as_str());
                 (is_created_later || (0..self.partitions(topic)).contains(partition))
                     && replicas.iter().flatten().copied().all(is_node)
             }

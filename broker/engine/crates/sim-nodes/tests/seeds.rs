@@ -158,6 +158,9 @@ fn a_failure_is_reported_and_shrunk_to_its_cause() {
     assert!(code == 1 && text.starts_with("FAILED plan: "), "{text}");
     assert!(text.contains("> node 0 ReplaceDisk for 500 ms"), "{text}");
 
+    // A second, worse result does not replace the first.
+    execute(&["shrink", &path, "--shrink-seconds", "0", "--out", out.to_str().unwrap()], "off");
+    assert!(out.join("plan-shrunk-2.json").exists());
     let path = out.join("plan-shrunk.json");
     let shrunk: Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
     assert_eq!(shrunk["faults"], json!([fault(10_000, "ReplaceDisk", 0)]), "{text}");
@@ -191,12 +194,21 @@ fn a_blackout_loses_records_only_with_write_caching() {
 
 #[test]
 fn mistakes_in_a_plan_or_a_command_are_named() {
-    let directory = directory("mistakes");
+    let (directory, mut nodes) = (directory("mistakes"), quiet_plan()["nodes"].take());
+    nodes[0]["rack"] = json!(9);
+    let reassignment = json!({
+        "kind": "Reassign", "at_ms": 0, "topic": "__consumer_ofsets", "partition": 0,
+        "replicas": null,
+    });
     for (key, value, expected) in [
         ("clients", json!(["idempotnet"]), "unknown client idempotnet"),
         ("faults", json!([fault(0, "Kil", 0)]), "unknown variant `Kil`"),
         ("faults", json!([fault(0, "Kill", 3)]), "a node that the plan lacks"),
         ("bucket_at_ms", json!(0), "a bucket needs the properties"),
+        ("properties", json!({"partition.healing.dely.ms": 5}), "did you mean"),
+        ("properties", json!({"partition.healing.max.down.percent": 900}), "900"),
+        ("nodes", nodes, "a rack must be below"),
+        ("operations", json!([reassignment]), "an operation names a topic"),
         ("fault", json!([]), "unknown field `fault`"),
     ] {
         let mut plan = quiet_plan();

@@ -79,7 +79,11 @@ impl Driver {
 
     pub fn shrink(&self, name: &str, plan: Plan, report: Report, time: Duration) {
         let (start, faults) = (Instant::now(), plan.faults.len());
-        let save = |plan: &Plan| self.save(&format!("{name}-shrunk"), plan);
+        // An earlier result may be smaller.
+        let numbered = (2..).map(|n| format!("{name}-shrunk-{n}"));
+        let mut names = std::iter::once(format!("{name}-shrunk")).chain(numbered);
+        let unused = names.find(|name| !self.path(name).exists()).expect("the names are endless");
+        let save = |plan: &Plan| self.save(&unused, plan);
         println!("shrinking {name} for up to {} s", time.as_secs_f64().round());
         let (plan, report) = shrink::shrink(plan, report, time, &|plan| drop(save(plan)));
         let (path, seconds) = (save(&plan), start.elapsed().as_secs());
@@ -92,8 +96,12 @@ impl Driver {
         println!("replay it with: RUST_LOG=info {} {}", program.display(), path.display());
     }
 
+    fn path(&self, name: &str) -> PathBuf {
+        self.directory.join(format!("{name}.json"))
+    }
+
     fn save(&self, name: &str, plan: &Plan) -> PathBuf {
-        let path = self.directory.join(format!("{name}.json"));
+        let path = self.path(name);
         let saved = std::fs::create_dir_all(&self.directory);
         if let Err(error) = saved.and_then(|()| std::fs::write(&path, plan.to_json())) {
             print!("cannot write {}: {error}\n{}", path.display(), plan.to_json());
