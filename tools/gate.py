@@ -187,6 +187,9 @@ def run_step(name: str, minutes: int, seed: int) -> tuple[bool, str]:
     scale = 1 if name in ("model", "drill") else minutes / GATE_MINUTES
     step = Step(name, round(60 * budget_minutes * scale), seed)
     say(f"\n== {name} ({step.seconds / 60:.1f} min after compiling; log: {step.log})")
+    # A rerun must not erase the failure that it investigates.
+    with contextlib.suppress(FileNotFoundError):
+        step.log.replace(step.log.with_suffix(".previous.log"))
     step.log.write_text("")
     start, failure = time.monotonic(), ""
     try:
@@ -227,7 +230,7 @@ def parse_arguments() -> tuple[list[str], int, int]:
 def main() -> int:
     names, minutes, seed = parse_arguments()
     # The steps are not in this process group, so they get none of these signals.
-    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP):
+    for signum in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGQUIT):
         if signal.getsignal(signum) != signal.SIG_IGN:
             signal.signal(signum, signal.default_int_handler)
     os.chdir(ROOT)

@@ -164,7 +164,16 @@ def test_a_step_that_hangs_is_killed_with_its_children(gate):
     wait_until_the_child_exits()
 
 
-@pytest.mark.parametrize("signum", [signal.SIGINT, signal.SIGTERM], ids=lambda s: s.name)
+def test_a_rerun_keeps_the_previous_log(gate):
+    gate("fuzz")
+    Path("build/gate/fuzz.log").write_text("the failure")
+    gate("fuzz")
+    assert Path("build/gate/fuzz.previous.log").read_text() == "the failure"
+
+
+@pytest.mark.parametrize(
+    "signum", [signal.SIGINT, signal.SIGTERM, signal.SIGQUIT], ids=lambda s: s.name
+)
 def test_an_interrupted_gate_fails_and_leaves_nothing_running(tree, signum):
     Path("sim-nodes.hangs").touch()
     command = [sys.executable, tree / "tools/gate.py", "nodes", "fuzz"]
