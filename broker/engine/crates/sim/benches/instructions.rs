@@ -171,7 +171,8 @@ fn open(id: NodeId, nodes: NodeId, partitions: u64) -> (SimEnv, Shard) {
         throttle: Arc::default(),
     };
     let store = StoreConfig {
-        journal_bytes: 8 << 20,
+        // A checkpoint of many partitions would mostly measure the simulated disk.
+        journal_bytes: if partitions > 1 { 32 << 20 } else { 8 << 20 },
         tail_cache_bytes: 1 << 20,
         write_buffer_bytes: 16 << 20,
         ..StoreConfig::default()
@@ -218,9 +219,13 @@ fn ready(records: i64) -> (Replicas, Vec<Bytes>) {
     (Replicas::new(NODES, 1), vec![batch(records); BATCHES])
 }
 
-/// Four batches of 1 KB for each partition, each in a buffer of its own.
+/// Four batches of 1 KB for each partition, each in a buffer of its own. The segments exist, and
+/// the tail cache is full.
 fn many_partitions(nodes: NodeId) -> (Replicas, Vec<Bytes>) {
-    (Replicas::new(nodes, 1_000), (0..4_000).map(|_| batch(9)).collect())
+    let batches = || (0..4_000).map(|_| batch(9)).collect();
+    let mut replicas = Replicas::new(nodes, 1_000);
+    replicas.produce(batches(), 320);
+    (replicas, batches())
 }
 
 fn filled(records: i64) -> Replicas {
