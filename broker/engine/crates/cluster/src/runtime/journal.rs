@@ -1,19 +1,26 @@
 //! The threads that write the shared journal, and report its rounds to their shards.
 
 use std::sync::Arc;
+use std::time::Instant;
 
 use headrace_env::Env;
 use headrace_log::{JournalProgress, JournalWrite, Round, SharedJournal, MAX_JOURNAL_WRITES};
 
 use crate::error::StartError;
 use crate::metrics::Metrics;
-use crate::queue::{queue, Sender};
+use crate::queue::{queue, Receiver, Sender};
 use crate::shard::ShardSender;
 
 /// The threads exit when this is dropped.
 pub(crate) struct JournalWriters {
     reporter: Arc<Reporter>,
-    writers: Vec<Sender<JournalWrite>>,
+    writers: Vec<Sender<Task>>,
+}
+
+enum Task {
+    Write(JournalWrite),
+    /// Replaces the writer's earlier timer.
+    Timer(Instant),
 }
 
 struct Reporter {
@@ -33,11 +40,9 @@ impl JournalWriters {
         let reporter = Arc::new(Reporter { env: env.clone(), journal, metrics, shards });
         let mut writers = Vec::new();
         for index in 0..MAX_JOURNAL_WRITES {
-            let ((sender, mut writes), reporter) = (queue(1), reporter.clone());
+            let ((sender, tasks), reporter) = (queue(1), reporter.clone());
             super::spawn(&env.threads, format!("journal-w{index}"), move || async move {
-                while let Some(write) = writes.recv(&reporter.env.threads, None).await {
-                    reporter.write_all(write).await;
-                }
+                reporter.run_writer(index, tasks).await;
             })?;
             writers.push(sender);
         }
@@ -46,27 +51,43 @@ impl JournalWriters {
 
     /// Queues a round without blocking. Its shard gets [`Input::RoundDone`].
     pub fn submit(&self, round: Round) {
-        if let Some(write) = self.reporter.report(self.reporter.journal.submit(round)) {
-            // Cannot block: a writer gets no other write until it has completed this one.
-            let _ = self.writers[write.writer()].send(write);
+        if let Some((writer, task)) = self.reporter.report(self.reporter.journal.submit(round)) {
+            // A writer gets no other write until it has completed this one, and there is one timer
+            // for each write.
+            let _ = self.writers[writer].send_urgent(task);
         }
     }
 }
 
 impl Reporter {
-    /// Runs writes for as long as the end of one begins another.
-    async fn write_all(&self, write: JournalWrite) {
-        let mut next = Some(write);
-        while let Some(mut write) = next {
-            self.env.threads.simulate_latency().await;
-            write.run();
-            self.env.threads.simulate_latency().await;
-            next = self.report(self.journal.write_done(write));
+    /// A writer performs the tasks that result from its own, because the journal prefers it.
+    async fn run_writer(&self, index: usize, mut tasks: Receiver<Task>) {
+        let (threads, mut deadline, mut next) = (&self.env.threads, None, None);
+        loop {
+            if next.is_none() {
+                next = tasks.recv(threads, deadline).await;
+            }
+            let progress = match (next.take(), deadline.take()) {
+                (Some(Task::Timer(expiry)), _) => {
+                    deadline = Some(expiry);
+                    continue;
+                }
+                (Some(Task::Write(mut write)), _) => {
+                    threads.simulate_latency().await;
+                    write.run();
+                    threads.simulate_latency().await;
+                    self.journal.write_done(write)
+                }
+                (None, Some(_)) => self.journal.timer_expired(index),
+                (None, None) => return,
+            };
+            next = self.report(progress).map(|(_, task)| task);
         }
     }
 
-    fn report(&self, progress: JournalProgress) -> Option<JournalWrite> {
-        let JournalProgress { write, durable, failed } = progress;
+    /// Returns the next task and its writer.
+    fn report(&self, progress: JournalProgress) -> Option<(usize, Task)> {
+        let JournalProgress { write, timer, durable, failed } = progress;
         for round in durable {
             let done = super::round_done(&self.env, &self.metrics, &round, Ok(()));
             let _ = self.shards[round.shard()].send_result(done);
@@ -76,6 +97,7 @@ impl Reporter {
             let done = super::round_done(&self.env, &self.metrics, &round, Err(reason.clone()));
             let _ = self.shards[round.shard()].send_result(done);
         }
-        write
+        let timer = timer.map(|(writer, wait)| (writer, Task::Timer(Instant::now() + wait)));
+        write.map(|write| (write.writer(), Task::Write(write))).or(timer)
     }
 }

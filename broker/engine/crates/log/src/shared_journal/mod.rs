@@ -72,6 +72,8 @@ struct State {
     /// The writes that are not yet reported, oldest first.
     in_flight: VecDeque<InFlight>,
     last_start_ns: u64,
+    /// A timer was requested since the last write began.
+    has_timer: bool,
     failure: Option<String>,
 }
 
@@ -104,9 +106,13 @@ pub struct JournalWrite {
 
 /// What the caller of [`SharedJournal::submit`] or [`SharedJournal::write_done`] must do next.
 #[must_use]
+#[derive(Default)]
 pub struct JournalProgress {
     /// A write to run.
     pub write: Option<JournalWrite>,
+    /// An idle writer, and when it should call [`SharedJournal::timer_expired`]. If it does not,
+    /// the waiting rounds are written once another write has ended.
+    pub timer: Option<(usize, Duration)>,
     /// Rounds to report to their stores, in order.
     pub durable: Vec<Round>,
     /// Rounds that may or may not be stored, and why. Their stores are poisoned.
@@ -144,6 +150,10 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 
 fn pop_if<T>(queue: &mut VecDeque<T>, accept: impl FnOnce(&T) -> bool) -> Option<T> {
     queue.front().is_some_and(accept).then(|| queue.pop_front())?
+}
+
+fn is_idle(in_flight: &VecDeque<InFlight>, writer: usize) -> bool {
+    in_flight.iter().all(|write| write.writer != writer || write.rounds.is_some())
 }
 
 impl SharedJournal {
@@ -282,8 +292,11 @@ impl SharedJournal {
 
     /// Returns how long after a round a store may begin another, if they may overlap.
     pub(crate) fn round_spacing(&self) -> Option<Duration> {
-        let is_fast = (1..SLOW_WRITE_NS).contains(&self.latency_ns.load(Ordering::Relaxed));
-        (!is_fast).then(|| Duration::from_nanos(self.write_spacing_ns() / 2))
+        (!self.is_fast()).then(|| Duration::from_nanos(self.write_spacing_ns() / 2))
+    }
+
+    fn is_fast(&self) -> bool {
+        (1..SLOW_WRITE_NS).contains(&self.latency_ns.load(Ordering::Relaxed))
     }
 
     /// Queues a round whose prerequisites are synced. A store's rounds must be submitted in order.
@@ -292,6 +305,16 @@ impl SharedJournal {
         state.pending_bytes += round.size_bytes() as u64;
         state.pending.push_back(round);
         self.progress(&mut state, Vec::new(), 0)
+    }
+
+    /// Begins a write for the rounds that were too early, unless one has begun by now.
+    pub fn timer_expired(&self, writer: usize) -> JournalProgress {
+        let mut state = lock(&self.state);
+        if !is_idle(&state.in_flight, writer) {
+            return JournalProgress::default();
+        }
+        state.has_timer = false;
+        self.progress(&mut state, Vec::new(), writer)
     }
 
     /// Completes a write, in any order.
@@ -329,11 +352,8 @@ impl SharedJournal {
         free_writer: usize,
     ) -> JournalProgress {
         let Some(reason) = &state.failure else {
-            return JournalProgress {
-                write: self.begin_write(state, free_writer),
-                durable,
-                failed: None,
-            };
+            let next = self.begin_write(state, free_writer).unwrap_or_default();
+            return JournalProgress { durable, ..next };
         };
         let mut failed = Vec::new();
         // A store may be reopened once it knows, and no write may follow that.
@@ -342,26 +362,32 @@ impl SharedJournal {
             failed.extend(state.pending.drain(..));
             failed.iter().for_each(Round::poison_store);
         }
-        JournalProgress { write: None, durable, failed: Some((failed, reason.clone())) }
+        JournalProgress { durable, failed: Some((failed, reason.clone())), ..Default::default() }
     }
 
-    /// Prefers `free_writer`, whose thread is awake. There is no timer: rounds that are too early
-    /// wait for the next round, or for the end of a write.
-    fn begin_write(&self, state: &mut State, free_writer: usize) -> Option<JournalWrite> {
-        let State { active, pending, pending_bytes, in_flight, .. } = state;
+    /// Returns a write, or a timer for rounds that are too early. Prefers `free_writer`, whose
+    /// thread is awake.
+    fn begin_write(&self, state: &mut State, free_writer: usize) -> Option<JournalProgress> {
+        let State { active, pending, pending_bytes, in_flight, has_timer, .. } = state;
         let active = active.as_mut().filter(|_| !pending.is_empty())?;
-        let now_ns = self.clock.monotonic_ns();
         let end = active.position + write_bytes(pending.len(), *pending_bytes);
         // The last write of a file runs alone, so that the next file follows no gap.
         let is_last = end >= self.file_bytes && state.files.next.is_some();
-        let is_due = *pending_bytes >= LARGE_WRITE_BYTES
-            || now_ns.saturating_sub(state.last_start_ns) >= self.write_spacing_ns();
-        let may_overlap = |newest: &InFlight| is_due && !is_last && !newest.is_last;
+        let may_overlap = |newest: &InFlight| !is_last && !newest.is_last;
         if in_flight.len() == MAX_JOURNAL_WRITES || !in_flight.back().is_none_or(may_overlap) {
             return None;
         }
-        let is_free = |n: &usize| in_flight.iter().all(|w| w.writer != *n || w.rounds.is_some());
-        let writer = std::iter::once(free_writer).chain(0..MAX_JOURNAL_WRITES).find(is_free)?;
+        let mut writers = std::iter::once(free_writer).chain(0..MAX_JOURNAL_WRITES);
+        let writer = writers.find(|&writer| is_idle(in_flight, writer))?;
+        let now_ns = self.clock.monotonic_ns();
+        let wait_ns = (state.last_start_ns + self.write_spacing_ns()).saturating_sub(now_ns);
+        if wait_ns > 0 && !in_flight.is_empty() && *pending_bytes < LARGE_WRITE_BYTES {
+            // On a fast disk, the write in flight ends before the timer would.
+            let is_needed = !self.is_fast() && !std::mem::replace(has_timer, true);
+            let timer = is_needed.then_some((writer, Duration::from_nanos(wait_ns)));
+            return Some(JournalProgress { timer, ..JournalProgress::default() });
+        }
+        *has_timer = false;
         let (mut rounds, mut cost) = (Vec::new(), RoundCost::default());
         while let Some(round) = pop_if(pending, |_| cost.journaled_bytes < MAX_WRITE_BYTES) {
             cost.add(round.cost());
@@ -377,7 +403,8 @@ impl SharedJournal {
         self.model.begin_round(now_ns);
         let (file, clock, result) =
             (active.file.clone(), self.clock.clone(), Err(StoreError::Poisoned));
-        Some(JournalWrite { writer, file, header, position, rounds, cost, clock, result })
+        let write = JournalWrite { writer, file, header, position, rounds, cost, clock, result };
+        Some(JournalProgress { write: Some(write), ..JournalProgress::default() })
     }
 }
 

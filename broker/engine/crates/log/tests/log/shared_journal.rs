@@ -1,11 +1,13 @@
 //! Several stores on one journal, whose writes complete in any order.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_env::sim::SimEnv;
-use headrace_env::Disk;
+use headrace_env::{Clock, Disk};
 use headrace_log::{
     HardState, JournalProgress, JournalWrite, LogConfig, LogEntry, LogMeta, RecoveryReport, Round,
     SharedJournal, Store, StoreConfig, StoreError, MAX_JOURNAL_WRITES,
@@ -35,6 +37,23 @@ fn entry(shard: usize, index: u64) -> LogEntry {
     LogEntry { index, term: 1, batch: Bytes::from(batch) }
 }
 
+/// Advances only while a write runs, or when a test moves it.
+#[derive(Default)]
+struct WriteClock {
+    now_ns: AtomicU64,
+    step_ns: AtomicU64,
+}
+
+impl Clock for WriteClock {
+    fn now_ms(&self) -> i64 {
+        0
+    }
+
+    fn monotonic_ns(&self) -> u64 {
+        self.now_ns.fetch_add(self.step_ns.load(Ordering::Relaxed), Ordering::Relaxed)
+    }
+}
+
 /// Stores with one log each. Its commit index follows its end, and exists only in the journal.
 struct Node {
     sim: SimEnv,
@@ -46,11 +65,16 @@ struct Node {
     /// The shard, number and last index of each round in flight.
     rounds: Vec<(usize, u64, u64)>,
     acknowledged: [u64; SHARDS],
+    clock: Arc<WriteClock>,
+    /// How long a write takes.
+    latency_ns: u64,
+    timers: Vec<(usize, Duration)>,
 }
 
 impl Node {
-    fn open(sim: SimEnv) -> Node {
-        let dir = Path::new("/d");
+    fn open(mut sim: SimEnv) -> Node {
+        let (dir, clock) = (Path::new("/d"), Arc::new(WriteClock::default()));
+        sim.env.clock = clock.clone();
         let shared = Arc::new(SharedJournal::open(&sim.env, dir, SHARDS, FILE_BYTES).unwrap());
         let config = StoreConfig {
             journal_bytes: FILE_BYTES,
@@ -61,8 +85,19 @@ impl Node {
         let open =
             |shard| Store::open_sharing(&sim.env, dir, shard, config.clone(), Some(shared.clone()));
         let (stores, reports) = (0..SHARDS).map(|shard| open(shard).unwrap()).unzip();
-        let (writes, rounds, acknowledged) = Default::default();
-        Node { sim, shared, stores, reports, writes, rounds, acknowledged }
+        let (writes, rounds, acknowledged, latency_ns, timers) = Default::default();
+        Node {
+            sim,
+            shared,
+            stores,
+            reports,
+            writes,
+            rounds,
+            acknowledged,
+            clock,
+            latency_ns,
+            timers,
+        }
     }
 
     /// Returns a node whose stores have all switched to the shared journal.
@@ -113,6 +148,7 @@ impl Node {
     fn handle(&mut self, progress: JournalProgress) -> Result<(), StoreError> {
         progress.durable.iter().for_each(|round| self.acknowledge(round));
         self.writes.extend(progress.write.map(|write| (write, false)));
+        self.timers.extend(progress.timer);
         progress.failed.map_or(Ok(()), |_| Err(StoreError::Poisoned))
     }
 
@@ -120,11 +156,19 @@ impl Node {
     fn advance(&mut self, position: usize) -> Result<(), StoreError> {
         let (write, has_run) = &mut self.writes[position];
         if !std::mem::replace(has_run, true) {
+            self.clock.step_ns.store(self.latency_ns, Ordering::Relaxed);
             write.run();
+            self.clock.step_ns.store(0, Ordering::Relaxed);
             return Ok(());
         }
         let (write, _) = self.writes.remove(position);
         self.handle(self.shared.write_done(write))
+    }
+
+    fn expire_timer(&mut self) -> Result<(), StoreError> {
+        let (writer, wait) = self.timers.remove(0);
+        self.clock.now_ns.fetch_add(wait.as_nanos() as u64, Ordering::Relaxed);
+        self.handle(self.shared.timer_expired(writer))
     }
 
     fn checkpoint(&mut self, shard: usize) -> Result<(), StoreError> {
@@ -155,6 +199,7 @@ impl Node {
             1..=5 if !self.writes.is_empty() => {
                 self.advance(random.below(self.writes.len() as u64) as usize)
             }
+            6 if !self.timers.is_empty() => self.expire_timer(),
             _ => self.append(shard),
         }
     }
@@ -183,6 +228,7 @@ fn acknowledged_rounds_survive_writes_out_of_order_and_any_crash() {
         for _ in 0..6 {
             let random = node.sim.random.clone();
             let fault = random.below(4);
+            node.latency_ns = [0, 0, 100_000, 4_000_000][random.below(4) as usize];
             match fault {
                 0 => node.sim.disk.cut_power_after(random.below(400)),
                 1 => node.sim.disk.fail_one_sync_after(random.below(100)),
@@ -222,6 +268,26 @@ fn a_write_after_a_torn_one_is_neither_acknowledged_nor_damage() {
     let node = Node::open(node.kill());
     node.assert_has([0; SHARDS]);
     assert_eq!(node.end(0), 0);
+}
+
+#[test]
+fn only_on_a_slow_disk_a_timer_writes_early_rounds_beside_the_write_in_flight() {
+    for (latency_ns, wait_us) in [(100_000, None), (1_000_000, Some(500)), (8_000_000, Some(2_000))]
+    {
+        let mut node = Node::sharing(1);
+        node.latency_ns = latency_ns;
+        node.append(0).unwrap();
+        node.finish_writes();
+        (0..SHARDS).for_each(|shard| node.append(shard).unwrap());
+        let waits = Vec::from_iter(node.timers.iter().map(|(_, wait)| wait.as_micros()));
+        assert_eq!((node.writes.len(), waits), (1, Vec::from_iter(wait_us)));
+        if wait_us.is_some() {
+            node.expire_timer().unwrap();
+            assert_eq!((node.writes.len(), node.timers.len()), (2, 0));
+        }
+        node.finish_writes();
+        assert_eq!(node.acknowledged, [2, 1, 1]);
+    }
 }
 
 #[test]
