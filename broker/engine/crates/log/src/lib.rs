@@ -3,6 +3,7 @@
 //!
 //! One thread per shard writes through [`Store`]; any thread reads through [`LogReader`].
 
+mod bounds;
 mod codec;
 mod disk_model;
 mod error;
@@ -21,6 +22,7 @@ mod segment;
 mod shared_journal;
 mod slice;
 mod space;
+mod state;
 mod store;
 mod types;
 

@@ -1,6 +1,5 @@
 //! Thread-safe log reads, served from the tail cache or from segments.
 
-use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
@@ -9,8 +8,10 @@ use bytes::Bytes;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::scan::{RecordHead, Scan};
 
+use crate::bounds::Bounds;
 use crate::segment::{FileRange, LenientReader, Segment, TermStart, Walker};
 use crate::slice::{SliceBuilder, SKIPPED_BYTES_MAX};
+use crate::state::{LogState, SharedState, TailBatch};
 use crate::types::{LogEnd, LogSlice, LogStart, TimestampedOffset};
 use crate::{LogEntry, LogId, ReadError, StoreError};
 
@@ -19,93 +20,6 @@ const CHUNK_BYTES_MIN: usize = 64 << 10;
 const CHUNK_BYTES_MAX: usize = 8 << 20;
 /// Read size when searching for a single batch.
 const SEEK_CHUNK_BYTES: usize = 64 << 10;
-
-/// A batch in the tail cache.
-#[derive(Clone)]
-pub(crate) struct TailBatch {
-    pub(crate) index: u64,
-    pub(crate) header: BatchHeader,
-    pub(crate) batch: Bytes,
-}
-
-/// Compacted offsets that have passed the steps of freeing the journal files with their batches
-/// (`store/undo.rs`).
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Undoable {
-    /// The active journal file has no earlier batch.
-    pub(crate) switched: i64,
-    /// After the checkpoint in flight, no journal file has.
-    pub(crate) checkpointing: i64,
-    /// No journal file has.
-    pub(crate) freed: i64,
-}
-
-impl Undoable {
-    /// Batches from `offset` onward may be journaled again.
-    pub(crate) fn limit(&mut self, offset: i64) {
-        for step in [&mut self.switched, &mut self.checkpointing, &mut self.freed] {
-            *step = offset.min(*step);
-        }
-    }
-}
-
-/// Log state shared between the writer and readers.
-pub(crate) struct LogState {
-    pub(crate) start: LogStart,
-    /// Oldest first; the last one is active.
-    pub(crate) segments: Vec<Arc<Segment>>,
-    /// The first entry of each term that is still in a segment.
-    pub(crate) terms: Vec<TermStart>,
-    pub(crate) last_index: u64,
-    pub(crate) end_offset: i64,
-    /// See [`LogReader::compacted_offset`].
-    pub(crate) compacted_offset: i64,
-    pub(crate) undoable: Undoable,
-    /// The newest batches, without gaps up to `last_index`; may be empty.
-    pub(crate) tail: VecDeque<TailBatch>,
-    /// The batches that left the tail last, in order. Only control batches keep their records.
-    pub(crate) evicted: VecDeque<TailBatch>,
-}
-
-impl LogState {
-    fn last_term(&self) -> u64 {
-        self.terms.last().map_or(self.start.term, |t| t.term.max(self.start.term))
-    }
-
-    fn term_at(&self, index: u64) -> Option<u64> {
-        if index == self.start.index {
-            return Some(self.start.term);
-        }
-        if index < self.start.index || index > self.last_index {
-            return None;
-        }
-        let position = self.terms.partition_point(|t| t.index <= index);
-        Some(position.checked_sub(1).map_or(self.start.term, |position| self.terms[position].term))
-    }
-
-    fn tail_at(&self, index: u64) -> Option<&TailBatch> {
-        let first = self.tail.front()?.index;
-        self.tail.get(usize::try_from(index.checked_sub(first)?).ok()?)
-    }
-
-    fn evicted_at(&self, index: u64) -> Option<(BatchHeader, &Bytes)> {
-        let position = self.evicted.binary_search_by_key(&index, |evicted| evicted.index).ok()?;
-        Some((self.evicted[position].header, &self.evicted[position].batch))
-    }
-
-    /// The segments that may hold entries at or after an index.
-    fn segments_from_index(&self, index: u64) -> &[Arc<Segment>] {
-        let position = self.segments.partition_point(|s| s.header.base_index <= index);
-        &self.segments[position.saturating_sub(1)..]
-    }
-
-    /// The segments from the one that holds `offset`.
-    fn segments_from_offset(&self, offset: i64) -> &[Arc<Segment>] {
-        // Segments with only Raft-only batches share their base offset with the next segment.
-        let position = self.segments.partition_point(|s| s.header.base_offset <= offset);
-        &self.segments[position.saturating_sub(1)..]
-    }
-}
 
 /// Returns the segments that a read of `bytes` can reach from anywhere in the first one.
 fn within_reach(segments: &[Arc<Segment>], bytes: usize) -> Vec<Arc<Segment>> {
@@ -129,7 +43,7 @@ fn bytes_from(segment: &Segment, offset: i64) -> u64 {
 #[derive(Clone)]
 pub struct LogReader {
     pub(crate) log_id: LogId,
-    pub(crate) state: Arc<RwLock<LogState>>,
+    pub(crate) state: Arc<SharedState>,
     /// Whether any segment was flagged as suspect.
     pub(crate) suspect: Arc<AtomicBool>,
     /// Write-locked during a truncation.
@@ -144,7 +58,12 @@ impl std::fmt::Debug for LogReader {
 
 impl LogReader {
     pub(crate) fn with<T>(&self, read: impl FnOnce(&LogState) -> T) -> T {
-        read(&self.state.read().expect("lock poisoned"))
+        read(&self.state.read())
+    }
+
+    #[inline]
+    fn bounds(&self) -> Bounds {
+        self.state.bounds()
     }
 
     /// Flags an unreadable segment for verification and repair.
@@ -180,13 +99,15 @@ impl LogReader {
     }
 
     /// The oldest index in the log; `last_index() + 1` when it is empty.
+    #[inline]
     pub fn first_index(&self) -> u64 {
-        self.with(|s| s.start.index + 1)
+        self.bounds().start_index + 1
     }
 
     /// The newest index, or the start index if the log is empty.
+    #[inline]
     pub fn last_index(&self) -> u64 {
-        self.with(|s| s.last_index)
+        self.bounds().last_index
     }
 
     pub fn end(&self) -> LogEnd {
@@ -200,20 +121,25 @@ impl LogReader {
 
     /// The term at `index`, for `first_index() - 1 ..= last_index()`.
     pub fn term_at(&self, index: u64) -> Option<u64> {
-        self.with(|s| s.term_at(index))
+        match self.bounds() {
+            bounds if (bounds.term_index..=bounds.last_index).contains(&index) => Some(bounds.term),
+            _ => self.with(|s| s.term_at(index)),
+        }
     }
 
     pub fn start(&self) -> LogStart {
         self.with(|s| s.start.clone())
     }
 
+    #[inline]
     pub fn start_offset(&self) -> i64 {
-        self.with(|s| s.start.offset)
+        self.bounds().start_offset
     }
 
     /// The log end offset, which the next record will receive.
+    #[inline]
     pub fn end_offset(&self) -> i64 {
-        self.with(|s| s.end_offset)
+        self.bounds().end_offset
     }
 
     /// No record below this offset has an older record with the same key before it.
@@ -252,7 +178,15 @@ impl LogReader {
     }
 
     /// Like [`LogReader::end_offset_at`], but returns `None` if the batch is unreadable.
+    #[inline]
     pub fn try_end_offset_at(&self, index: u64) -> Option<i64> {
+        match self.bounds() {
+            bounds if index >= bounds.last_index => Some(bounds.end_offset),
+            _ => self.find_end_offset(index),
+        }
+    }
+
+    fn find_end_offset(&self, index: u64) -> Option<i64> {
         let (cached, segment) = self.with(|s| {
             let cached = if index >= s.last_index {
                 Some(s.end_offset)
@@ -329,7 +263,7 @@ impl LogReader {
             }
             false
         };
-        if low <= self.with(|s| s.start.index) {
+        if low < self.first_index() {
             return Err(StoreError::Compacted(self.log_id));
         }
         let (tail, segments) = self.with(|s| {

@@ -9,14 +9,15 @@ mod metadata;
 use std::io::ErrorKind;
 use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, RwLock, Weak};
+use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use headrace_env::Disk;
 use headrace_wire::batch::{self, BatchHeader};
 
-use crate::reader::{LogReader, LogState, TailBatch, Undoable};
+use crate::reader::LogReader;
 use crate::segment::{remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart};
+use crate::state::{LogState, SharedState, StateGuard, TailBatch, Undoable};
 use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{codec, LogId, StoreError};
 pub(crate) use metadata::{MetadataFile, TruncationMarker};
@@ -113,7 +114,7 @@ impl Log {
         };
         let reader = LogReader {
             log_id,
-            state: Arc::new(RwLock::new(state)),
+            state: Arc::new(SharedState::new(state)),
             suspect: Arc::default(),
             truncating: Arc::default(),
         };
@@ -303,8 +304,8 @@ impl Log {
         update(&mut state.undoable, state.compacted_offset);
     }
 
-    fn write(&mut self) -> std::sync::RwLockWriteGuard<'_, LogState> {
-        self.reader.state.write().expect("lock poisoned")
+    fn write(&mut self) -> StateGuard<'_> {
+        self.reader.state.write()
     }
 
     fn set_empty(&mut self, start: LogStart) {
@@ -620,24 +621,27 @@ impl Log {
     /// Evicts the oldest cached batch if it is at `index`, and returns whether it did. Its header
     /// stays in memory until [`Log::forget_header`].
     pub(crate) fn evict(&mut self, index: u64) -> bool {
-        let mut state = self.write();
-        if state.tail.front().is_none_or(|batch| batch.index != index) {
-            return false;
-        }
-        let TailBatch { header, batch, .. } = state.tail.pop_front().expect("just checked");
-        // A copy, because a slice would pin the buffer of a whole request.
-        let kept = if header.is_control() { batch.to_vec() } else { batch::header_only(&batch) };
-        state.evicted.push_back(TailBatch { index, header, batch: kept.into() });
-        true
+        self.state.update_cache(|tail, evicted| {
+            if tail.front().is_none_or(|batch| batch.index != index) {
+                return false;
+            }
+            let TailBatch { header, batch, .. } = tail.pop_front().expect("just checked");
+            // A copy, because a slice would pin the buffer of a whole request.
+            let kept =
+                if header.is_control() { batch.to_vec() } else { batch::header_only(&batch) };
+            evicted.push_back(TailBatch { index, header, batch: kept.into() });
+            true
+        })
     }
 
     /// Drops the oldest header of an evicted batch.
     pub(crate) fn forget_header(&mut self) {
-        let mut state = self.write();
-        state.evicted.pop_front();
-        if state.evicted.len() < state.evicted.capacity() / 8 {
-            state.evicted.shrink_to_fit();
-        }
+        self.state.update_cache(|_, evicted| {
+            evicted.pop_front();
+            if evicted.len() < evicted.capacity() / 8 {
+                evicted.shrink_to_fit();
+            }
+        });
     }
 
     pub(crate) fn clear_cache(&mut self) {
