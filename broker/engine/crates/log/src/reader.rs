@@ -240,7 +240,11 @@ impl LogReader {
         self.with(|s| {
             let entry = |index| {
                 let (header, batch) = s.evicted_at(index)?;
-                Some(LogEntry { index, term: header.leader_epoch as u64, batch: batch.clone() })
+                let batch = match header.is_control() {
+                    true => batch.clone(),
+                    false => header.without_records().into(),
+                };
+                Some(LogEntry { index, term: header.leader_epoch as u64, batch })
             };
             (low..high).map_while(entry).collect()
         })

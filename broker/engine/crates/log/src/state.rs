@@ -53,7 +53,7 @@ pub(crate) struct LogState {
     pub(crate) undoable: Undoable,
     /// The newest batches, without gaps up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
-    /// The batches that left the tail last, in order. Only control batches keep their records.
+    /// The batches that left the tail last, in order. Only control batches keep their bytes.
     pub(crate) evicted: VecDeque<TailBatch>,
 }
 

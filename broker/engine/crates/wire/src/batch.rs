@@ -152,6 +152,26 @@ impl BatchHeader {
         Ok(())
     }
 
+    /// Encodes the header with a length that excludes the records. The CRC no longer matches.
+    pub fn without_records(&self) -> Vec<u8> {
+        let fields: [&[u8]; 13] = [
+            &self.base_offset.to_be_bytes(),
+            &((HEADER_BYTES - PREFIX_BYTES) as i32).to_be_bytes(),
+            &self.leader_epoch.to_be_bytes(),
+            &MAGIC.to_be_bytes(),
+            &self.crc.to_be_bytes(),
+            &self.attributes.to_be_bytes(),
+            &self.last_offset_delta.to_be_bytes(),
+            &self.base_timestamp_ms.to_be_bytes(),
+            &self.max_timestamp_ms.to_be_bytes(),
+            &self.producer_id.to_be_bytes(),
+            &self.producer_epoch.to_be_bytes(),
+            &self.base_sequence.to_be_bytes(),
+            &self.record_count.to_be_bytes(),
+        ];
+        fields.concat()
+    }
+
     /// Returns the base offset of the next batch.
     pub fn next_offset(&self) -> i64 {
         self.base_offset + i64::from(self.last_offset_delta) + 1
@@ -289,16 +309,6 @@ pub fn seal(batch: &mut [u8]) {
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 
-/// Returns a batch's header, with a length that excludes the records. The CRC no longer matches.
-///
-/// # Panics
-/// See [`stamp`].
-pub fn header_only(batch: &[u8]) -> Vec<u8> {
-    let mut header = batch[..HEADER_BYTES].to_vec();
-    header[8..12].copy_from_slice(&((HEADER_BYTES - PREFIX_BYTES) as i32).to_be_bytes());
-    header
-}
-
 /// The payload of a Raft no-op entry.
 pub const NO_CHANGE: &[u8] = &[0];
 
@@ -363,6 +373,15 @@ fn without_records(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_header_without_records_keeps_every_other_field() {
+        let mut batch = Vec::from_iter(1..=HEADER_BYTES as u8);
+        batch[8..12].copy_from_slice(&((HEADER_BYTES - PREFIX_BYTES) as i32).to_be_bytes());
+        batch[16] = MAGIC as u8;
+        let header = BatchHeader { size_bytes: 999, ..BatchHeader::parse(&batch).unwrap() };
+        assert_eq!(header.without_records(), batch);
+    }
 
     #[test]
     fn raft_only_batch_consumes_no_offset() {

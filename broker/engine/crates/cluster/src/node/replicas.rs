@@ -4,6 +4,7 @@ use std::collections::{BTreeSet, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, RwLock, RwLockReadGuard};
 
 use arc_swap::ArcSwap;
+use rustc_hash::FxHashMap;
 
 use crate::image::ReplicaGroupId;
 use crate::shard::{PartitionHandle, ReplicaSettings};
@@ -19,7 +20,7 @@ pub(crate) struct HostedReplica {
 pub(crate) struct Replicas {
     hosted: RwLock<HashMap<ReplicaGroupId, HostedReplica>>,
     /// The same handles for requests, which take no lock. A change copies only one of the maps.
-    handles: [ArcSwap<HashMap<ReplicaGroupId, PartitionHandle>>; 32],
+    handles: [ArcSwap<FxHashMap<ReplicaGroupId, PartitionHandle>>; 32],
     stored: Mutex<BTreeSet<ReplicaGroupId>>,
 }
 
@@ -42,7 +43,7 @@ impl Replicas {
         self.stored().remove(&group);
         let mut hosted = self.hosted.write().unwrap_or_else(|e| e.into_inner());
         let stripe = &self.handles[group as usize % self.handles.len()];
-        let (previous, mut handles) = (hosted.remove(&group), HashMap::clone(&stripe.load()));
+        let (previous, mut handles) = (hosted.remove(&group), FxHashMap::clone(&stripe.load()));
         handles.remove(&group);
         if let Some(replica) = new {
             handles.insert(group, replica.handle.clone());

@@ -13,7 +13,7 @@ use std::sync::{Arc, Weak};
 
 use bytes::{Bytes, BytesMut};
 use headrace_env::Disk;
-use headrace_wire::batch::{self, BatchHeader};
+use headrace_wire::batch::BatchHeader;
 
 use crate::reader::LogReader;
 use crate::segment::{remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart};
@@ -627,9 +627,8 @@ impl Log {
             }
             let TailBatch { header, batch, .. } = tail.pop_front().expect("just checked");
             // A copy, because a slice would pin the buffer of a whole request.
-            let kept =
-                if header.is_control() { batch.to_vec() } else { batch::header_only(&batch) };
-            evicted.push_back(TailBatch { index, header, batch: kept.into() });
+            let kept = if header.is_control() { &batch[..] } else { &[] };
+            evicted.push_back(TailBatch { index, header, batch: Bytes::copy_from_slice(kept) });
             true
         })
     }

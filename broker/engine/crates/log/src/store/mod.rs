@@ -19,12 +19,13 @@ mod scrub;
 mod tasks;
 mod undo;
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::VecDeque;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::Arc;
 
 use headrace_env::{Disk, Env};
+use rustc_hash::FxHashMap;
 
 use crate::frame::Change;
 use crate::io_budget::{IoBudget, Pacer};
@@ -57,7 +58,7 @@ pub struct Store {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     config: StoreConfig,
-    pub(crate) logs: HashMap<LogId, Log>,
+    pub(crate) logs: FxHashMap<LogId, Log>,
     /// Changes since the last round was taken.
     staged: Vec<(LogId, Change)>,
     staged_bytes: u64,
@@ -152,7 +153,7 @@ impl Store {
             disk,
             dir,
             config,
-            logs: recovered.logs,
+            logs: recovered.logs.into_iter().collect(),
             staged: Vec::new(),
             staged_bytes: 0,
             in_flight: RoundsInFlight::default(),
