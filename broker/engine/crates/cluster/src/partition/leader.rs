@@ -506,6 +506,10 @@ impl Leader {
         let _ = reply.send(Err(rejected));
     }
 
+    pub fn has_deletions(&self) -> bool {
+        !self.deletions.is_empty()
+    }
+
     /// Returns the last log start offset proposed by retention, or 0.
     pub fn retention_start(&self) -> i64 {
         self.retention_start

@@ -101,13 +101,12 @@ impl PartitionShared {
     /// Publishes new offsets and wakes subscribers if they changed.
     pub fn publish_offsets(&self, offsets: Offsets) {
         self.offsets.send_if_modified(|old| {
-            let changed = *old != offsets;
-            *old = offsets;
-            changed
+            // A later subscriber reads the offsets after this call has released their lock.
+            std::mem::replace(old, offsets) != offsets && self.offsets.receiver_count() > 0
         });
     }
 
-    /// Subscribes to offset changes.
+    /// Subscribes to offset changes. Read the current offsets afterward, not before.
     pub fn offsets_changed(&self) -> watch::Receiver<Offsets> {
         self.offsets.subscribe()
     }

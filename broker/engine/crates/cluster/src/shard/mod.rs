@@ -386,7 +386,7 @@ impl Shard {
             let leader = status.leader.filter(|&peer| peer != local_id).map(node_of);
             return reply.send(Err(PartitionError::NotLeader { leader }));
         }
-        self.wake.replicates |= replica.raft.peers().nth(1).is_some();
+        self.wake.replicates |= !replica.is_sole_member();
         let is_marker = BatchHeader::parse(&batch).is_ok_and(|header| header.is_control());
         // Stays zero for rejected and duplicate batches.
         let mut appended = 0;

@@ -228,10 +228,14 @@ impl Replica {
         Status { established: status.established && !self.waits_for_files, ..status }
     }
 
+    pub fn is_sole_member(&self) -> bool {
+        let members = self.raft.members();
+        members.voters.len() + members.learners.len() <= 1
+    }
+
     pub fn leader_status(&self, now: Moment) -> LeaderStatus {
         let status = self.status();
-        let members = self.raft.members();
-        let sole_member = members.voters.len() + members.learners.len() <= 1;
+        let (members, sole_member) = (self.raft.members(), self.is_sole_member());
         LeaderStatus {
             established: status.established,
             sole_voter: members.voters.len() == 1,
@@ -474,6 +478,9 @@ impl Replica {
         };
         leader.acknowledge(&self.settings.config, &progress);
         leader.confirm_barriers(acknowledged);
+        if !leader.has_deletions() {
+            return;
+        }
         let app = self.app.borrow();
         let in_sync = self.in_sync.as_ref().map_or(&[][..], |in_sync| in_sync.nodes());
         let matched =
@@ -495,9 +502,12 @@ impl Replica {
             self.settings.goal.as_ref().filter(|_| status.established && self.has_target_members());
         let reached_goal = goal.map(|goal| goal.version);
         let old = self.shared.view();
-        let changed = (old.leader, old.epoch, old.serving, &old.in_sync[..])
-            != (leader, epoch, serving, in_sync);
-        if changed || old.members != *members || old.reached_goal != reached_goal {
+        // Comparing slices calls `memcmp`, which is slow for short ones and slowest for empty ones.
+        let changed = (old.leader, old.epoch, old.serving) != (leader, epoch, serving)
+            || old.in_sync.iter().ne(in_sync);
+        let has_other_members = old.members.voters.iter().ne(&members.voters)
+            || old.members.learners.iter().ne(&members.learners);
+        if changed || has_other_members || old.reached_goal != reached_goal {
             let (in_sync, members) = (in_sync.to_vec(), members.clone());
             self.shared.publish_view(GroupView {
                 leader,
