@@ -262,7 +262,8 @@ impl JournalFile {
 
     /// Encodes a round and reserves its space at the end of the file.
     pub(crate) fn round(&mut self, number: u64, changes: &[(LogId, Change)]) -> EncodedRound {
-        let mut parts = vec![Bytes::new()];
+        let mut parts = Vec::with_capacity(2 * changes.len() + 3);
+        parts.push(Bytes::new());
         let mut frames = BytesMut::with_capacity(64 * changes.len());
         if let Some(first) = self.continues_in.filter(|_| self.is_fresh()) {
             frames.put_u8(CONTINUES_IN);

@@ -193,8 +193,9 @@ impl LogReader {
             } else if index <= s.start.index {
                 Some(s.start.offset)
             } else {
-                let header = s.tail_at(index).map(|t| t.header);
-                header.or_else(|| Some(s.evicted_at(index)?.0)).map(|h| h.next_offset())
+                // The batch before a new one may have left the cache long ago.
+                let next = s.tail_at(index + 1).map(|next| next.header.base_offset);
+                next.or_else(|| Some(s.evicted_at(index)?.0.next_offset()))
             };
             let first = cached
                 .is_none()

@@ -86,8 +86,9 @@ impl LogState {
     }
 
     pub(crate) fn tail_at(&self, index: u64) -> Option<&TailBatch> {
-        let first = self.tail.front()?.index;
-        self.tail.get(usize::try_from(index.checked_sub(first)?).ok()?)
+        let newer = usize::try_from(self.last_index.checked_sub(index)?).ok()?;
+        let position = self.tail.len().checked_sub(newer.checked_add(1)?)?;
+        self.tail.get(position).filter(|batch| batch.index == index)
     }
 
     pub(crate) fn evicted_at(&self, index: u64) -> Option<(BatchHeader, &Bytes)> {

@@ -36,6 +36,7 @@ pub(super) struct RoundInFlight {
 struct Processed {
     /// Messages are waiting for a staged write.
     staged: bool,
+    acts_before_sync: bool,
     /// Raft has another ready.
     has_more_work: bool,
     /// Corruption prevents a truncation, and no write is in progress.
@@ -104,7 +105,8 @@ impl Shard {
             self.guarded(group, |replica, outbox| process(replica, &store, outbox, node, &time));
         let Some(done) = done else { return };
         if done.staged {
-            self.staged.insert(group);
+            self.staged.push(group);
+            self.wake.acts_before_sync |= done.acts_before_sync;
         }
         if done.has_more_work {
             self.dirty.insert(group);
@@ -132,15 +134,9 @@ impl Shard {
             }
         };
         let seq = round.seq();
-        let groups: Vec<ReplicaGroupId> = std::mem::take(&mut self.staged).into_iter().collect();
-        for group in &groups {
-            if let Some(replica) = self.replicas.get_mut(group) {
-                self.wake.observe(&replica.settings.config);
-                for unsynced in replica.unsynced.iter_mut().filter(|u| u.round == 0) {
-                    unsynced.round = seq;
-                }
-            }
-        }
+        let mut groups = std::mem::take(&mut self.staged);
+        groups.sort_unstable();
+        groups.dedup();
         let controller = self.replicas.get(&CONTROLLER_GROUP);
         self.in_flight.push_back(RoundInFlight {
             seq,
@@ -183,7 +179,7 @@ impl Shard {
         self.update_backlog_gauge();
         for group in groups {
             self.guarded(group, |replica, outbox| {
-                while replica.unsynced.front().is_some_and(|u| u.round != 0 && u.round <= seq) {
+                while replica.unsynced.front().is_some_and(|u| u.round <= seq) {
                     let Some(unsynced) = replica.unsynced.pop_front() else { break };
                     replica.raft.persisted(unsynced.token);
                     match replica.health != Health::Whole || replica.waits_for_files {
@@ -236,6 +232,8 @@ fn process(
     }
     Ok(Processed {
         staged,
+        acts_before_sync: replica.settings.config.write_caching
+            || replica.settings.config.follower_reads,
         has_more_work: !waits(replica) && replica.raft.has_ready(),
         needs_refetch: is_blocked
             && replica.unsynced.is_empty()
@@ -265,8 +263,7 @@ fn leadership_change(
 /// Proposes this iteration's appends to Raft.
 fn propose(replica: &mut Replica) {
     let Some(leader) = &mut replica.leader else { return };
-    let status = replica.raft.status();
-    let same_term = u64::try_from(leader.epoch()) == Ok(status.term);
+    let same_term = u64::try_from(leader.epoch()) == Ok(replica.raft.hard_state().term);
     // The term changed or Raft rejected the proposal, so fail the pending appends.
     if !same_term || leader.propose(&mut replica.raft).is_err() {
         if let Some(leader) = replica.leader.take() {
@@ -302,7 +299,7 @@ fn handle_ready(
         let cache_acks = replica.raft.cached(&ready.messages_after_persist);
         outbox.send(group, cache_acks);
     }
-    Ok(await_sync(replica, outbox, ready))
+    Ok(await_sync(replica, outbox, ready, store.borrow().next_round()))
 }
 
 /// Returns whether the group's staged writes now survive a process crash, and the backlog is in
@@ -312,10 +309,10 @@ fn write_to_cache(store: &mut Store, group: ReplicaGroupId) -> Result<bool, Stri
     Ok(store.survives_restart(group) && store.unsynced_bytes() <= MAX_CACHED_BYTES)
 }
 
-fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady) -> bool {
+fn await_sync(replica: &mut Replica, outbox: &mut Outbox, ready: GroupReady, round: u64) -> bool {
     let messages: Vec<(PeerId, RaftMessage)> = ready.messages_after_persist;
     if ready.must_sync {
-        replica.unsynced.push_back(Unsynced { token: ready.token, messages, round: 0 });
+        replica.unsynced.push_back(Unsynced { token: ready.token, messages, round });
         return true;
     }
     // This ready needs no fsync, but its messages may acknowledge an earlier one that is pending.

@@ -217,7 +217,7 @@ pub struct Shard {
     heartbeats: BTreeSet<NodeId>,
     events: Vec<ShardEvent>,
     /// Groups with messages waiting for the next journal round.
-    staged: BTreeSet<ReplicaGroupId>,
+    staged: Vec<ReplicaGroupId>,
     /// Leadership changes in this iteration.
     changes: leadership::Changes,
     /// This shard's current contribution to the journal backlog gauge.
@@ -492,7 +492,7 @@ impl Shard {
     fn take_replica(&mut self, group: ReplicaGroupId) -> Option<Replica> {
         self.wake_peers(group);
         self.dirty.remove(&group);
-        self.staged.remove(&group);
+        self.staged.retain(|&staged| staged != group);
         self.quiescence.remove(group);
         self.replicas.remove(&group)
     }

@@ -81,7 +81,7 @@ impl Shard {
             quiescence: Quiescence::default(),
             heartbeats: BTreeSet::new(),
             events: Vec::new(),
-            staged: BTreeSet::new(),
+            staged: Vec::new(),
             changes: Default::default(),
             backlog_bytes: 0,
             unreadable_since_ms: BTreeMap::new(),

@@ -166,7 +166,7 @@ impl AppState {
 pub(crate) struct Unsynced {
     pub token: Token,
     pub messages: Vec<(PeerId, RaftMessage)>,
-    /// The journal round that covers them, or 0 if not yet assigned.
+    /// The journal round that covers them.
     pub round: u64,
 }
 

@@ -4,7 +4,6 @@
 //! early. Such appends share the wake-up at the end of the round, and one write per partition.
 
 use super::Input;
-use crate::partition::PartitionConfig;
 use crate::queue::CanWait;
 
 /// Larger appends are copied to their segments while the round syncs.
@@ -16,14 +15,10 @@ pub(super) struct WakePolicy {
     /// A producer's batch must be sent to followers at once.
     pub replicates: bool,
     /// An append can be acknowledged, or advance the high watermark, before its round.
-    acts_before_sync: bool,
+    pub acts_before_sync: bool,
 }
 
 impl WakePolicy {
-    pub fn observe(&mut self, config: &PartitionConfig) {
-        self.acts_before_sync |= config.write_caching || config.follower_reads;
-    }
-
     pub fn can_wait(&self, is_syncing: bool) -> CanWait<Input> {
         if !is_syncing || self.acts_before_sync {
             |_| false

@@ -48,6 +48,11 @@ impl Store {
         })
     }
 
+    /// Returns the number of the round that will hold the staged changes.
+    pub fn next_round(&self) -> u64 {
+        self.next_round
+    }
+
     pub fn has_staged_changes(&self) -> bool {
         !self.staged.is_empty()
     }
@@ -90,7 +95,8 @@ impl Store {
             && !self.journal.is_preallocated(limit)
             && self.retired.is_empty()
             && self.spare.last().is_some_and(|spare| spare.is_preallocated(limit));
-        let staged = std::mem::take(&mut self.staged);
+        let next = Vec::with_capacity(self.staged.len());
+        let staged = std::mem::replace(&mut self.staged, next);
         let bytes = std::mem::take(&mut self.staged_bytes);
         // If the journal is lost, only its directory shows that a log had entries and votes.
         let creates_log = staged.iter().any(|(_, change)| matches!(change, Change::Create(_)));
