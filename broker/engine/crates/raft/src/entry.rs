@@ -136,6 +136,14 @@ impl Payload {
         Some(Payload::Batch(entry.data.clone()))
     }
 
+    /// Like [`Payload::from_entry`], but moves a batch out of the entry.
+    pub(crate) fn take_from(entry: &mut Entry) -> Option<Payload> {
+        match entry.get_entry_type() == EntryType::EntryNormal && !entry.data.is_empty() {
+            true => Some(Payload::Batch(std::mem::take(&mut entry.data))),
+            false => Payload::from_entry(entry),
+        }
+    }
+
     pub(crate) fn into_entry(self, index: u64, term: u64) -> Entry {
         let mut entry = Entry { index, term, ..Entry::default() };
         match self {

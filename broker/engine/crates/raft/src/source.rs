@@ -75,7 +75,7 @@ pub trait EntrySource {
     /// The oldest retained index, or [`EntrySource::last_index`] + 1 if the log is empty.
     fn first_index(&self) -> u64;
     fn last_index(&self) -> u64;
-    /// Must be defined for `first_index - 1 ..= last_index`.
+    /// Must be defined for exactly `first_index - 1 ..= last_index`.
     fn term(&self, index: u64) -> Option<u64>;
     /// Returns entries in `low..high`: at least one, then as many as fit in `max_bytes`.
     ///
@@ -191,10 +191,10 @@ impl Storage for Adapter {
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {
-        if index + 1 < self.source.first_index() {
-            return Err(raft::Error::Store(StorageError::Compacted));
-        }
-        self.source.term(index).ok_or(raft::Error::Store(StorageError::Unavailable))
+        self.source.term(index).ok_or_else(|| match index + 1 < self.source.first_index() {
+            true => raft::Error::Store(StorageError::Compacted),
+            false => raft::Error::Store(StorageError::Unavailable),
+        })
     }
 
     fn first_index(&self) -> raft::Result<u64> {

@@ -96,7 +96,14 @@ impl Outbox {
     }
 
     /// Sends messages that carry no records.
+    #[inline]
     pub fn send(&mut self, group: ReplicaGroupId, messages: Vec<(PeerId, RaftMessage)>) {
+        if !messages.is_empty() {
+            self.send_all(group, messages);
+        }
+    }
+
+    fn send_all(&mut self, group: ReplicaGroupId, messages: Vec<(PeerId, RaftMessage)>) {
         for (peer, message) in messages {
             let channel = match message.body {
                 Body::Snapshot { .. } if group != CONTROLLER_GROUP => Channel::CatchUp,

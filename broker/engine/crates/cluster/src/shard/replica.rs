@@ -468,10 +468,13 @@ impl Replica {
                 .count()
         };
         let voters = self.raft.members().voters.len();
+        let committed = log.end_offset_at(acknowledged);
+        let end_at =
+            |index| if index == acknowledged { committed } else { log.end_offset_at(index) };
         let progress = AckProgress {
-            committed: log.end_offset_at(acknowledged),
-            durable: log.end_offset_at(status.commit),
-            written: log.end_offset_at(written.min(last)),
+            committed,
+            durable: end_at(status.commit),
+            written: end_at(written.min(last)),
             in_sync: self.in_sync.as_ref().map_or(1, IsrTracker::potential_size),
             majority: voters / 2 + 1,
             replicas_at: &replicas_at,

@@ -639,8 +639,8 @@ impl RaftGroup {
         let hard_state = self.hard_state();
         let mut changes = Vec::new();
         let mut committed = Vec::with_capacity(ready.committed_entries().len());
-        for entry in ready.take_committed_entries() {
-            let payload = Payload::from_entry(&entry)
+        for entry in &mut ready.take_committed_entries() {
+            let payload = Payload::take_from(entry)
                 .ok_or(SourceError::corrupt("unknown kind of committed entry"))?;
             if let Payload::Membership { change, .. } = payload {
                 changes.extend((entry.index > self.members_index).then_some(change));
@@ -668,7 +668,7 @@ impl RaftGroup {
 
     pub(crate) fn to_store(
         &self,
-        entries: Vec<Entry>,
+        mut entries: Vec<Entry>,
         snapshot: Option<&InstallSnapshot>,
     ) -> Result<Vec<LogEntry>, SourceError> {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
@@ -680,9 +680,9 @@ impl RaftGroup {
             })?,
         };
         let mut stored = Vec::with_capacity(entries.len());
-        for entry in entries {
+        for entry in &mut entries {
             let payload =
-                Payload::from_entry(&entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
+                Payload::take_from(entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
             let batch = payload
                 .into_batch(offset, entry.term)
                 .map_err(|error| SourceError::Corrupt(format!("entry {}: {error}", entry.index)))?;
@@ -754,6 +754,9 @@ impl RaftGroup {
     }
 
     fn outgoing(&mut self, messages: Vec<Message>) -> Vec<(PeerId, RaftMessage)> {
+        if messages.is_empty() {
+            return Vec::new();
+        }
         let mut out: Vec<_> = messages.into_iter().filter_map(RaftMessage::from_raft).collect();
         self.shorten_probes(&mut out);
         for (_, message) in &mut out {
