@@ -145,7 +145,7 @@ impl BatchHeader {
         let batch = data
             .get(..self.size_bytes)
             .ok_or(BatchError::Truncated { have: data.len(), need: self.size_bytes })?;
-        let computed = crc32c::crc32c(&batch[CRC_FROM..]);
+        let computed = crc_fast::crc32_iscsi(&batch[CRC_FROM..]);
         if computed != self.crc {
             return Err(BatchError::Crc { stored: self.crc, computed });
         }
@@ -305,7 +305,7 @@ pub(crate) fn set_compression(batch: &mut [u8], codec: Codec) {
 /// See [`stamp`].
 pub fn seal(batch: &mut [u8]) {
     assert!(batch.len() >= HEADER_BYTES, "seal requires a complete batch");
-    let crc = crc32c::crc32c(&batch[CRC_FROM..]);
+    let crc = crc_fast::crc32_iscsi(&batch[CRC_FROM..]);
     batch[17..21].copy_from_slice(&crc.to_be_bytes());
 }
 

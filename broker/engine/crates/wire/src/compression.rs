@@ -12,6 +12,7 @@
 
 use std::io::{self, Read, Write};
 
+use crate::decoders::{Lz4Reader, ZstdReader};
 use crate::error::DecodeError;
 
 /// The maximum decompressed batch size. Equals Apache Kafka's default `socket.request.max.bytes`,
@@ -75,9 +76,14 @@ pub fn reader(codec: Codec, data: &[u8]) -> io::Result<Box<dyn Read + '_>> {
         Codec::None => Box::new(data),
         Codec::Gzip => Box::new(flate2::bufread::MultiGzDecoder::new(data)),
         Codec::Snappy => Box::new(SnappyReader::new(data)?),
-        Codec::Lz4 => Box::new(lz4::Decoder::new(data)?),
-        // Accepts windows up to 128 MiB, as clients do. Only the part in use becomes resident.
-        Codec::Zstd => Box::new(zstd::stream::read::Decoder::with_buffer(data)?),
+        Codec::Lz4 => {
+            let is_whole = check_client_compatibility(codec, data).is_ok();
+            match Lz4Reader::new(data).filter(|_| is_whole) {
+                Some(reader) => Box::new(reader),
+                None => Box::new(lz4::Decoder::new(data)?),
+            }
+        }
+        Codec::Zstd => Box::new(ZstdReader::new(data)?),
     })
 }
 

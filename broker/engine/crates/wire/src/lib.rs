@@ -9,6 +9,7 @@ pub mod aborted;
 pub mod api;
 pub mod batch;
 pub mod compression;
+mod decoders;
 mod error;
 mod error_code;
 mod generated;
