@@ -40,9 +40,9 @@ impl Backups {
     /// Starts the background tasks, which are idle until the cluster has a bucket or a restore.
     pub fn start(deps: &ServiceDeps, coordinators: Coordinators) -> Backups {
         let service = Arc::new(Service::new(deps.clone(), coordinators));
-        service.spawn(scheduler::run(service.clone()));
-        service.spawn(checkpoint::run(service.clone()));
-        service.spawn(restore::run(service.clone()));
+        service.spawn_when_ready(scheduler::run(service.clone()));
+        service.spawn_when_ready(checkpoint::run(service.clone()));
+        service.spawn_when_ready(restore::run(service.clone()));
         Backups(service)
     }
 

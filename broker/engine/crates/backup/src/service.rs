@@ -27,6 +27,7 @@ use crate::tracking::{Replica, Tracked};
 pub(crate) const OBJECT_BYTES: usize = 8 << 20;
 const MAX_JOBS: usize = 64;
 const MAX_SWEEPS: usize = 2;
+const READY_POLL_INTERVAL: Duration = Duration::from_millis(100);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 pub(crate) const PROBE_TIMEOUT: Duration = Duration::from_secs(120);
 
@@ -122,6 +123,18 @@ impl Service {
                 _ = stop.wait_for(|&is_stopped| is_stopped) => {}
                 () = task => {}
             }
+        });
+    }
+
+    /// Like [`Self::spawn`], but first waits until the cluster has admitted this process. A copy of
+    /// a running node leads its only replicas until it is refused, and must not touch the bucket.
+    pub fn spawn_when_ready(&self, task: impl Future<Output = ()> + Send + 'static) {
+        let node = self.node().clone();
+        self.spawn(async move {
+            while !node.is_ready() {
+                tokio::time::sleep(READY_POLL_INTERVAL).await;
+            }
+            task.await;
         });
     }
 
