@@ -134,13 +134,6 @@ pub trait DiskFile: Send + Sync {
         Ok(data)
     }
 
-    /// Calls `visit` with the contents of a range, without copying them where that is possible.
-    /// The range must be within the file, and must not be changed or truncated during the call.
-    fn inspect(&self, range: Range<u64>, visit: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        visit(&self.read_vec_at((range.end - range.start) as usize, range.start)?);
-        Ok(())
-    }
-
     /// Writes all of `data`. A failed write may have been partially applied.
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()>;
 
@@ -160,6 +153,10 @@ pub trait DiskFile: Send + Sync {
 
     /// Hints that a range will be read soon.
     fn prefetch(&self, _position: u64, _len: u64) {}
+
+    /// Starts a new cache epoch unless the range is cached, because the kernel's read-ahead is about
+    /// to load it.
+    fn expect_read_ahead(&self, _position: u64, _len: u64) {}
 
     /// Hints that a range need not stay in the page cache.
     fn evict(&self, _range: Range<u64>) {}

@@ -8,8 +8,6 @@ use std::os::fd::AsRawFd;
 pub(crate) struct Mapping {
     address: *mut libc::c_void,
     len: usize,
-    /// The bytes between the page boundary and the requested start.
-    padding: usize,
 }
 
 impl Mapping {
@@ -25,7 +23,7 @@ impl Mapping {
             unsafe { libc::mmap(anywhere, len, libc::PROT_READ, libc::MAP_SHARED, fd, offset) };
         match address == libc::MAP_FAILED {
             true => Err(io::Error::last_os_error()),
-            false => Ok(Mapping { address, len, padding: padding as usize }),
+            false => Ok(Mapping { address, len }),
         }
     }
 
@@ -36,21 +34,6 @@ impl Mapping {
         // SAFETY: `pages` has one byte for each mapped page.
         let status = unsafe { libc::mincore(self.address, self.len, pages.as_mut_ptr()) };
         status == 0 && pages.iter().all(|page| page & 1 == 1)
-    }
-
-    /// Loads all pages and returns the bytes. Unlike an access, this reports a read error or a
-    /// short file instead of raising SIGBUS. Always fails before Linux 5.14.
-    ///
-    /// # Safety
-    /// The mapped part of the file must not be changed or truncated while the result is in use.
-    pub(crate) unsafe fn load(&self) -> io::Result<&[u8]> {
-        // SAFETY: the range is mapped, and the call does not change its contents.
-        if unsafe { libc::madvise(self.address, self.len, libc::MADV_POPULATE_READ) } != 0 {
-            return Err(io::Error::last_os_error());
-        }
-        // SAFETY: all pages are readable, and the caller keeps them so.
-        let pages = unsafe { std::slice::from_raw_parts(self.address.cast::<u8>(), self.len) };
-        Ok(&pages[self.padding..])
     }
 }
 

@@ -90,18 +90,6 @@ mod tests {
     use crate::{Disk, OpenMode, RealDisk};
 
     #[test]
-    fn inspecting_beyond_the_end_of_a_file_fails_without_a_signal() {
-        let dir = tempfile::tempdir().unwrap();
-        let file = RealDisk.open(&dir.path().join("f"), OpenMode::Create).unwrap();
-        let data = Vec::from_iter((0..20_000).map(|n| (n % 251) as u8));
-        file.write_all_at(&data, 0).unwrap();
-        let mut seen = Vec::new();
-        file.inspect(5_000..20_000, &mut |bytes| seen = bytes.to_vec()).unwrap();
-        assert_eq!(seen, data[5_000..]);
-        assert!(file.inspect(5_000..200_000, &mut |_| unreachable!()).is_err());
-    }
-
-    #[test]
     fn loading_uncached_pages_and_another_writer_each_start_an_epoch() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("f");
@@ -121,5 +109,9 @@ mod tests {
         File::open(&path).unwrap().set_modified(later).unwrap();
         assert!(file.is_cached(written));
         assert_eq!(file.cache_epoch(), 3);
+        file.expect_read_ahead(64 << 20, 5_000);
+        assert_eq!(file.cache_epoch(), 3);
+        file.expect_read_ahead(32 << 20, 5_000);
+        assert_eq!(file.cache_epoch(), 4);
     }
 }

@@ -18,7 +18,6 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::Advice;
 
 use super::direct::DirectFile;
-use crate::mapping::Mapping;
 use crate::page_cache::CacheTracker;
 use crate::{Clock, Disk, DiskFile, FileTimes, OpenMode, Random, Space};
 
@@ -269,19 +268,6 @@ impl DiskFile for RealFile {
         Ok(data)
     }
 
-    fn inspect(&self, range: Range<u64>, visit: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let len = range.end - range.start;
-        // Faults alone would read the range in small steps.
-        self.prefetch(range.start, len);
-        let mapping = Mapping::new(&self.file, range.clone());
-        // SAFETY: the contract of `inspect` rules out changes by this process.
-        match mapping.as_ref().ok().and_then(|mapping| unsafe { mapping.load() }.ok()) {
-            Some(bytes) => visit(bytes),
-            None => visit(&self.read_vec_at(len as usize, range.start)?),
-        }
-        Ok(())
-    }
-
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         self.cache.write(&self.file, position, || self.file.write_all_at(data, position))
     }
@@ -318,6 +304,10 @@ impl DiskFile for RealFile {
         if self.cache.before_read(&self.file, position, len) {
             self.advise(position, len, Advice::WillNeed);
         }
+    }
+
+    fn expect_read_ahead(&self, position: u64, len: u64) {
+        self.cache.before_read(&self.file, position, len);
     }
 
     fn evict(&self, range: Range<u64>) {

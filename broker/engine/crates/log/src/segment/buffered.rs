@@ -131,11 +131,6 @@ impl DiskFile for BufferedFile {
         self.read_exact_at(&mut data, position).map(|()| data)
     }
 
-    fn inspect(&self, range: Range<u64>, visit: &mut dyn FnMut(&[u8])) -> io::Result<()> {
-        let file = if range.end <= self.written_before() { &*self.file } else { self.written()? };
-        file.inspect(range, visit)
-    }
-
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
         self.written()?.write_all_at(data, position)
     }
@@ -154,6 +149,10 @@ impl DiskFile for BufferedFile {
 
     fn prefetch(&self, position: u64, len: u64) {
         self.file.prefetch(position, len.min(self.written_before().saturating_sub(position)));
+    }
+
+    fn expect_read_ahead(&self, position: u64, len: u64) {
+        self.file.expect_read_ahead(position, len);
     }
 
     fn evict(&self, range: Range<u64>) {

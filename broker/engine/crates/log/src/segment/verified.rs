@@ -185,7 +185,7 @@ impl Segment {
         (is_usable && range.is_current()).then_some(range)
     }
 
-    /// Verifies the batches from the one that contains `offsets.start` in the page cache, up to the
+    /// Verifies the batches from the one that contains `offsets.start`, up to the
     /// first that a consumer must not get as it is. Blocks, and must not overlap a truncation.
     /// Errors are left for an ordinary read to meet.
     pub(crate) fn verify_range(
@@ -208,16 +208,11 @@ impl Segment {
             return None;
         }
         let mut cursor = LogCursor { index: mark.index, offset: Some(mark.offset), terms };
-        let mut verified = None;
-        let mut visit = |data: &[u8]| {
-            // The consumer's next fetch. Like any read from the disk, it starts a new epoch.
-            self.file.prefetch(end, (len - end).min(max_bytes));
-            let epoch = self.file.cache_epoch();
-            let run = verified_run(data, &mut cursor, &offsets, max_bytes);
-            verified = run.map(|(run, next_offset)| (epoch, run, next_offset));
-        };
-        self.file.inspect(mark.position..end, &mut visit).ok()?;
-        let (epoch, run, next_offset) = verified?;
+        // The consumer's next fetch. `prefetch` would load it in small pages, at twice the cost.
+        self.file.expect_read_ahead(end, (len - end).min(max_bytes));
+        let data = self.file.read_vec_at((end - mark.position) as usize, mark.position).ok()?;
+        let epoch = self.file.cache_epoch();
+        let (run, next_offset) = verified_run(&data, &mut cursor, &offsets, max_bytes)?;
         let positions = mark.position + run.start..mark.position + run.end;
         let end = Boundary { position: positions.end, offset: next_offset };
         self.record_verified(epoch, positions.start, end);
