@@ -159,12 +159,12 @@ impl State {
         let next = Window { start_ns: self.counted_ns, has_checkpoint, ..Window::default() };
         let window = std::mem::replace(&mut self.window, next);
         self.latency_ns = Some(latency_ns + latency_ns / 256);
-        if 2 * window.busy_ns >= elapsed_ns {
-            self.learn(&window, latency_ns);
-        }
         let payload = (window.total.journaled_bytes + window.total.bypassed_bytes) as f64;
         let peak = self.payload_per_ns * LOAD_MEMORY_NS / (LOAD_MEMORY_NS + elapsed_ns as f64);
         self.payload_per_ns = peak.max(payload / elapsed_ns as f64);
+        if 2 * window.busy_ns >= elapsed_ns {
+            self.learn(&window, latency_ns);
+        }
         Some(self.threshold())
     }
 
@@ -183,7 +183,9 @@ impl State {
             let before = self.bytes_per_ns.unwrap_or(1.5 * bytes_per_ns);
             let weight = window.busy_ns as f64 / (window.busy_ns as f64 + BANDWIDTH_MEMORY_NS);
             let sample = window.rate(2 * journaled_bytes + bypassed_bytes);
-            self.bytes_per_ns = Some(before + weight * (sample - before));
+            // A load that keeps the disk this busy takes a large part of its bandwidth.
+            let ceiling = 3.0 * self.payload_per_ns;
+            self.bytes_per_ns = Some(ceiling.min(before + weight * (sample - before)));
         }
     }
 
@@ -377,6 +379,13 @@ mod tests {
                 assert!(Run::on(disk).load(disk, 3_600, logs, kb, 0) <= 1, "{checkpoint_mb}, {kb}");
             }
         }
+    }
+
+    #[test]
+    fn a_lower_cap_is_noticed_within_two_seconds() {
+        let mut run = Run::on(CLOUD);
+        run.model.state_at(0).bytes_per_ns = Some(2.0);
+        assert!(run.load(CLOUD, 2, 16, 128, 0) >= 50);
     }
 
     #[test]
