@@ -16,9 +16,7 @@ use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 
 use crate::reader::LogReader;
-use crate::segment::{
-    needs_own_segment, remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart,
-};
+use crate::segment::{remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart};
 use crate::state::{LogState, SharedState, StateGuard, TailBatch, Undoable};
 use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
 use crate::{codec, LogId, StoreError};
@@ -410,11 +408,9 @@ impl Log {
         while from < entries.len() {
             let segment = self.segment_for(disk, &headers[from], &entries[from])?;
             let mut len = segment.len();
-            let following = headers[from + 1..].iter().zip(&entries[from..]);
-            let fits = following.take_while(|(header, previous)| {
+            let fits = headers[from..].iter().skip(1).take_while(|header| {
                 len += header.size_bytes as u64;
                 len + header.size_bytes as u64 <= self.config.segment_bytes
-                    && !needs_own_segment(header, previous.term)
             });
             let to = from + 1 + fits.count();
             let batches = entries[from..to].iter().map(|entry| entry.batch.clone());
@@ -444,13 +440,9 @@ impl Log {
     ) -> Result<Arc<Segment>, StoreError> {
         let last = self.with(|state| state.segments.last().cloned());
         if let Some(segment) = last {
-            let (fits, next_offset) = segment.with(|body| {
-                let has_room = body.len + header.size_bytes as u64 <= self.config.segment_bytes;
-                let may_follow =
-                    body.terms.last().is_none_or(|last| !needs_own_segment(header, last.term));
-                let is_empty = body.next_index == segment.header.base_index;
-                (is_empty || (has_room && may_follow), body.next_offset)
-            });
+            let (len, empty, next_offset) =
+                segment.with(|b| (b.len, b.next_index == segment.header.base_index, b.next_offset));
+            let fits = empty || len + header.size_bytes as u64 <= self.config.segment_bytes;
             // Never append to a compacted segment: its header would mark the new batch as cleaned.
             let uncompacted = segment.header.cleaned_ms == 0;
             // Offsets can mismatch if a crash restored truncated entries before the log start.

@@ -163,13 +163,6 @@ impl<'a> InPlaceWriter<'a> {
     }
 }
 
-/// Whether a batch cannot follow one of `previous_term` in the same segment. A leader begins its
-/// term without records, so any other change within a segment proves that an epoch is corrupt. Only
-/// a salvage begins a term with records.
-pub(crate) fn needs_own_segment(header: &BatchHeader, previous_term: u64) -> bool {
-    term_of(header) != previous_term && !header.is_raft_only() && !header.is_emptied()
-}
-
 /// Write buffer size.
 const REWRITE_BYTES: usize = 1 << 20;
 
@@ -381,8 +374,8 @@ impl Segment {
     /// Validates and rewrites the data after the synced prefix. After a failed sync the kernel
     /// marks unwritten pages clean, so the next sync would otherwise skip them.
     ///
-    /// The CRC does not cover the leader epoch, so it must be nondecreasing and within `terms`, and
-    /// must not change with [`needs_own_segment`]. If two epochs conflict, neither is trusted.
+    /// The CRC does not cover the leader epoch, so it must be nondecreasing and within `terms`. If
+    /// two epochs conflict, neither is trusted.
     fn scan(&self, file_len: u64, terms: &RangeInclusive<u64>) -> Result<ScanResult, StoreError> {
         let mut body = self.body.write().expect("lock poisoned");
         let mut opened = ScanResult::default();
@@ -391,8 +384,6 @@ impl Segment {
         let mut writer = InPlaceWriter::new(self, &body);
         // The segment state just before each new term, for rolling back.
         let mut term_starts: Vec<(u64, SegmentState)> = Vec::new();
-        // The state before the previous batch, unless the one before that confirms its epoch.
-        let mut unconfirmed: Option<SegmentState> = None;
         loop {
             match walker.next_stored() {
                 Ok(None) => break,
@@ -409,14 +400,6 @@ impl Segment {
                         }
                         break;
                     }
-                    if !body.terms.is_empty() && needs_own_segment(&stored.headers[0], last) {
-                        let reason = format!("unexpected leader epoch at byte {}", body.len);
-                        opened.reason = Some(reason);
-                        unconfirmed.into_iter().for_each(|before| *body = before);
-                        break;
-                    }
-                    let may_begin_term = body.terms.is_empty() || stored.headers[0].is_raft_only();
-                    unconfirmed = may_begin_term.then(|| body.clone());
                     if body.terms.last().is_none_or(|mark| mark.term < term) {
                         term_starts.push((term, body.clone()));
                     }

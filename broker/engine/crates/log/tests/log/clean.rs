@@ -385,11 +385,8 @@ fn emptied_batches_use_almost_no_space() {
     let mut log = Log::new();
     log.put(&[("kept", Some("1"))]);
     for n in 0..4_000 {
-        let (builder, term) = (BatchBuilder::new().producer(5, 0, n), 1 + n as u64 / 1_000);
-        if n % 1_000 == 0 {
-            log.append(term, &raft_only(0, 0, -1, b"x"));
-        }
-        log.append(term, &batch(builder, &[("k", Some("1")), ("k", Some("2"))]));
+        let builder = BatchBuilder::new().producer(5, 0, n);
+        log.append(1 + n as u64 / 1_000, &batch(builder, &[("k", Some("1")), ("k", Some("2"))]));
     }
     log.close_segment();
     let positions = log.positions();

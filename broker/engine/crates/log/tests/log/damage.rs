@@ -614,7 +614,8 @@ fn an_interrupted_truncation_of_a_corrupt_segment_is_reported_as_damage() {
     round(&mut store);
     let index = first_index(&path) + 1;
     let offset = 2 * (index as i64 - 1);
-    let batch = headrace_wire::batch::raft_only(offset, TERM as i32 + 1, -1, b"x");
+    let mut batch = entry(index, offset).batch.to_vec();
+    stamp(&mut batch, offset, TERM as i32 + 1);
     let conflict = LogEntry { index, term: TERM + 1, batch: batch.into() };
     store.stage(LOG, vec![conflict], None).unwrap();
     // The checkpoint writes the index file, but the truncation's round is lost.

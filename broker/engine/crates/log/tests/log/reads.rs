@@ -35,23 +35,17 @@ struct Fixture {
 /// increases every ten entries.
 fn fixture(plan: &[u32], tail_cache_bytes: usize, segment_bytes: u64) -> Fixture {
     let plan = plan.iter().zip(1..).map(|(&records, index)| (records, 100 * index));
-    written(plan, 10, tail_cache_bytes, segment_bytes)
-}
-
-/// Like [`fixture`], but only their size ends the segments. Nothing is in the tail cache.
-fn in_one_term(plan: &[u32], segment_bytes: u64) -> Fixture {
-    written(plan.iter().map(|&records| (records, 100)), u64::MAX, 0, segment_bytes)
+    written(plan, tail_cache_bytes, segment_bytes)
 }
 
 /// Writes one single-record entry per timestamp.
 fn timed(times: &[i64], segment_bytes: u64) -> Fixture {
-    written(times.iter().map(|&time| (1, time)), u64::MAX, 0, segment_bytes)
+    written(times.iter().map(|&time| (1, time)), 0, segment_bytes)
 }
 
 /// `plan` gives each entry's record count and first timestamp.
 fn written(
     plan: impl Iterator<Item = (u32, i64)>,
-    entries_per_term: u64,
     tail_cache_bytes: usize,
     segment_bytes: u64,
 ) -> Fixture {
@@ -62,7 +56,7 @@ fn written(
     store.create_log(LOG, LogMeta::default(), log).unwrap();
     let (mut written, mut offset) = (Vec::new(), 0);
     for (position, (records, time)) in plan.enumerate() {
-        let (index, term) = (position as u64 + 1, position as u64 / entries_per_term + 1);
+        let (index, term) = (position as u64 + 1, position as u64 / 10 + 1);
         let epoch = i32::try_from(term).unwrap();
         let batch = match records {
             0 => Bytes::from(raft_only(offset, epoch, -1, b"x")),
@@ -642,7 +636,7 @@ fn a_verified_range_holds_what_a_read_returns_and_nothing_corrupt() {
 
 #[test]
 fn only_recently_verified_bytes_have_a_file_range() {
-    let mut fixture = in_one_term(&[1; 50], 1 << 20).reopened();
+    let mut fixture = fixture(&[1; 50], 0, 1 << 20).reopened();
     let log = fixture.store.log(LOG).unwrap().reader();
     let (range, read) = (|| log.file_range(0..50, 1, 1 << 20), || log.read(0, 1 << 20, 50, true));
     for _ in 0..2 {
@@ -660,7 +654,7 @@ fn only_recently_verified_bytes_have_a_file_range() {
 
 #[test]
 fn the_index_of_a_closed_segment_is_in_memory_only_while_it_is_used() {
-    let mut fixture = in_one_term(&[1; 6_000], 300_000).reopened();
+    let mut fixture = fixture(&[1; 6_000], 0, 300_000).reopened();
     let index = fixture.files("idx").remove(0);
     let index_bytes = fixture.sim.disk.open(&index, OpenMode::Read).unwrap().len().unwrap();
     for _ in 0..2 {
@@ -675,7 +669,7 @@ fn the_index_of_a_closed_segment_is_in_memory_only_while_it_is_used() {
 
 #[test]
 fn scrubbing_keeps_to_its_rate_and_reaches_the_end_of_a_segment() {
-    let mut fixture = in_one_term(&[1_000; 200], 10 << 20);
+    let mut fixture = fixture(&[1_000; 200], 0, 10 << 20);
     fixture.store.set_io_budget(IoBudget::new(1 << 40, 2 << 20).into());
     fixture.flip(&fixture.files("log")[0], 9 << 20);
     let found_ms = (0..10_000).step_by(100).find(|&now_ms| {
