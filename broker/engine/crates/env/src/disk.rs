@@ -154,8 +154,8 @@ pub trait DiskFile: Send + Sync {
     /// Hints that a range will be read soon.
     fn prefetch(&self, _position: u64, _len: u64) {}
 
-    /// Starts a new cache epoch unless the range is cached, because the kernel's read-ahead is about
-    /// to load it.
+    /// Starts a new cache epoch unless the range is cached, because the kernel's read-ahead is
+    /// about to load it.
     fn expect_read_ahead(&self, _position: u64, _len: u64) {}
 
     /// Hints that a range need not stay in the page cache.

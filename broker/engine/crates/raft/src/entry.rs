@@ -160,6 +160,22 @@ impl Payload {
         entry
     }
 
+    /// Like [`Payload::into_batch`], but the first entry of a term records the previous term.
+    pub(crate) fn into_batch_after(
+        self,
+        previous_term: Option<u64>,
+        offset: i64,
+        term: u64,
+    ) -> Result<Bytes, SourceError> {
+        let epochs = (previous_term.map(i32::try_from), i32::try_from(term));
+        match (&self, epochs) {
+            (Payload::Empty, (Some(Ok(previous)), Ok(epoch))) if previous < epoch => {
+                Ok(batch::begin_epoch(offset, epoch, previous).into())
+            }
+            _ => self.into_batch(offset, term),
+        }
+    }
+
     /// Encodes the payload for storage. `offset` is the previous entry's end offset.
     pub(crate) fn into_batch(self, offset: i64, term: u64) -> Result<Bytes, SourceError> {
         let epoch = i32::try_from(term)

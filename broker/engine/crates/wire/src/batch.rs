@@ -172,6 +172,14 @@ impl BatchHeader {
         fields.concat()
     }
 
+    /// Returns the previous batch's leader epoch, if this is a batch from [`begin_epoch`] that has
+    /// not been stamped with another epoch since.
+    pub fn previous_epoch(&self) -> Option<i32> {
+        let epochs = !self.base_timestamp_ms;
+        let is_recorded = self.is_raft_only() && epochs > 0;
+        (is_recorded && epochs >> 32 == self.leader_epoch.into()).then_some(epochs as i32)
+    }
+
     /// Returns the base offset of the next batch.
     pub fn next_offset(&self) -> i64 {
         self.base_offset + i64::from(self.last_offset_delta) + 1
@@ -323,6 +331,16 @@ pub fn raft_only(
     payload: &[u8],
 ) -> Vec<u8> {
     without_records(base_offset, leader_epoch, timestamp_ms, (CONTROL_BIT, -1), payload)
+}
+
+/// Builds the Raft no-op that begins an epoch. No checksum covers a batch's epoch field, so its
+/// base timestamp holds both epochs, complemented to differ from any real time.
+pub fn begin_epoch(base_offset: i64, leader_epoch: i32, previous_epoch: i32) -> Vec<u8> {
+    let mut batch = raft_only(base_offset, leader_epoch, -1, NO_CHANGE);
+    let epochs = i64::from(leader_epoch) << 32 | i64::from(previous_epoch);
+    batch[27..35].copy_from_slice(&(!epochs).to_be_bytes());
+    seal(&mut batch);
+    batch
 }
 
 /// Builds an empty batch that spans `offsets` offsets, as compaction would leave it.

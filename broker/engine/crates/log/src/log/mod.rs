@@ -195,7 +195,9 @@ impl Log {
             let min_term = log.with(|state| state.terms.last().map_or(0, |mark| mark.term));
             let terms = || {
                 min_term
-                    ..=next.and_then(|next| Segment::first_term(disk, &next)).unwrap_or(u64::MAX)
+                    ..=next
+                        .and_then(|next| Segment::max_term_before(disk, &next))
+                        .unwrap_or(u64::MAX)
             };
             let loaded = match Segment::open(disk, &path, meta, interval, is_closed, terms) {
                 Ok(loaded) => loaded,

@@ -353,14 +353,14 @@ impl Segment {
         Header::read(&*file, path)
     }
 
-    /// Returns the term of the first batch of an uncompacted segment. The term in the header can be
-    /// stale if a crash partly undid a truncation.
-    pub(crate) fn first_term(disk: &dyn Disk, path: &Path) -> Option<u64> {
+    /// Returns the highest term that can precede an uncompacted segment. The term in the header can
+    /// be stale if a crash partly undid a truncation.
+    pub(crate) fn max_term_before(disk: &dyn Disk, path: &Path) -> Option<u64> {
         Self::stored_header(disk, path).ok()?.filter(|header| header.cleaned_ms == 0)?;
         let file = disk.open(path, OpenMode::Read).ok()?;
         let end = file.len().ok()?;
         let first = Walker::new(path, file, HEADER_BYTES, end, 4 << 10).next().ok()??;
-        u64::try_from(first.header.leader_epoch).ok()
+        u64::try_from(first.header.previous_epoch().unwrap_or(first.header.leader_epoch)).ok()
     }
 
     /// Returns `None` if the index file is missing or corrupt.
@@ -374,8 +374,8 @@ impl Segment {
     /// Validates and rewrites the data after the synced prefix. After a failed sync the kernel
     /// marks unwritten pages clean, so the next sync would otherwise skip them.
     ///
-    /// The CRC does not cover the leader epoch, so it must be nondecreasing and within `terms`. If
-    /// two epochs conflict, neither is trusted.
+    /// The CRC does not cover the leader epoch, so it must be nondecreasing, within `terms`, and no
+    /// higher than the next term's first entry says. If two epochs conflict, neither is trusted.
     fn scan(&self, file_len: u64, terms: &RangeInclusive<u64>) -> Result<ScanResult, StoreError> {
         let mut body = self.body.write().expect("lock poisoned");
         let mut opened = ScanResult::default();
@@ -390,11 +390,12 @@ impl Segment {
                 Ok(Some(stored)) if stored.headers[0].base_offset == body.next_offset => {
                     let term = stored.headers[0].leader_epoch as u64;
                     let last = body.terms.last().map_or(0, |mark| mark.term);
-                    if term < last || !terms.contains(&term) {
+                    let max_last = stored.headers[0].previous_epoch().map_or(term, |e| e as u64);
+                    if max_last < last || !terms.contains(&term) {
                         let reason = format!("unexpected leader epoch at byte {}", body.len);
                         opened.reason = Some(reason);
                         let conflict =
-                            term_starts.iter().position(|&(term_starts, _)| term_starts > term);
+                            term_starts.iter().position(|&(term_starts, _)| term_starts > max_last);
                         if let Some(slot) = conflict {
                             *body = term_starts.swap_remove(slot).1;
                         }

@@ -2,12 +2,14 @@
 
 use std::path::Path;
 
+use headrace_env::sim::SimEnv;
 use headrace_env::Disk;
-use headrace_log::{Markers, SalvagePreview};
+use headrace_log::{HardState, LogEntry, LogMeta, Markers, SalvagePreview};
+use headrace_wire::batch::{begin_epoch, stamp};
 
 use crate::damage::{
-    all_but, cut, epoch_at, first_index, flip, open, populated_env, records, segments, END,
-    ENTRIES, LOG, TERM,
+    all_but, config, cut, entry, epoch_at, first_index, flip, open, populated_env, records, round,
+    segments, END, ENTRIES, LOG, TERM,
 };
 
 /// Returns the term and the index of the last readable entry.
@@ -33,6 +35,43 @@ fn corrupt_epoch_is_detected_without_index_file() {
         // The records themselves are intact.
         store.salvage(LOG, &Markers::new(), 0).unwrap();
         assert_eq!((records(&store), store.missing(LOG)), (all_but(|_| false), vec![]));
+    }
+}
+
+#[test]
+fn records_never_keep_an_epoch_between_those_of_two_terms() {
+    // As in Raft, each term begins without records.
+    const TERMS: [u64; 7] = [2, 2, 2, 529, 529, 529, 1_100];
+    let epoch_bits =
+        [1, 2, 4, 5].into_iter().flat_map(|batch| (0..12).map(move |bit| (batch, bit)));
+    for ((corrupt, bit), has_journal) in epoch_bits.flat_map(|at| [(at, true), (at, false)]) {
+        let sim = SimEnv::new(1);
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), config()).unwrap();
+        for (index, term) in (1..).zip(TERMS) {
+            let log = store.log(LOG).unwrap();
+            let mut batch = match log.last_term() == term {
+                true => entry(index, 0).batch.to_vec(),
+                false => begin_epoch(0, term as i32, log.last_term() as i32),
+            };
+            stamp(&mut batch, log.end_offset(), term as i32);
+            let hard = HardState { term, vote: 0, commit: index - 1 };
+            let entry = LogEntry { index, term, batch: batch.into() };
+            store.stage(LOG, vec![entry], Some(hard)).unwrap();
+            round(&mut store);
+        }
+        store.flush_and_close().unwrap();
+        let path = segments(&sim).pop().unwrap();
+        sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+        let position = epoch_at(&sim, &path, corrupt) as usize + 3 - bit / 8;
+        sim.disk.tamper(&path, |bytes| bytes[position] ^= 1 << (bit % 8));
+        if !has_journal {
+            sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+        }
+        let (store, _) = open(&sim);
+        let kept = store.log(LOG).unwrap().last_index();
+        assert!(kept <= corrupt as u64, "{kept} entries, with bit {bit} of batch {corrupt} wrong");
+        assert!(store.damage(LOG).is_some());
     }
 }
 

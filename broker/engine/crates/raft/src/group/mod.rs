@@ -679,12 +679,13 @@ impl RaftGroup {
                 SourceError::Failed("the entry before a conflict is unreadable".into())
             })?,
         };
+        let mut previous_term = self.raw.store().source.term(first.index - 1);
         let mut stored = Vec::with_capacity(entries.len());
         for entry in &mut entries {
             let payload =
                 Payload::take_from(entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
             let batch = payload
-                .into_batch(offset, entry.term)
+                .into_batch_after(previous_term.replace(entry.term), offset, entry.term)
                 .map_err(|error| SourceError::Corrupt(format!("entry {}: {error}", entry.index)))?;
             let header = headrace_wire::batch::BatchHeader::parse(&batch)
                 .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
