@@ -193,12 +193,8 @@ impl Log {
             let next = names.get(position + 1).map(|name| log.dir.join(name));
             let is_closed = next.is_some();
             let min_term = log.with(|state| state.terms.last().map_or(0, |mark| mark.term));
-            let terms = || {
-                min_term
-                    ..=next
-                        .and_then(|next| Segment::max_term_before(disk, &next))
-                        .unwrap_or(u64::MAX)
-            };
+            let max_term = || next.and_then(|next| Segment::max_term_before(disk, &next));
+            let terms = || min_term..=max_term().unwrap_or(u64::MAX);
             let loaded = match Segment::open(disk, &path, meta, interval, is_closed, terms) {
                 Ok(loaded) => loaded,
                 Err(error @ StoreError::Io { .. }) => return Err(error),
