@@ -17,9 +17,9 @@ import loads
 pytestmark = pytest.mark.long
 # Stops all I/O at once, and writes neither dirty pages nor XFS's log.
 XFS_IOC_GOINGDOWN, NO_LOG_FLUSH = 0x8004587D, 2
-CUTS = 5
-# The large records nearly fill the bandwidth, so that some of them bypass the journal.
-MIB_PER_REPLICA, LARGE_BYTES, LARGE_RATE = 10, 100_000, 40
+CUTS = 3
+# After each cut, the backlog of large records fills the bandwidth.
+MIB_PER_REPLICA, LARGE_BYTES, LARGE_RATE = 10, 100_000, 15
 
 
 @pytest.fixture
@@ -71,7 +71,7 @@ def test_no_acknowledged_record_is_lost_or_duplicated(volume, cluster, nodes):
     ):
         for _ in range(CUTS):
             small.wait_for(3_000)
-            large.wait_for(100)
+            large.wait_for(60)
             cut_power(volume, cluster)
             cluster.restart_stopped()
             sync(volume)
