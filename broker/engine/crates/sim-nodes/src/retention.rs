@@ -14,13 +14,14 @@ fn partition() -> String {
     format!("{VALIDATED}-0")
 }
 
-/// Returns the highest log start offset of any running replica.
+/// Returns the leader's log start offset. That of a follower can be higher while it catches up.
 fn log_start(machines: &[Machine]) -> i64 {
     let replicas = machines
         .iter()
         .filter_map(Machine::node)
         .filter_map(|node| node.partition(node.image().partition(VALIDATED, 0)?.group));
-    replicas.map(|replica| replica.offsets().log_start).max().unwrap_or(0)
+    let leaders = replicas.map(|replica| replica.offsets()).filter(|offsets| offsets.is_leader);
+    leaders.map(|offsets| offsets.log_start).max().unwrap_or(0)
 }
 
 /// Records what retention has deleted.

@@ -362,12 +362,14 @@ fn check_position(
     from_follower: bool,
 ) -> Result<(), ErrorCode> {
     lookup::check_epoch(offsets, params.current_leader_epoch)?;
-    // The leader may have offsets that this follower lacks. OFFSET_OUT_OF_RANGE would make the
-    // client reset its position.
-    if !offsets.is_leader && (!from_follower || params.fetch_offset > offsets.log_end) {
+    // The leader may have offsets that this follower lacks, at either end: a follower that is
+    // catching up may not know what the bucket has. OFFSET_OUT_OF_RANGE would make the client reset
+    // its position.
+    let is_in_range = (offsets.log_start..=offsets.log_end).contains(&params.fetch_offset);
+    if !(offsets.is_leader || (from_follower && is_in_range)) {
         return Err(ErrorCode::NotLeaderOrFollower);
     }
-    if !(offsets.log_start..=offsets.log_end).contains(&params.fetch_offset) {
+    if !is_in_range {
         return Err(ErrorCode::OffsetOutOfRange);
     }
     Ok(())
@@ -593,7 +595,7 @@ mod tests {
             (follower, params(3, 10), false, Err(ErrorCode::FencedLeaderEpoch)),
             (follower, params(-1, 10), true, Ok(())),
             (follower, params(4, 25), true, Ok(())),
-            (follower, params(-1, 9), true, Err(ErrorCode::OffsetOutOfRange)),
+            (follower, params(-1, 9), true, Err(ErrorCode::NotLeaderOrFollower)),
             (follower, params(-1, 26), true, Err(ErrorCode::NotLeaderOrFollower)),
         ] {
             assert_eq!(check_position(&offsets, &params, from_follower), expected, "{params:?}");
