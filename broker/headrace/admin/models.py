@@ -387,6 +387,13 @@ class NodeTrouble(ResponseModel):
     why: str = Field(description="The problem and how to fix it.")
 
 
+class MissingTopic(ResponseModel):
+    """A topic that a client has asked to create automatically, although that is disabled."""
+
+    topic: str
+    client_id: str
+
+
 class LostOffsets(ResponseModel):
     """Records that a partition has permanently lost, because no replica had an intact copy."""
 
@@ -445,6 +452,9 @@ class HealthOverview(ResponseModel):
     healing: list[NodeHealing] = Field(default=[], description="Empty without a controller.")
     lost_offsets: list[LostOffsets] = Field(
         default=[], description="Listed until acknowledged. Does not affect `is_healthy`."
+    )
+    missing_topics: list[MissingTopic] = Field(
+        default=[], description="Those of the last 15 minutes. Does not affect `is_healthy`."
     )
     leaderless_count: int
     leaderless_partitions: list[str]

@@ -199,6 +199,11 @@ class MirrorTopicView(TypedDict):
     unverified: bool
 
 
+class MissingTopic(TypedDict):
+    client_id: str
+    topic: str
+
+
 class NodeHealing(TypedDict):
     message: str
     node_id: int
@@ -662,6 +667,7 @@ class HealthOverview(TypedDict):
     leaderless_count: int
     leaderless_partitions: list[str]
     lost_offsets: list[LostOffsets]
+    missing_topics: list[MissingTopic]
     nodes_down: list[int]
     nodes_in_maintenance: list[int]
     nodes_out_of_service: list[DegradedNode]

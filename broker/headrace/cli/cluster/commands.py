@@ -307,6 +307,7 @@ def _format_health(overview: dict[str, Any]) -> str:
                 for risk in overview.get("quorum_risks", [])
             ),
             *_loss_lines(overview.get("lost_offsets", [])),
+            *_missing_topic_lines(overview.get("missing_topics", [])),
             *(("security", alert) for alert in overview.get("security_alerts", [])),
         ]
     )
@@ -326,6 +327,12 @@ def _offline_lines(offline: list[dict[str, Any]]) -> list[tuple[str, str]]:
     ]
     down = sorted({node for p in offline for node in p["nodes_down"]})
     return [*lines, ("next step", offline_remedy(down, "headrace partition recover --all"))]
+
+
+def _missing_topic_lines(missing: list[dict[str, Any]]) -> list[tuple[str, str]]:
+    lines = [("missing topic", f"{m['topic']}, used by client {m['client_id']}") for m in missing]
+    remedy = "create it, or run: headrace cluster config --set auto.create.topics.enable=true"
+    return [*lines, ("next step", remedy)] if lines else []
 
 
 def _loss_lines(losses: list[dict[str, Any]]) -> list[tuple[str, str]]:

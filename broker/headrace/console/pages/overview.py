@@ -14,7 +14,7 @@ from headrace.console.plots import CLUSTER_CHARTS, chart_panel
 from headrace.settings.addresses import join_host_port
 
 if TYPE_CHECKING:
-    from headrace.bridge.generated.models import Broker, OfflinePartition
+    from headrace.bridge.generated.models import Broker, MissingTopic, OfflinePartition
 
 RESULTS_MAX = 20
 TOP_ROWS = 5
@@ -44,6 +44,7 @@ async def _overview(context: RequestContext) -> Response:
         panel=chart_panel(context, ("cluster",), *CLUSTER_CHARTS),
         bootstrap=_bootstrap(brokers),
         offline=await _offline_partitions(context),
+        missing=await _missing_topics(context),
     )
 
 
@@ -56,6 +57,18 @@ async def _offline_partitions(context: RequestContext) -> list[OfflinePartition]
             if namespace == "kafka":
                 await context.kafka.topic(topic)
             visible.append(entry)
+    return visible
+
+
+async def _missing_topics(context: RequestContext) -> list[MissingTopic]:
+    """Return the first few missing topics, except those that the user may not describe."""
+    health, visible = context.console.monitor.health, []
+    for entry in health["missing_topics"][:RESULTS_MAX] if health else []:
+        try:
+            await context.kafka.topic(entry["topic"])
+        except KafkaError as error:
+            if error.name == "UNKNOWN_TOPIC_OR_PARTITION":
+                visible.append(entry)
     return visible
 
 

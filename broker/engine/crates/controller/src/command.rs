@@ -74,6 +74,9 @@ pub struct NewTopic {
     /// Configuration overrides; a `None` value means the default.
     #[serde(default)]
     pub configs: Vec<(String, Option<String>)>,
+    /// Set by the controller's leader for a name that was recently deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub initial_term: Option<u64>,
 }
 
 impl NewTopic {
@@ -86,6 +89,7 @@ impl NewTopic {
             replication_factor: -1,
             assignments: Vec::new(),
             configs: Vec::new(),
+            initial_term: None,
         }
     }
 }

@@ -4,7 +4,7 @@
 //! `headrace/controller/0`.
 
 use schemars::JsonSchema;
-use serde::Serialize;
+use serde::{Deserialize, Serialize};
 
 use super::healing::NodeHealing;
 use super::internal_topics::{self, BelowTarget};
@@ -57,6 +57,13 @@ pub struct LostOffsets {
     /// The first lost offset of each range, and the offset after its last. An empty range means
     /// that a forced recovery has given up any records from that offset onward.
     pub ranges: Vec<(i64, i64)>,
+}
+
+/// A topic that a client has asked to create automatically, although that is disabled.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+pub struct MissingTopic {
+    pub topic: String,
+    pub client_id: String,
 }
 
 /// A partition or the controller without a leader.
@@ -206,12 +213,14 @@ pub struct HealthOverview {
     pub healing: Vec<NodeHealing>,
     /// Listed until acknowledged, up to the requested limit. Does not affect `is_healthy`.
     pub lost_offsets: Vec<LostOffsets>,
+    /// Those of the last 15 minutes. Does not affect `is_healthy`.
+    pub missing_topics: Vec<MissingTopic>,
     /// Total partition count.
     pub partitions: usize,
 }
 
 /// Returns the cluster's health, with at most `limit` partitions per list. The caller adds
-/// `healing` and `lost_offsets`, which other nodes know.
+/// `healing`, `lost_offsets` and `missing_topics`, which other nodes know.
 pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
     let image = view.image();
     let all_nodes: Vec<NodeId> = image.nodes().map(|n| n.id).collect();
@@ -272,6 +281,7 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
         internal_topics_below_target: internal_topics::below_target(image),
         healing: Vec::new(),
         lost_offsets: Vec::new(),
+        missing_topics: Vec::new(),
         partitions: image.groups().len(),
     }
 }

@@ -229,6 +229,9 @@ pub struct Topic {
     pub was_mirror: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restore: Option<Restore>,
+    /// Its leader epochs begin above this one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub initial_term: Option<u64>,
 }
 
 /// The backup from which a topic is restored.
@@ -266,6 +269,11 @@ pub struct Storage {
 }
 
 impl Topic {
+    /// Returns the replica count that its first partition has, or is being reassigned to.
+    pub fn replication_factor(&self) -> usize {
+        self.partitions.first().map_or(0, |partition| partition.target().len())
+    }
+
     /// Returns the restore while clients must not use the topic's logs.
     pub fn active_restore(&self) -> Option<&Restore> {
         self.restore.as_ref().filter(|restore| !restore.pending.is_empty())

@@ -167,12 +167,13 @@ impl State {
         validate_only: bool,
     ) -> TopicResult {
         let id = new.topic_id;
+        let layers = Layers::cluster(&self.image.cluster.overrides);
         let mut result = TopicResult {
             name: new.name.clone(),
             topic_id: id,
             partitions: i32::try_from(replicas.len()).unwrap_or(i32::MAX),
             replication_factor: factor_of(&replicas),
-            configs: describe_topic(&overrides, Layers::cluster(&self.image.cluster.overrides)),
+            configs: describe_topic(&overrides, layers, replicas.first().map_or(1, Vec::len)),
             ..TopicResult::default()
         };
         if validate_only {
@@ -189,6 +190,7 @@ impl State {
             mirror: None,
             was_mirror: false,
             restore: None,
+            initial_term: new.initial_term,
         };
         Arc::make_mut(&mut self.image.ids).insert(id, name);
         result.groups = self.append_partitions(topic, replicas, !new.assignments.is_empty());

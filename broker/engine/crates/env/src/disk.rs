@@ -6,11 +6,12 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
 use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
+
+use crate::Descriptor;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OpenMode {
@@ -172,8 +173,12 @@ pub trait DiskFile: Send + Sync {
         0
     }
 
+    /// Lets the descriptor be closed while other files need one. `path` is the file's current one.
+    /// Once the file is removed or replaced, this handle may fail with `NotFound`.
+    fn share_descriptor(&self, _path: &Path) {}
+
     /// Returns the descriptor, unless the file is simulated.
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+    fn descriptor(&self) -> Option<io::Result<Arc<Descriptor>>> {
         None
     }
 }

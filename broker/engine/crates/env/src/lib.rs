@@ -6,6 +6,7 @@
 
 mod bucket;
 mod closer;
+mod descriptors;
 mod direct;
 mod disk;
 mod mapping;
@@ -19,6 +20,7 @@ mod threads;
 use std::sync::Arc;
 
 pub use bucket::{BucketError, BucketRequest, Buckets};
+pub use descriptors::Descriptor;
 pub use disk::{Disk, DiskFile, FileTimes, OpenMode, Space, DIRECT_BLOCK_BYTES};
 pub use network::{Connecting, Connection, Listener, Network, OnClose, RealNetwork, Socket};
 pub use real::{RealClock, RealDisk, RealRandom};

@@ -7,6 +7,7 @@ use std::io::ErrorKind::{Interrupted, WouldBlock};
 use std::mem::MaybeUninit;
 use std::net::{SocketAddr, ToSocketAddrs};
 use std::ops::Range;
+use std::os::fd::AsRawFd;
 use std::pin::Pin;
 use std::task::{ready, Context, Poll};
 use std::time::Duration;
@@ -18,6 +19,8 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use crate::disk::DiskFile;
 
 const BACKLOG: u32 = 4096;
+/// Clients leave this many descriptors, or a twentieth of the limit.
+const RESERVED_MIN: u64 = 64;
 
 /// An open connection, with Nagle's algorithm disabled.
 pub type Socket = Box<dyn Connection>;
@@ -77,6 +80,12 @@ pub trait Connection: AsyncRead + AsyncWrite + Debug + Send + Sync + Unpin {
     /// While set, only full packets are sent.
     fn set_corked(&self, _is_corked: bool) -> io::Result<()> {
         Ok(())
+    }
+
+    /// Returns the open file limit if this connection has one of the last descriptors, which files
+    /// and the other nodes need.
+    fn exceeded_file_limit(&self) -> Option<u64> {
+        None
     }
 }
 
@@ -171,9 +180,10 @@ impl Connection for TcpStream {
         let Some(file) = file.descriptor() else {
             return Pin::new(self).poll_write(cx, &file.read_vec_at(len, position)?);
         };
+        let file = file?;
         loop {
             ready!(self.poll_write_ready(cx))?;
-            let send = || Ok(rustix::fs::sendfile(&*self, file, Some(&mut position), len)?);
+            let send = || Ok(rustix::fs::sendfile(&*self, &**file, Some(&mut position), len)?);
             match self.try_io(Interest::WRITABLE, send) {
                 Err(error) if matches!(error.kind(), WouldBlock | Interrupted) => {}
                 sent => return Poll::Ready(sent),
@@ -183,5 +193,11 @@ impl Connection for TcpStream {
 
     fn set_corked(&self, is_corked: bool) -> io::Result<()> {
         SockRef::from(self).set_tcp_cork(is_corked)
+    }
+
+    fn exceeded_file_limit(&self) -> Option<u64> {
+        // The kernel assigns the lowest free number, so all lower ones are in use.
+        let used = u64::try_from(self.as_raw_fd()).ok()?;
+        crate::descriptors::limit().filter(|limit| used + RESERVED_MIN.max(limit / 20) >= *limit)
     }
 }

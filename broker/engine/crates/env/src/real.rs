@@ -3,10 +3,10 @@
 use std::ffi::CString;
 use std::fs::{self, File, OpenOptions};
 use std::io;
-use std::mem::{ManuallyDrop, MaybeUninit};
+use std::mem::MaybeUninit;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::{AsFd, AsRawFd, BorrowedFd};
+use std::os::fd::AsRawFd;
 use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
@@ -18,6 +18,7 @@ use rustix::buffer::spare_capacity;
 use rustix::fs::Advice;
 
 use super::direct::DirectFile;
+use crate::descriptors::{self, with_descriptor, Descriptor, Slot};
 use crate::page_cache::CacheTracker;
 use crate::{Clock, Disk, DiskFile, FileTimes, OpenMode, Random, Space};
 
@@ -106,7 +107,7 @@ impl Disk for RealDisk {
 
     fn list(&self, dir: &Path) -> io::Result<Vec<String>> {
         let mut names = Vec::new();
-        for entry in fs::read_dir(dir)? {
+        for entry in with_descriptor(|| fs::read_dir(dir))? {
             let name = entry?.file_name().into_string().map_err(|name| {
                 let message = format!("{}: the name {name:?} is not UTF-8", dir.display());
                 io::Error::new(io::ErrorKind::InvalidData, message)
@@ -118,26 +119,29 @@ impl Disk for RealDisk {
     }
 
     fn remove_file(&self, path: &Path) -> io::Result<()> {
+        descriptors::detach(path);
         fs::remove_file(path)
     }
 
     fn remove_dir_all(&self, dir: &Path) -> io::Result<()> {
+        descriptors::detach(dir);
+        let remove = || with_descriptor(|| fs::remove_dir_all(dir));
         // A checkpoint may be adding its last few files to the directory.
         for _ in 0..MAX_REMOVAL_RETRIES {
-            match fs::remove_dir_all(dir) {
+            match remove() {
                 Err(error) if error.kind() == io::ErrorKind::DirectoryNotEmpty => {}
                 result => return result,
             }
         }
-        fs::remove_dir_all(dir)
+        remove()
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        fs::rename(from, to)
+        descriptors::rename(from, to)
     }
 
     fn sync_dir(&self, dir: &Path) -> io::Result<()> {
-        File::open(dir)?.sync_all()
+        with_descriptor(|| File::open(dir))?.sync_all()
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -158,14 +162,8 @@ impl Disk for RealDisk {
     }
 
     fn open_files(&self) -> Option<(u64, u64)> {
-        let open = fs::read_dir("/proc/self/fd").ok()?.count() as u64;
-        let mut limit = MaybeUninit::<libc::rlimit>::uninit();
-        // SAFETY: the buffer has the correct size.
-        if unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, limit.as_mut_ptr()) } != 0 {
-            return None;
-        }
-        // SAFETY: the call succeeded, so it has filled the buffer.
-        Some((open, unsafe { limit.assume_init() }.rlim_cur))
+        let open = with_descriptor(|| fs::read_dir("/proc/self/fd")).ok()?.count();
+        Some((open as u64, descriptors::limit()?))
     }
 
     fn boot_id(&self) -> String {
@@ -186,41 +184,39 @@ fn open(path: &Path, mode: OpenMode) -> io::Result<File> {
     if matches!(mode, OpenMode::Create | OpenMode::Direct) {
         options.create(true).truncate(false);
     }
-    options.open(path)
+    with_descriptor(|| options.open(path))
 }
 
 pub(crate) struct RealFile {
-    file: ManuallyDrop<File>,
+    slot: Arc<Slot>,
     cache: CacheTracker,
 }
 
 impl RealFile {
     fn new(file: File) -> RealFile {
-        RealFile { file: ManuallyDrop::new(file), cache: CacheTracker::new() }
+        RealFile { slot: Slot::new(file), cache: CacheTracker::new() }
     }
 
     /// Only a hint: the actual read reports any error.
     fn advise(&self, position: u64, len: u64, advice: Advice) {
-        if let len @ Some(_) = NonZeroU64::new(len) {
-            let _ = rustix::fs::fadvise(&*self.file, position, len, advice);
+        if let (len @ Some(_), Ok(file)) = (NonZeroU64::new(len), self.slot.get()) {
+            let _ = rustix::fs::fadvise(&**file, position, len, advice);
         }
     }
-}
 
-impl Drop for RealFile {
-    fn drop(&mut self) {
-        // SAFETY: the file is not used again.
-        crate::closer::close(unsafe { ManuallyDrop::take(&mut self.file) });
+    /// Returns whether a read goes to the disk.
+    fn before_read(&self, position: u64, len: u64) -> bool {
+        self.slot.get().is_ok_and(|file| self.cache.before_read(&file, position, len))
     }
 }
 
 impl DiskFile for RealFile {
     fn len(&self) -> io::Result<u64> {
-        Ok(self.file.metadata()?.len())
+        Ok(self.slot.get()?.metadata()?.len())
     }
 
     fn times(&self) -> io::Result<FileTimes> {
-        let metadata = self.file.metadata()?;
+        let metadata = self.slot.get()?.metadata()?;
         let modified = metadata.modified()?;
         let created = metadata.created().unwrap_or(modified);
         Ok(FileTimes { created_ms: unix_ms(created), modified_ms: unix_ms(modified) })
@@ -228,19 +224,20 @@ impl DiskFile for RealFile {
 
     fn set_modified(&self, time_ms: i64) -> io::Result<()> {
         let since_epoch = Duration::from_millis(u64::try_from(time_ms).unwrap_or(0));
-        self.file.set_modified(UNIX_EPOCH + since_epoch)
+        self.slot.get()?.set_modified(UNIX_EPOCH + since_epoch)
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
         self.cache.invalidate();
-        self.cache.write(&self.file, 0, || self.file.set_len(len))
+        self.slot.change(|file| self.cache.write(file, 0, || file.set_len(len)))
     }
 
     fn read_at(&self, buf: &mut [u8], position: u64) -> io::Result<usize> {
-        self.cache.before_read(&self.file, position, buf.len() as u64);
+        let file = self.slot.get()?;
+        self.cache.before_read(&file, position, buf.len() as u64);
         let mut filled = 0;
         while filled < buf.len() {
-            match self.file.read_at(&mut buf[filled..], position + filled as u64) {
+            match file.read_at(&mut buf[filled..], position + filled as u64) {
                 Ok(0) => break,
                 Ok(n) => filled += n,
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
@@ -253,11 +250,12 @@ impl DiskFile for RealFile {
     // Avoids zeroing the buffer: the allocator zeroes large blocks by releasing their pages, and
     // each page would then fault again.
     fn read_vec_at(&self, len: usize, position: u64) -> io::Result<Vec<u8>> {
-        self.cache.before_read(&self.file, position, len as u64);
+        let file = self.slot.get()?;
+        self.cache.before_read(&file, position, len as u64);
         let mut data = Vec::with_capacity(len);
         while data.len() < len {
             let from = position + data.len() as u64;
-            match rustix::io::pread(&*self.file, spare_capacity(&mut data), from) {
+            match rustix::io::pread(&**file, spare_capacity(&mut data), from) {
                 Ok(0) => return Err(io::ErrorKind::UnexpectedEof.into()),
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
@@ -269,45 +267,43 @@ impl DiskFile for RealFile {
     }
 
     fn write_all_at(&self, data: &[u8], position: u64) -> io::Result<()> {
-        self.cache.write(&self.file, position, || self.file.write_all_at(data, position))
+        self.slot
+            .change(|file| self.cache.write(file, position, || file.write_all_at(data, position)))
     }
 
     fn write_vectored_all_at(&self, parts: &[Bytes], position: u64) -> io::Result<()> {
         let mut position = position;
         for parts in parts.chunks(MAX_PARTS) {
-            position = self
-                .cache
-                .write(&self.file, position, || write_parts(&self.file, parts, position))?;
+            let write = |file: &File| {
+                self.cache.write(file, position, || write_parts(file, parts, position))
+            };
+            position = self.slot.change(write)?;
         }
         Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data()
+        self.slot.sync()
     }
 
     fn start_writeback(&self, position: u64, len: u64) {
         let (Ok(position), Ok(len)) = (i64::try_from(position), i64::try_from(len)) else { return };
+        let Ok(file) = self.slot.get() else { return };
         // SAFETY: the descriptor is open and the call accesses no user memory. The result is
         // ignored because the next sync reports any error.
         unsafe {
-            libc::sync_file_range(
-                self.file.as_raw_fd(),
-                position,
-                len,
-                libc::SYNC_FILE_RANGE_WRITE,
-            );
+            libc::sync_file_range(file.as_raw_fd(), position, len, libc::SYNC_FILE_RANGE_WRITE);
         }
     }
 
     fn prefetch(&self, position: u64, len: u64) {
-        if self.cache.before_read(&self.file, position, len) {
+        if self.before_read(position, len) {
             self.advise(position, len, Advice::WillNeed);
         }
     }
 
     fn expect_read_ahead(&self, position: u64, len: u64) {
-        self.cache.before_read(&self.file, position, len);
+        self.before_read(position, len);
     }
 
     fn evict(&self, range: Range<u64>) {
@@ -316,15 +312,19 @@ impl DiskFile for RealFile {
     }
 
     fn is_cached(&self, range: Range<u64>) -> bool {
-        self.cache.is_cached(&self.file, range)
+        self.slot.get().is_ok_and(|file| self.cache.is_cached(&file, range))
     }
 
     fn cache_epoch(&self) -> u64 {
         self.cache.epoch()
     }
 
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
-        Some(self.file.as_fd())
+    fn share_descriptor(&self, path: &Path) {
+        self.slot.share(path);
+    }
+
+    fn descriptor(&self) -> Option<io::Result<Arc<Descriptor>>> {
+        Some(self.slot.get())
     }
 }
 

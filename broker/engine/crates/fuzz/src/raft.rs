@@ -43,6 +43,7 @@ pub fn seeds() -> Vec<Vec<u8>> {
         Payload::Start(1 << 40),
         Payload::Tier(Bytes::from_static(b"tier")),
         Payload::Horizon(7),
+        Payload::Range { entries: 1 << 33, end_offset: 9 },
         Payload::Batch(Bytes::from_static(b"batch")),
     ];
     let entries = payloads.map(|payload| RaftEntry { term: 2, payload }).to_vec();

@@ -255,7 +255,7 @@ impl RequestContext {
     /// Returns the latest known leader epoch, even if that leader is down, or -1. Clients discard
     /// metadata with an older epoch than they have already seen.
     pub fn last_epoch(&self, group: u64) -> i32 {
-        self.node().leader(group).map_or(-1, |info| info.epoch)
+        self.node().last_epoch(group).unwrap_or(-1)
     }
 
     /// Returns the limits used to validate maximum batch size settings.

@@ -58,7 +58,10 @@ impl Cursor {
             if header.next_offset() <= self.end {
                 continue;
             }
-            if header.base_offset > self.end || (header.is_control() && header.record_count == 0) {
+            // An empty batch without a producer may stand for any batches, including markers.
+            let may_be_marker =
+                header.record_count == 0 && (header.is_control() || header.producer_id < 0);
+            if header.base_offset > self.end || may_be_marker {
                 self.hole.get_or_insert(self.end);
             }
             if !is_needed(&header, &batch) {

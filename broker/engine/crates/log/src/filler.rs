@@ -10,11 +10,15 @@ use headrace_wire::marker::Marker;
 /// marker also discards the producer's later, committed records.
 pub type Markers = BTreeMap<i64, Marker>;
 
-/// Returns at least one batch per index, each with the offset after it. The caller stamps them.
+/// More lost entries than this are padded with one batch. They may have been a range.
+const SINGLE_ENTRIES_MAX: u64 = 1024;
+
+/// Returns batches for at least `indexes`, each with the offset after it. The caller stamps them.
 pub(crate) fn batches(
     indexes: Range<u64>,
     offsets: Range<i64>,
     markers: &Markers,
+    allows_ranges: bool,
 ) -> Vec<(Vec<u8>, i64)> {
     let padding = |offset| (batch::raft_only(offset, 0, -1, batch::NO_CHANGE), offset);
     let (mut batches, mut next) = (Vec::new(), offsets.start);
@@ -32,8 +36,10 @@ pub(crate) fn batches(
         next += i64::from(count);
         batches.push((batch, next));
     }
-    while indexes.start + (batches.len() as u64) < indexes.end {
-        batches.push(padding(next));
+    let missing = indexes.end.saturating_sub(indexes.start + batches.len() as u64);
+    match allows_ranges && missing > SINGLE_ENTRIES_MAX {
+        true => batches.push((batch::padding(next, missing), next)),
+        false => batches.extend((0..missing).map(|_| padding(next))),
     }
     batches
 }

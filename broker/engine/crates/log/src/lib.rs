@@ -8,6 +8,7 @@ mod codec;
 mod disk_model;
 mod error;
 mod filler;
+mod fold;
 mod frame;
 mod io_budget;
 mod journal;
@@ -30,6 +31,7 @@ pub use error::{ReadError, StoreError};
 pub use filler::Markers;
 pub use io_budget::IoBudget;
 pub use log::Log;
+pub use pack::{pack_batches, unpack_batches};
 pub use reader::LogReader;
 pub use round::Round;
 pub use segment::FileRange;
@@ -41,6 +43,6 @@ pub use store::{
 };
 pub use types::{
     Cleanable, Compaction, Damage, HardState, LogConfig, LogEnd, LogEntry, LogId, LogMeta,
-    LogSlice, LogStart, LostEntries, RecoveryReport, Removable, RetentionCheck, SalvagePreview,
-    StoreConfig, TimestampedOffset, UNKNOWN_TERM,
+    LogSlice, LogStart, LostEntries, RangesEnd, RecoveryReport, Removable, RetentionCheck,
+    SalvagePreview, StoreConfig, TimestampedOffset, UNKNOWN_TERM,
 };

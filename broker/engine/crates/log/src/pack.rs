@@ -26,8 +26,17 @@ pub(crate) struct Pack {
 }
 
 impl Pack {
+    /// Adds the next batch, and moves whatever is complete to `out`.
+    pub(crate) fn push(&mut self, batch: Bytes, header: BatchHeader, out: &mut Vec<StoredBatches>) {
+        if let Some(batch) = self.try_push(batch, header) {
+            out.extend(self.finish());
+            // It may begin the next pack.
+            out.extend(self.try_push(batch, header).map(|b| StoredBatches::single(b, header)));
+        }
+    }
+
     /// Adds a batch, or returns it if it cannot join this pack.
-    pub(crate) fn try_push(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
+    fn try_push(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
         let packable = header.is_emptied() || header.is_control();
         let same_term =
             self.batches.first().is_none_or(|(_, first)| first.leader_epoch == header.leader_epoch);
@@ -66,6 +75,25 @@ impl StoredBatches {
     }
 }
 
+/// Replaces runs of consecutive batches without records with packs, for another replica.
+///
+/// # Errors
+/// If a batch is invalid.
+pub fn pack_batches(batches: impl Iterator<Item = Bytes>) -> Result<Vec<Bytes>, BatchError> {
+    let (mut pack, mut out) = (Pack::default(), Vec::new());
+    for batch in batches {
+        let header = BatchHeader::parse(&batch)?;
+        pack.push(batch, header, &mut out);
+    }
+    Ok(out.into_iter().chain(pack.finish()).map(|stored| stored.bytes).collect())
+}
+
+/// Returns the batches in a pack, or `None` unless it is a valid one.
+pub fn unpack_batches(pack: &Bytes) -> Option<Vec<Bytes>> {
+    let header = BatchHeader::parse(pack).ok().filter(|header| header.verify_crc(pack).is_ok())?;
+    Some(unpack(&header, pack).ok()??.into_iter().map(|(batch, _)| batch).collect())
+}
+
 /// Delta-encoding state.
 #[derive(Default)]
 struct Context {
@@ -77,6 +105,9 @@ struct Context {
 
 impl Context {
     fn record(&mut self, header: &BatchHeader) {
+        if header.is_range() {
+            return;
+        }
         if header.is_control() {
             self.control_ms = header.max_timestamp_ms;
         } else if header.producer_id >= 0 {
@@ -101,6 +132,7 @@ fn pack(batches: &[(Bytes, BatchHeader)]) -> StoredBatches {
         out[12..16].fill(0);
         out[17..21].fill(0);
         let (base_ms, max_ms) = match header.is_control() {
+            _ if header.is_range() => (header.base_timestamp_ms, header.max_timestamp_ms),
             true => (
                 header.base_timestamp_ms.wrapping_sub(context.control_ms),
                 header.max_timestamp_ms.wrapping_sub(context.control_ms),
@@ -148,7 +180,9 @@ pub(crate) fn unpack(
     while !remaining.is_empty() {
         let inner_header = BatchHeader::parse(&remaining)?;
         let mut inner = remaining.split_to(inner_header.size_bytes);
-        if inner_header.is_control() {
+        if inner_header.is_range() {
+            // Its base timestamp is the number of its entries.
+        } else if inner_header.is_control() {
             let base_ms = inner_header.base_timestamp_ms.wrapping_add(context.control_ms);
             let max_ms = inner_header.max_timestamp_ms.wrapping_add(context.control_ms);
             inner[27..35].copy_from_slice(&base_ms.to_be_bytes());

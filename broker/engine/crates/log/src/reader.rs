@@ -1,18 +1,19 @@
 //! Thread-safe log reads, served from the tail cache or from segments.
 
+use std::collections::BTreeSet;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, RwLock};
 
 use bytes::Bytes;
-use headrace_wire::batch::BatchHeader;
+use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::scan::{RecordHead, Scan};
 
 use crate::bounds::Bounds;
-use crate::segment::{FileRange, LenientReader, Segment, TermStart, Walker};
+use crate::segment::{end_offset_within, FileRange, LenientReader, Segment, TermStart, Walker};
 use crate::slice::{SliceBuilder, SKIPPED_BYTES_MAX};
 use crate::state::{LogState, SharedState, TailBatch};
-use crate::types::{LogEnd, LogSlice, LogStart, TimestampedOffset};
+use crate::types::{LogEnd, LogSlice, LogStart, RangesEnd, TimestampedOffset};
 use crate::{LogEntry, LogId, ReadError, StoreError};
 
 /// Bounds on the size of one disk read.
@@ -152,6 +153,18 @@ impl LogReader {
         self.with(|state| state.undoable.freed.max(state.start.offset))
     }
 
+    pub fn ranges_end(&self) -> RangesEnd {
+        self.with(|state| state.ranges_end)
+    }
+
+    /// Returns the terms of the entries in `indexes`.
+    pub fn terms_in(&self, indexes: Range<u64>) -> BTreeSet<u64> {
+        self.with(|s| {
+            let later = s.terms.iter().filter(|mark| indexes.contains(&mark.index));
+            later.map(|mark| mark.term).chain(s.term_at(indexes.start)).collect()
+        })
+    }
+
     pub fn size_bytes(&self) -> u64 {
         self.with(|s| s.segments.iter().map(|segment| segment.len()).sum())
     }
@@ -204,20 +217,19 @@ impl LogReader {
             (cached, first)
         });
         let Some(segment) = segment else { return cached };
-        let (mut entry_index, mut walker) =
-            segment.walk(|mark| mark.index <= index, SEEK_CHUNK_BYTES);
+        let mut walker = segment.walk(|mark| mark.index <= index, SEEK_CHUNK_BYTES);
         while let Ok(Some(entry)) = self.flag_on_error(&segment, walker.next()) {
-            if entry_index == index {
-                return Some(entry.header.next_offset());
+            if let Some(offset) = end_offset_within(entry.index, &entry.header, index) {
+                return Some(offset);
             }
-            entry_index += 1;
         }
         // This batch or an earlier one is corrupt, so retry while skipping corrupt batches.
         let next = LenientReader::for_segment(&segment).end_offset_at(index);
         next.or_else(|| segment.with(|b| (b.next_index == index + 1).then_some(b.next_offset)))
     }
 
-    /// Entries `low..high`: at least one, then as many as fit into `max_bytes`.
+    /// Entries `low..high`: at least one, then as many as fit into `max_bytes`. The last range may
+    /// extend beyond `high`. If `low` is within a range, its base offset is only a lower bound.
     ///
     /// # Errors
     /// `Compacted` below the start; `Corrupt` or `Io` when they cannot be read.
@@ -290,19 +302,28 @@ impl LogReader {
         let chunk = usize::try_from(max_bytes).unwrap_or(usize::MAX);
         let chunk = chunk.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
         for segment in segments {
-            let (mut entry_index, mut walker) = segment.walk(|mark| mark.index <= low, chunk);
+            let mut walker = segment.walk(|mark| mark.index <= low, chunk);
             while let Some(entry) = self.flag_on_error(&segment, walker.next())? {
-                if entry_index >= low && !take(&mut out, entry_index, &entry.header, entry.batch) {
-                    return Ok(out);
-                }
-                entry_index += 1;
-                // A corrupt batch after the range must not fail the read.
-                if entry_index >= high {
+                let (header, next) = (entry.header, entry.next_index());
+                let batch = match entry.index {
+                    _ if next <= low => continue,
+                    index if index >= low => entry.batch,
+                    _ => self.end_of_range(&header, next - low),
+                };
+                // A corrupt batch after the last one must not fail the read.
+                if !take(&mut out, entry.index.max(low), &header, batch) || next >= high {
                     return Ok(out);
                 }
             }
         }
         Ok(out)
+    }
+
+    /// Returns the last `entries` entries of a range.
+    fn end_of_range(&self, range: &BatchHeader, entries: u64) -> Bytes {
+        let base_offset = self.start_offset().clamp(range.base_offset, range.next_offset());
+        let offsets = (range.next_offset() - base_offset) as i32;
+        batch::range(base_offset, range.leader_epoch, entries, offsets).into()
     }
 
     /// Like [`LogReader::read`], but returns `None` instead of reading from disk.
@@ -433,16 +454,21 @@ impl LogReader {
         min_one: bool,
     ) -> Result<LogSlice, ReadError> {
         let mut slice = SliceBuilder::new(offset, max_bytes, upto_offset, min_one);
-        let segments = self.take_cached(offset, &mut slice)?;
         let chunk = max_bytes.clamp(CHUNK_BYTES_MIN, CHUNK_BYTES_MAX);
-        for segment in segments {
-            let (_, mut walker) = segment.walk(|mark| mark.offset <= offset, chunk);
-            if !self.flag_on_error(&segment, slice.take_from(&segment, &mut walker))? {
-                walker.read_ahead();
-                break;
+        loop {
+            let from = slice.next_offset();
+            for segment in self.take_cached(from, &mut slice)? {
+                let mut walker = segment.walk(|mark| mark.offset <= from, chunk);
+                if !self.flag_on_error(&segment, slice.take_from(&segment, &mut walker))? {
+                    walker.read_ahead();
+                    return Ok(slice.finish());
+                }
+            }
+            // Some clients advance only past a record, however many empty batches precede it.
+            if !slice.is_empty() || slice.next_offset() == from {
+                return Ok(slice.finish());
             }
         }
-        Ok(slice.finish())
     }
 
     /// Finds the first record in `from_offset..upto_offset` at or after `timestamp_ms`.
@@ -469,7 +495,7 @@ impl LogReader {
             if segment.with(|body| body.max_timestamp_ms) < timestamp_ms {
                 continue;
             }
-            let (_, mut walker) =
+            let mut walker =
                 segment.walk(|mark| mark.max_before_ms < timestamp_ms, SEEK_CHUNK_BYTES);
             while let Some(entry) = self.flag_on_error(&segment, walker.next())? {
                 let header = entry.header;

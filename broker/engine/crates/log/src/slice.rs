@@ -2,13 +2,13 @@
 
 use bytes::Bytes;
 use headrace_env::DiskFile;
-use headrace_wire::batch::BatchHeader;
+use headrace_wire::batch::{self, BatchHeader};
 
 use crate::segment::{Boundary, Next, Segment, Walker};
 use crate::types::LogSlice;
 use crate::StoreError;
 
-/// Maximum bytes of empty batches that one read skips.
+/// Maximum bytes of empty batches that a read skips once it has a record.
 pub(crate) const SKIPPED_BYTES_MAX: usize = 4 << 20;
 
 pub(crate) struct SliceBuilder {
@@ -43,6 +43,15 @@ impl SliceBuilder {
         SliceBuilder { out, max_bytes, upto_offset, min_one, emptied: None, skipped_bytes: 0 }
     }
 
+    pub(crate) fn next_offset(&self) -> i64 {
+        self.out.next_offset
+    }
+
+    /// Whether it has no record or marker yet.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.out.size_bytes == 0
+    }
+
     /// Returns the remaining byte budget, which is unlimited for the first batch.
     fn remaining_bytes(&self) -> usize {
         match self.out.size_bytes {
@@ -56,12 +65,20 @@ impl SliceBuilder {
             return Admission::Skipped;
         }
         if header.is_emptied() {
-            if header.next_offset() > self.upto_offset || self.skipped_bytes >= SKIPPED_BYTES_MAX {
+            let has_skipped_enough = self.skipped_bytes >= SKIPPED_BYTES_MAX && !self.is_empty();
+            if header.next_offset() > self.upto_offset || has_skipped_enough {
                 return Admission::Full;
             }
             self.skipped_bytes += batch.len();
-            self.out.next_offset = header.next_offset();
-            self.emptied = Some(batch.clone());
+            let from = std::mem::replace(&mut self.out.next_offset, header.next_offset());
+            self.emptied = Some(match header.is_range() {
+                true => {
+                    let from = from.max(header.base_offset);
+                    let offsets = (header.next_offset() - from) as i32;
+                    batch::emptied(from, header.leader_epoch, offsets).into()
+                }
+                false => batch.clone(),
+            });
             return Admission::Skipped;
         }
         let first = self.out.size_bytes == 0 && self.min_one;

@@ -9,7 +9,7 @@ use headrace_wire::batch::BatchHeader;
 
 use crate::bounds::{Bounds, PublishedBounds};
 use crate::segment::{Segment, TermStart};
-use crate::types::LogStart;
+use crate::types::{LogStart, RangesEnd};
 
 /// A batch in the tail cache.
 #[derive(Clone)]
@@ -51,7 +51,8 @@ pub(crate) struct LogState {
     /// See [`crate::LogReader::compacted_offset`].
     pub(crate) compacted_offset: i64,
     pub(crate) undoable: Undoable,
-    /// The newest batches, without gaps up to `last_index`; may be empty.
+    pub(crate) ranges_end: RangesEnd,
+    /// The newest batches, without gaps or ranges up to `last_index`; may be empty.
     pub(crate) tail: VecDeque<TailBatch>,
     /// The batches that left the tail last, in order. Only control batches keep their bytes.
     pub(crate) evicted: VecDeque<TailBatch>,

@@ -54,6 +54,8 @@ pub struct LogConfig {
     pub compaction: Option<Compaction>,
     /// Whether large appends may bypass the journal. Release 0.2.0 cannot detect their loss.
     pub may_bypass_journal: bool,
+    /// Whether ranges may be written and segments merged. Releases before 0.5.0 know neither.
+    pub removes_history: bool,
 }
 
 /// Placeholder for an unknown last term. No candidate's log compares as more up to date.
@@ -81,6 +83,7 @@ impl Default for LogConfig {
             index_interval_bytes: 4096,
             compaction: None,
             may_bypass_journal: true,
+            removes_history: false,
         }
     }
 }
@@ -103,7 +106,7 @@ pub struct HardState {
     pub commit: u64,
 }
 
-/// One entry: a whole record batch, stamped by its leader.
+/// One entry: a whole record batch, stamped by its leader. A range stands for several.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogEntry {
     /// Raft indexes are contiguous and start at 1.
@@ -111,6 +114,43 @@ pub struct LogEntry {
     /// The leader's term; equals the batch's leader epoch.
     pub term: u64,
     pub batch: Bytes,
+}
+
+impl LogEntry {
+    /// Returns the last index of a range, or the index of any other entry.
+    pub fn last_index(&self) -> u64 {
+        self.index + BatchHeader::parse(&self.batch).map_or(0, |header| header.entry_count() - 1)
+    }
+}
+
+/// How far compaction has replaced a log's entries with ranges. Both fields are 0 without any.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RangesEnd {
+    /// Replaying the log does not restore the application's state up to this index.
+    pub index: u64,
+    /// Transaction markers below this offset may be gone. Aborted records are.
+    pub offset: i64,
+}
+
+impl RangesEnd {
+    /// Records a batch whose last index is `index`.
+    #[inline]
+    pub(crate) fn record(&mut self, index: u64, header: &BatchHeader) {
+        if header.is_range() && !header.is_padding() {
+            // Another replica's padding arrives as a range without offsets.
+            let offset = if header.is_raft_only() { 0 } else { header.next_offset() };
+            self.extend(RangesEnd { index, offset });
+        }
+    }
+
+    pub(crate) fn extend(&mut self, other: RangesEnd) {
+        (self.index, self.offset) = (self.index.max(other.index), self.offset.max(other.offset));
+    }
+
+    /// Records that the log now ends with this index, at this offset.
+    pub(crate) fn limit(&mut self, index: u64, offset: i64) {
+        (self.index, self.offset) = (self.index.min(index), self.offset.min(offset));
+    }
 }
 
 /// Where a log begins: just after `index`.
@@ -157,10 +197,20 @@ pub struct Cleanable {
     pub upto_index: u64,
     /// Exclusive offset limit. No open transaction has records below it.
     pub upto_offset: i64,
-    /// Every replica has compacted its log up to this offset. Tombstones from here on are kept.
+    /// Every replica has compacted its log up to this offset. Tombstones and history from here on
+    /// are kept.
     pub tombstones_from: i64,
     /// Whether a transactional batch below `upto_offset` was aborted.
     pub is_aborted: Arc<dyn Fn(&BatchHeader) -> bool + Send + Sync>,
+}
+
+/// What a pass may replace with ranges.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Foldable {
+    /// Entries from this offset on are kept.
+    pub(crate) before_offset: i64,
+    /// Every replica has removed the records of the batches that the last such pass replaced.
+    pub(crate) includes_transactions: bool,
 }
 
 /// A log's last entry, and the offset after it.

@@ -6,6 +6,8 @@
 //! so that arithmetic on them cannot overflow.
 
 use bytes::{BufMut, Bytes, BytesMut};
+use headrace_log::unpack_batches;
+use headrace_wire::batch::RANGE_ENTRIES_MAX;
 
 use crate::entry::{Membership, Payload};
 use crate::message::{Body, RaftEntry, RaftMessage};
@@ -16,6 +18,8 @@ const SHARED_FROM_BYTES: usize = 1024;
 const MAX_MEMBERS: u64 = 1024;
 /// The largest accepted term or index.
 const MAX_NUMBER: u64 = u64::MAX / 2;
+/// No pack follows this many entries, which is more than any message has.
+const MAX_UNPACKED_ENTRIES: usize = 1 << 17;
 /// The shortest entry: term, kind.
 const MIN_ENTRY_BYTES: usize = 2;
 
@@ -188,7 +192,7 @@ mod kind {
     pub const CACHED: u8 = 14;
     pub const DOUBT: u8 = 15;
     pub const LOG_END: u8 = 16;
-    /// Like `ENTRY_HORIZON`, it occurs only from feature level 5.
+    /// Like the entries from `ENTRY_HORIZON` on, it occurs only from feature level 5.
     pub const APPEND_WITH_HORIZON: u8 = 17;
 
     pub const ENTRY_EMPTY: u8 = 0;
@@ -197,6 +201,9 @@ mod kind {
     pub const ENTRY_START: u8 = 3;
     pub const ENTRY_TIER: u8 = 4;
     pub const ENTRY_HORIZON: u8 = 5;
+    pub const ENTRY_RANGE: u8 = 6;
+    /// Several batches without records. It counts as one entry in the message.
+    pub const ENTRY_PACK: u8 = 7;
 }
 
 pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) {
@@ -255,6 +262,11 @@ pub fn encode_message(group: u64, message: &RaftMessage, out: &mut FrameWriter) 
     }
 }
 
+/// Only a pack has a last offset delta of -1, since other Raft-only entries are not batches here.
+fn is_pack(batch: &[u8]) -> bool {
+    batch.get(23..27) == Some(&[0xff; 4])
+}
+
 fn encode_entry(entry: &RaftEntry, out: &mut FrameWriter) {
     out.put_varint(entry.term);
     match &entry.payload {
@@ -275,8 +287,13 @@ fn encode_entry(entry: &RaftEntry, out: &mut FrameWriter) {
             out.put_u8(kind::ENTRY_TIER);
             out.put_bytes(change);
         }
+        Payload::Range { entries, end_offset } => {
+            out.put_u8(kind::ENTRY_RANGE);
+            out.put_varint(*entries);
+            out.put_varint(u64::try_from(*end_offset).unwrap_or(0));
+        }
         Payload::Batch(batch) => {
-            out.put_u8(kind::ENTRY_BATCH);
+            out.put_u8(if is_pack(batch) { kind::ENTRY_PACK } else { kind::ENTRY_BATCH });
             out.put_bytes(batch);
         }
     }
@@ -342,12 +359,19 @@ fn decode_append(horizon: i64, input: &mut FrameDecoder) -> Result<Body, DecodeE
     }
     let mut entries = Vec::with_capacity(count as usize);
     for _ in 0..count {
-        entries.push(decode_entry(input)?);
+        decode_entry(input, &mut entries)?;
+    }
+    let add = |last: u64, entry: &RaftEntry| match entry.payload {
+        Payload::Range { entries, .. } => last.saturating_add(entries),
+        _ => last,
+    };
+    if entries.iter().fold(index, add) > MAX_NUMBER {
+        return Err(DecodeError::Number);
     }
     Ok(Body::Append { index, log_term, commit, horizon, entries })
 }
 
-fn decode_entry(input: &mut FrameDecoder) -> Result<RaftEntry, DecodeError> {
+fn decode_entry(input: &mut FrameDecoder, out: &mut Vec<RaftEntry>) -> Result<(), DecodeError> {
     let term = input.number()?;
     let payload = match input.u8()? {
         kind::ENTRY_EMPTY => Payload::Empty,
@@ -356,9 +380,21 @@ fn decode_entry(input: &mut FrameDecoder) -> Result<RaftEntry, DecodeError> {
         kind::ENTRY_HORIZON => Payload::Horizon(input.offset()?),
         kind::ENTRY_TIER => Payload::Tier(input.bytes()?),
         kind::ENTRY_BATCH => Payload::Batch(input.bytes()?),
+        kind::ENTRY_RANGE => match input.number()? {
+            entries @ 1..=RANGE_ENTRIES_MAX => {
+                Payload::Range { entries, end_offset: input.offset()? }
+            }
+            _ => return Err(DecodeError::Number),
+        },
+        kind::ENTRY_PACK if out.len() < MAX_UNPACKED_ENTRIES => {
+            let batches = unpack_batches(&input.bytes()?).ok_or(DecodeError::Number)?.into_iter();
+            out.extend(batches.map(|batch| RaftEntry { term, payload: Payload::Batch(batch) }));
+            return Ok(());
+        }
         other => return Err(DecodeError::Kind(other)),
     };
-    Ok(RaftEntry { term, payload })
+    out.push(RaftEntry { term, payload });
+    Ok(())
 }
 
 fn peers(input: &mut FrameDecoder) -> Result<Vec<u64>, DecodeError> {
@@ -389,6 +425,7 @@ mod tests {
                     entry(3, Payload::Membership { change: Membership::AddLearner(4), goal: 9 }),
                     entry(3, Payload::Start(1 << 40)),
                     entry(3, Payload::Horizon(9)),
+                    entry(3, Payload::Range { entries: 1 << 33, end_offset: 1 << 34 }),
                     entry(3, Payload::Tier(Bytes::from_static(b"tier"))),
                     entry(3, Payload::Batch(Bytes::from_static(b"small"))),
                 ],

@@ -5,6 +5,7 @@ use headrace_log::LogEntry;
 use raft::eraftpb::MessageType;
 
 use crate::group::install;
+use crate::message::numbered;
 use crate::{
     recovery_number, Body, InstallSnapshot, PeerId, RaftEntry, RaftGroup, RaftMessage, SourceError,
 };
@@ -35,12 +36,12 @@ impl RaftGroup {
         if is_snapshot && is_overruled && (first..index).contains(&last) {
             return Some(first);
         }
-        let terms = std::iter::once(log_term).chain(entries.iter().map(|entry| entry.term));
+        let terms = std::iter::once((index, log_term)).chain(self.comparable(index, entries));
         let differs = |&(index, term): &(u64, u64)| {
             let known = index.max(first - 1);
             log.term(known).is_ok_and(|own| term > own || (known == index && term < own))
         };
-        match (index..=last).zip(terms).find(differs)?.0 {
+        match terms.take_while(|(index, _)| *index <= last).find(differs)?.0 {
             found if found < first || is_snapshot => Some(first),
             // The logs may part earlier. The rejection makes the leader search further back.
             found if found == index => None,
@@ -52,9 +53,34 @@ impl RaftGroup {
     pub fn first_replaced(&self, message: &RaftMessage) -> Option<u64> {
         let log = &self.raw.raft.raft_log;
         let (index, log_term, entries) = leader_log(message)?;
-        let mut overlap = (index + 1..=log.last_index()).zip(entries);
-        let replaced = overlap.find(|(index, entry)| !log.match_term(*index, entry.term));
+        let mut overlap = self.comparable(index, entries);
+        let replaced = overlap.find(|&(index, term)| !log.match_term(index, term));
         Some(replaced.filter(|_| log.match_term(index, log_term))?.0)
+    }
+
+    /// Returns the indexes and terms of the entries after `index` that overlap this log. Of a
+    /// range, it returns the first index, and the first one at which this log has a later term.
+    fn comparable<'a>(
+        &'a self,
+        index: u64,
+        entries: &'a [RaftEntry],
+    ) -> impl Iterator<Item = (u64, u64)> + 'a {
+        let log = &self.raw.raft.raft_log;
+        let last = log.last_index();
+        let overlap = numbered(index, entries).take_while(move |(own, _)| *own.start() <= last);
+        overlap.flat_map(move |(own, entry)| {
+            let (mut low, end) = (own.start() + 1, last.min(*own.end()) + 1);
+            let mut high = end;
+            while low < high {
+                let middle = low + (high - low) / 2;
+                match log.term(middle).is_ok_and(|term| term > entry.term) {
+                    true => high = middle,
+                    false => low = middle + 1,
+                }
+            }
+            let indexes = std::iter::once(*own.start()).chain((low < end).then_some(low));
+            indexes.map(|index| (index, entry.term))
+        })
     }
 
     /// Processes an append or snapshot. If it starts below the commit index, raft-rs acknowledges

@@ -116,6 +116,8 @@ pub enum Payload {
     Horizon(i64),
     /// A whole record batch, stamped with its offset and the term.
     Batch(Bytes),
+    /// Committed entries that compaction has removed. Only appends have it.
+    Range { entries: u64, end_offset: i64 },
 }
 
 impl Payload {
@@ -147,7 +149,7 @@ impl Payload {
     pub(crate) fn into_entry(self, index: u64, term: u64) -> Entry {
         let mut entry = Entry { index, term, ..Entry::default() };
         match self {
-            Payload::Empty => {}
+            Payload::Empty | Payload::Range { .. } => {}
             Payload::Membership { change, goal } => {
                 entry.set_entry_type(EntryType::EntryConfChange);
                 entry.context = change.encode(goal);
@@ -160,8 +162,29 @@ impl Payload {
         entry
     }
 
+    /// Encodes consecutive entries, given as index, term and payload, for a log that ends at
+    /// `offset`.
+    pub(crate) fn to_stored(
+        entries: impl Iterator<Item = Result<(u64, u64, Payload), SourceError>>,
+        mut previous_term: Option<u64>,
+        mut offset: i64,
+    ) -> Result<Vec<LogEntry>, SourceError> {
+        let mut stored = Vec::with_capacity(entries.size_hint().0);
+        for entry in entries {
+            let (index, term, payload) = entry?;
+            let batch = payload
+                .into_batch_after(previous_term.replace(term), offset, term)
+                .map_err(|error| SourceError::Corrupt(format!("entry {index}: {error}")))?;
+            let header = BatchHeader::parse(&batch)
+                .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
+            offset = header.next_offset();
+            stored.push(LogEntry { index, term, batch });
+        }
+        Ok(stored)
+    }
+
     /// Like [`Payload::into_batch`], but the first entry of a term records the previous term.
-    pub(crate) fn into_batch_after(
+    fn into_batch_after(
         self,
         previous_term: Option<u64>,
         offset: i64,
@@ -184,7 +207,7 @@ impl Payload {
             Payload::Batch(batch) => {
                 let header = BatchHeader::parse(&batch)
                     .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
-                if header.base_offset != offset || header.is_raft_only() {
+                if header.base_offset != offset || header.is_raft_only() || header.is_range() {
                     let reason = format!(
                         "batch in term {term} has base offset {}, but the log ends at {offset}",
                         header.base_offset
@@ -192,6 +215,11 @@ impl Payload {
                     return Err(SourceError::Corrupt(reason));
                 }
                 return Ok(batch);
+            }
+            Payload::Range { entries, end_offset } => {
+                let offsets = i32::try_from(end_offset - offset).ok().filter(|&count| count >= 0);
+                let offsets = offsets.ok_or(SourceError::corrupt("a range has invalid offsets"))?;
+                return Ok(batch::range(offset, epoch, entries, offsets).into());
             }
             Payload::Empty => Bytes::from_static(&[KIND_EMPTY]),
             Payload::Membership { change, goal } => {
@@ -211,6 +239,10 @@ impl Payload {
     pub(crate) fn from_batch(batch: &Bytes) -> Result<(Payload, BatchHeader), SourceError> {
         let header = BatchHeader::parse(batch)
             .map_err(|_| SourceError::corrupt("a stored entry is not a batch"))?;
+        if header.is_range() {
+            let (entries, end_offset) = (header.entry_count(), header.next_offset());
+            return Ok((Payload::Range { entries, end_offset }, header));
+        }
         if !header.is_raft_only() {
             return Ok((Payload::Batch(batch.clone()), header));
         }
@@ -236,10 +268,10 @@ fn decode_offset(data: &[u8]) -> Option<i64> {
     Some(i64::from_be_bytes(data.try_into().ok()?)).filter(|&offset| offset >= 0)
 }
 
-/// Converts a stored entry to a raft-rs entry.
-pub(crate) fn from_stored(stored: &LogEntry) -> Result<Entry, SourceError> {
-    let (payload, _) = Payload::from_batch(&stored.batch)?;
-    Ok(payload.into_entry(stored.index, stored.term))
+/// Converts a stored entry to a raft-rs entry. A range becomes its last entry before `high`.
+pub(crate) fn from_stored(stored: &LogEntry, high: u64) -> Result<Entry, SourceError> {
+    let (payload, header) = Payload::from_batch(&stored.batch)?;
+    Ok(payload.into_entry(high.min(stored.index + header.entry_count()) - 1, stored.term))
 }
 
 #[cfg(test)]

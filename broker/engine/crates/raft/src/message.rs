@@ -1,5 +1,7 @@
 //! Raft messages and their conversion to and from raft-rs types.
 
+use std::ops::RangeInclusive;
+
 use bytes::Bytes;
 use raft::eraftpb::{self, MessageType};
 use raft::CAMPAIGN_TRANSFER;
@@ -13,6 +15,25 @@ use crate::PeerId;
 pub struct RaftEntry {
     pub term: u64,
     pub payload: Payload,
+}
+
+impl RaftEntry {
+    /// Returns the number of indexes that `entries` take.
+    pub(crate) fn count(entries: &[RaftEntry]) -> u64 {
+        numbered(0, entries).last().map_or(0, |(indexes, _)| *indexes.end())
+    }
+}
+
+/// Returns the entries that follow `index`, each with its indexes.
+pub(crate) fn numbered(
+    index: u64,
+    entries: &[RaftEntry],
+) -> impl Iterator<Item = (RangeInclusive<u64>, &RaftEntry)> {
+    entries.iter().scan(index, |last, entry| {
+        let first = *last + 1;
+        *last += if let Payload::Range { entries, .. } = entry.payload { entries } else { 1 };
+        Some((first..=*last, entry))
+    })
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -77,7 +77,8 @@ pub trait EntrySource {
     fn last_index(&self) -> u64;
     /// Must be defined for exactly `first_index - 1 ..= last_index`.
     fn term(&self, index: u64) -> Option<u64>;
-    /// Returns entries in `low..high`: at least one, then as many as fit in `max_bytes`.
+    /// Returns entries in `low..high`: at least one, then as many as fit in `max_bytes`. The last
+    /// range may extend beyond `high`.
     ///
     /// # Errors
     /// Replication and apply retry unreadable entries. Elsewhere, any error other than `Compacted`
@@ -187,7 +188,7 @@ impl Storage for Adapter {
             return Ok(vec![Entry { entry_type, index: low, ..Entry::default() }]);
         }
         let stored = read.map_err(storage_error)?;
-        stored.iter().map(|e| entry::from_stored(e).map_err(storage_error)).collect()
+        stored.iter().map(|e| entry::from_stored(e, high).map_err(storage_error)).collect()
     }
 
     fn term(&self, index: u64) -> raft::Result<u64> {

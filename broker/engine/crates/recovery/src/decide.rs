@@ -28,8 +28,8 @@ pub enum Cause {
 
 #[derive(Clone, Copy, Debug)]
 pub enum Observation<'a> {
-    /// The replica is about to open. It `has_state` if a saved state reaches the log start;
-    /// otherwise the entries that defined its members and producers cannot be replayed.
+    /// The replica is about to open. It `has_state` if a saved state reaches the log start and the
+    /// last range; otherwise the entries that defined its members and producers cannot be replayed.
     Opening { peers: Peers, has_state: bool },
     /// I/O errors have kept the replica from opening for this long.
     ReadsFail { peers: Peers, for_ms: i64 },
@@ -50,6 +50,8 @@ pub enum Observation<'a> {
     /// The leader's log may lack tombstones below `horizon`. This log reflects the deletions below
     /// `reached`.
     Horizon { reached: i64, horizon: i64 },
+    /// The leader has replaced entries with ranges, and the replica's state does not cover them.
+    UncoveredRanges,
     /// The group has no leader, and all its other replicas have answered.
     NoLeader(&'a Comparison),
 }
@@ -93,7 +95,7 @@ pub fn decide(health: Health, observation: Observation<'_>) -> Action {
                 false => Action::Continue,
             }
         }
-        Observation::Divergence => Action::StartOver,
+        Observation::Divergence | Observation::UncoveredRanges => Action::StartOver,
         // Continuing the log would keep the values whose tombstones the leader has dropped.
         // A damaged log may have the last intact copy of some entries, so it stays in quarantine.
         Observation::Horizon { reached, horizon } if reached < horizon => match health {

@@ -196,6 +196,7 @@ fn replica(id: NodeId, nodes: NodeId, group: ReplicaGroupId) -> NewReplica {
             racks: Default::default(),
             recoveries: Vec::new(),
             tiering: Default::default(),
+            initial_term: 0,
             preferred: Some(0),
             log: LogConfig::default(),
             config: PartitionConfig {

@@ -333,12 +333,14 @@ impl SimNode {
             racks: Default::default(),
             recoveries: Vec::new(),
             tiering: Default::default(),
+            initial_term: 0,
             preferred: Some(preferred),
             log: LogConfig {
                 segment_bytes: SEGMENT_BYTES,
                 retention_bytes: if machine { -1 } else { self.retention_bytes },
                 retention_ms: if machine { -1 } else { self.retention_ms },
                 compaction: (self.compact && !machine).then_some(COMPACTION),
+                removes_history: !machine,
                 ..LogConfig::default()
             },
             config: PartitionConfig {

@@ -229,6 +229,27 @@ impl BatchHeader {
         self.is_emptied() && self.producer_id < 0 && self.base_sequence == FILLER_SEQUENCE
     }
 
+    /// Returns whether the batch stands for several Raft entries: a [`range`] or [`padding`].
+    #[inline]
+    pub fn is_range(&self) -> bool {
+        self.record_count == 0
+            && self.producer_id < 0
+            && matches!(self.base_sequence, RANGE_SEQUENCE | PADDING_SEQUENCE)
+    }
+
+    pub fn is_padding(&self) -> bool {
+        self.is_range() && self.base_sequence == PADDING_SEQUENCE
+    }
+
+    /// Returns the number of Raft entries that the batch stands for.
+    #[inline]
+    pub fn entry_count(&self) -> u64 {
+        match self.is_range() {
+            true => self.base_timestamp_ms.unsigned_abs().clamp(1, RANGE_ENTRIES_MAX),
+            false => 1,
+        }
+    }
+
     /// Returns the last record's sequence number, which wraps to 0 after `i32::MAX` as in Kafka.
     pub fn last_sequence(&self) -> i32 {
         advance_sequence(self.base_sequence, self.last_offset_delta)
@@ -322,6 +343,10 @@ pub const NO_CHANGE: &[u8] = &[0];
 
 /// Marks a [`filler`]. Clients ignore the sequence number of a batch without a producer ID.
 const FILLER_SEQUENCE: i32 = -2;
+const RANGE_SEQUENCE: i32 = -3;
+const PADDING_SEQUENCE: i32 = -4;
+/// The most Raft entries in one [`range`], so that sums of them cannot overflow.
+pub const RANGE_ENTRIES_MAX: u64 = 1 << 40;
 
 /// Builds a Raft-only batch with `payload` in place of records.
 pub fn raft_only(
@@ -359,6 +384,25 @@ pub fn emptied(base_offset: i64, leader_epoch: i32, offsets: i32) -> Vec<u8> {
 pub fn filler(base_offset: i64, offsets: i32) -> Vec<u8> {
     let mut batch = emptied(base_offset, 0, offsets);
     batch[53..57].copy_from_slice(&FILLER_SEQUENCE.to_be_bytes());
+    seal(&mut batch);
+    batch
+}
+
+/// Builds the batch that replaces consecutive Raft entries of one epoch, which span `offsets`
+/// offsets. Without offsets, it is Raft-only.
+pub fn range(base_offset: i64, leader_epoch: i32, entries: u64, offsets: i32) -> Vec<u8> {
+    let attributes = if offsets == 0 { CONTROL_BIT } else { 0 };
+    let mut batch = without_records(base_offset, leader_epoch, -1, (attributes, offsets - 1), &[]);
+    batch[27..35].copy_from_slice(&entries.to_be_bytes());
+    batch[53..57].copy_from_slice(&RANGE_SEQUENCE.to_be_bytes());
+    seal(&mut batch);
+    batch
+}
+
+/// Builds a Raft-only [`range`] in place of entries that are permanently lost.
+pub fn padding(base_offset: i64, entries: u64) -> Vec<u8> {
+    let mut batch = range(base_offset, 0, entries, 0);
+    batch[53..57].copy_from_slice(&PADDING_SEQUENCE.to_be_bytes());
     seal(&mut batch);
     batch
 }

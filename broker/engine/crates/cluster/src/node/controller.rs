@@ -33,6 +33,7 @@ const LATE_RESPONSE_GRACE: Duration = Duration::from_millis(500);
 
 /// Older nodes ignore [`NEXT_GROUP_HEADER`], and would assign other group IDs.
 const NEXT_GROUP_LEVEL: i32 = 4;
+const INITIAL_TERM_LEVEL: i32 = 5;
 
 enum AttemptError {
     /// The command was not executed, so it is safe to retry.
@@ -181,7 +182,7 @@ fn next_group(inner: &Inner) -> ReplicaGroupId {
 }
 
 /// Fills in the inputs that the state machine cannot compute deterministically: the time, node
-/// liveness and the default replication factor, which differs between releases.
+/// liveness, leader epochs and the default replication factor, which differs between releases.
 fn fill_in_inputs(inner: &Arc<Inner>, mut command: ControllerCommand) -> ControllerCommand {
     let image = inner.view.image();
     if let (ControllerCommand::CreateTopics { topics, .. }, Some(replicas)) =
@@ -193,6 +194,9 @@ fn fill_in_inputs(inner: &Arc<Inner>, mut command: ControllerCommand) -> Control
         {
             topic.replication_factor = replicas;
         }
+    }
+    if image.feature_level() >= INITIAL_TERM_LEVEL {
+        inner.deleted_topics.prepare(&mut command, &image, |group| inner.last_epoch(group));
     }
     if let ControllerCommand::TakePermit { now_ms, .. } | ControllerCommand::EndPermit { now_ms } =
         &mut command

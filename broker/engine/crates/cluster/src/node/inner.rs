@@ -18,12 +18,14 @@ use tokio::sync::Notify;
 use super::addresses::Addresses;
 use super::controller_machine::ControllerView;
 use super::data_dir::DataDir;
+use super::deleted_topics::DeletedTopics;
 use super::draining::Draining;
 use super::health::Health;
 use super::leaders::Leaders;
 use super::lifecycle::Lifecycle;
 use super::liveness::Liveness;
 use super::losses::Losses;
+use super::missing_topics::MissingTopics;
 use super::processes::Processes;
 use super::replicas::Replicas;
 use super::shards::Shards;
@@ -69,6 +71,8 @@ pub(crate) struct Inner {
     pub shards: Shards,
     pub replicas: Replicas,
     pub losses: Losses,
+    pub missing_topics: MissingTopics,
+    pub deleted_topics: DeletedTopics,
     pub verifications: Verifications,
     pub throttle: Arc<Throttle>,
     pub space: Arc<SpaceBudget>,
@@ -124,6 +128,8 @@ impl Inner {
             replicas: Replicas::default(),
             clocks: Mutex::default(),
             losses: Losses::default(),
+            missing_topics: MissingTopics::default(),
+            deleted_topics: DeletedTopics::default(),
             verifications: Verifications::default(),
             throttle: Arc::default(),
             space: Arc::default(),
@@ -215,6 +221,16 @@ impl Inner {
     /// Returns whether a group has a leader that is alive.
     pub fn has_live_leader(&self, group: ReplicaGroupId) -> bool {
         self.leaders.get(group).is_some_and(|info| self.is_alive(info.leader))
+    }
+
+    pub fn last_epoch(&self, group: ReplicaGroupId) -> Option<i32> {
+        if let Some(info) = self.leaders.get(group) {
+            return Some(info.epoch);
+        }
+        // After a restart, only the log knows it.
+        let term = self.replicas.get(group).map(|replica| replica.shared().reader.last_term());
+        let stored = term.and_then(|term| i32::try_from(term).ok()).filter(|&epoch| epoch > 0);
+        self.leaders.former_epoch(group).max(stored)
     }
 
     pub fn record_contact(&self, node: NodeId) {

@@ -12,6 +12,8 @@ use crate::partition::{LeaderInfo, LeadershipEvent};
 const EVENT_CAPACITY: usize = 4096;
 /// How long an entry outlives its leader's claim, so that a transfer shows no leaderless moment.
 const UNCLAIMED_GRACE_MS: i64 = 500;
+/// Calls of [`Leaders::age_former`] for which a new leader inherits its predecessor's ISR.
+const INHERITED_POLLS: u32 = 7;
 
 #[derive(Debug)]
 pub(crate) struct Leaders {
@@ -24,7 +26,17 @@ pub(crate) struct Leaders {
     /// Groups that this node stopped leading and that have no known successor.
     orphans: Mutex<BTreeMap<ReplicaGroupId, Orphan>>,
     unclaimed: Mutex<BTreeMap<NodeId, Unclaimed>>,
+    /// The entries that were last removed or replaced by a later epoch. Locked after `by_group`.
+    former: Mutex<HashMap<ReplicaGroupId, Former>>,
     events: broadcast::Sender<LeadershipEvent>,
+}
+
+#[derive(Debug, Default)]
+struct Former {
+    epoch: i32,
+    in_sync: Vec<NodeId>,
+    /// Counts while the group has a leader.
+    polls: u32,
 }
 
 /// Entries that name a node as leader but were missing from its complete list.
@@ -50,12 +62,43 @@ impl Leaders {
             changed: Mutex::default(),
             orphans: Mutex::default(),
             unclaimed: Mutex::default(),
+            former: Mutex::default(),
             events: broadcast::channel(EVENT_CAPACITY).0,
         }
     }
 
     pub fn get(&self, group: ReplicaGroupId) -> Option<LeaderInfo> {
         self.by_group.read().unwrap_or_else(|e| e.into_inner()).get(&group).cloned()
+    }
+
+    /// Remembers an entry that has left the table.
+    fn retire(&self, group: ReplicaGroupId, info: Option<LeaderInfo>) {
+        let Some(LeaderInfo { epoch, in_sync, .. }) = info else { return };
+        let mut former = self.former.lock().unwrap_or_else(|e| e.into_inner());
+        let entry = former.entry(group).or_default();
+        (entry.epoch, entry.polls) = (epoch, 0);
+        // A leader that did not last may never have counted its followers.
+        entry.in_sync.retain(|node| !in_sync.contains(node));
+        entry.in_sync.extend(in_sync);
+    }
+
+    pub fn former_epoch(&self, group: ReplicaGroupId) -> Option<i32> {
+        Some(self.former.lock().unwrap_or_else(|e| e.into_inner()).get(&group)?.epoch)
+    }
+
+    /// Returns the ISR before the last election, unless that was more than a moment ago.
+    pub fn former_in_sync(&self, group: ReplicaGroupId) -> Vec<NodeId> {
+        let former = self.former.lock().unwrap_or_else(|e| e.into_inner());
+        former.get(&group).map_or_else(Vec::new, |former| former.in_sync.clone())
+    }
+
+    /// Forgets the former leaders of groups that have a settled successor, or no longer exist.
+    pub fn age_former(&self, exists: impl Fn(ReplicaGroupId) -> bool) {
+        let table = self.by_group.read().unwrap_or_else(|e| e.into_inner());
+        self.former.lock().unwrap_or_else(|e| e.into_inner()).retain(|&group, former| {
+            former.polls += u32::from(table.contains_key(&group));
+            former.polls < INHERITED_POLLS && exists(group)
+        });
     }
 
     pub fn events(&self) -> broadcast::Receiver<LeadershipEvent> {
@@ -116,7 +159,7 @@ impl Leaders {
     fn clear_local(&self, local_id: NodeId, group: ReplicaGroupId) {
         let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
         if table.get(&group).is_some_and(|info| info.leader == local_id) {
-            table.remove(&group);
+            self.retire(group, table.remove(&group));
         }
     }
 
@@ -136,7 +179,8 @@ impl Leaders {
             Some(current) if info.epoch < current.epoch => {}
             // A follower's report has no ISR and must not overwrite the leader's.
             Some(current) if info.epoch == current.epoch && info.in_sync.is_empty() => {}
-            Some(current) => *current = info,
+            Some(current) if info.epoch == current.epoch => *current = info,
+            Some(current) => self.retire(group, Some(std::mem::replace(current, info))),
             None => {
                 table.insert(group, info);
             }
@@ -150,7 +194,7 @@ impl Leaders {
             .get(&group)
             .is_some_and(|current| current.leader == leader && current.epoch <= epoch)
         {
-            table.remove(&group);
+            self.retire(group, table.remove(&group));
         }
     }
 
@@ -170,7 +214,7 @@ impl Leaders {
             let mut table = self.by_group.write().unwrap_or_else(|e| e.into_inner());
             for (group, info) in &pending.entries {
                 if table.get(group) == Some(info) {
-                    table.remove(group);
+                    self.retire(*group, table.remove(group));
                 }
             }
             unclaimed.remove(&leader);
@@ -216,7 +260,7 @@ impl Leaders {
 
     pub fn remove(&self, group: ReplicaGroupId) {
         self.orphans.lock().unwrap_or_else(|e| e.into_inner()).remove(&group);
-        self.by_group.write().unwrap_or_else(|e| e.into_inner()).remove(&group);
+        self.retire(group, self.by_group.write().unwrap_or_else(|e| e.into_inner()).remove(&group));
         let mut serving = self.serving.lock().unwrap_or_else(|e| e.into_inner());
         if let Some(LeaderInfo { epoch, .. }) = serving.remove(&group) {
             let _ = self.events.send(LeadershipEvent { group, epoch, is_leader: false });
@@ -251,6 +295,23 @@ mod tests {
 
     fn info(leader: NodeId, epoch: i32, in_sync: &[NodeId]) -> LeaderInfo {
         LeaderInfo { leader, epoch, in_sync: in_sync.to_vec() }
+    }
+
+    #[test]
+    fn the_epoch_outlasts_its_leader_and_the_isr_outlasts_an_election() {
+        let leaders = Leaders::new();
+        let age = |polls, exists| (0..polls).for_each(|_| leaders.age_former(|_| exists));
+        leaders.update(5, info(1, 3, &[0, 1, 2]));
+        leaders.update(5, info(2, 4, &[]));
+        leaders.withdraw(5, 2, 4);
+        age(100, true);
+        assert_eq!((leaders.former_epoch(5), leaders.former_in_sync(5)), (Some(4), vec![0, 1, 2]));
+        leaders.update(5, info(0, 6, &[0]));
+        age(INHERITED_POLLS, true);
+        assert!(leaders.former_in_sync(5).is_empty());
+        leaders.remove(5);
+        age(1, false);
+        assert_eq!(leaders.former_epoch(5), None);
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::rpc::messages::{Request, Response};
 use crate::shard::Input;
 
 /// Short, because a health check waits for it.
-const LOSSES_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const HEALTH_TIMEOUT: Duration = Duration::from_secs(2);
 const ACKNOWLEDGE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Returns the unacknowledged losses of this node, and of the live peers that report any.
@@ -18,7 +18,7 @@ pub(super) async fn lost_offsets(inner: &Arc<Inner>) -> Vec<LostOffsets> {
     let mut by_node: Vec<_> =
         inner.node_id().map(|id| (id, inner.losses.local())).into_iter().collect();
     for node in inner.losses.peers().into_iter().filter(|&node| inner.is_alive(node)) {
-        let response = inner.request(node, &Request::Losses, LOSSES_TIMEOUT).await;
+        let response = inner.request(node, &Request::Losses, HEALTH_TIMEOUT).await;
         if let Some(Ok(Response::Losses(ranges))) = response {
             by_node.push((node, ranges.into_iter().collect()));
         }

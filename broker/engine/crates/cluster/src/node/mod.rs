@@ -6,6 +6,7 @@ mod bootstrap;
 mod controller;
 mod controller_machine;
 mod data_dir;
+mod deleted_topics;
 mod draining;
 mod entries;
 mod forced_recovery;
@@ -16,6 +17,7 @@ mod lifecycle;
 mod liveness;
 mod loss_reports;
 mod losses;
+mod missing_topics;
 mod processes;
 mod properties;
 mod reassign;
@@ -51,13 +53,14 @@ use crate::config::NodeConfig;
 use crate::controller::balance::{plan_for, BalanceGoal};
 use crate::controller::command::Reassignment;
 use crate::controller::healing::NodeHealing;
-use crate::controller::health::LostOffsets;
+use crate::controller::health::{LostOffsets, MissingTopic};
 use crate::controller::{ControllerCommand, ControllerReply};
 use crate::error::{ControllerError, ForwardError, NotReady, PartitionError, StartError};
 use crate::image::{Image, NodeId, ReplicaGroupId, CONTROLLER_GROUP};
 use crate::partition::{LeaderInfo, LeadershipEvent, Offsets, Progress, RecoverableLog};
 use crate::rpc::client::RequestError;
 pub use crate::rpc::messages::{NodeUsage, ReplicaUsage};
+use crate::rpc::messages::{Request, Response};
 use crate::runtime::RpcRuntime;
 use crate::shard::{Input, PartitionHandle};
 use crate::verify::report::Verification;
@@ -217,6 +220,48 @@ impl Node {
     /// Returns the last known leader of a group.
     pub fn leader(&self, group: ReplicaGroupId) -> Option<LeaderInfo> {
         self.inner.leaders.get(group)
+    }
+
+    /// Returns the latest leader epoch that this node knows, even without a leader.
+    pub fn last_epoch(&self, group: ReplicaGroupId) -> Option<i32> {
+        self.inner.last_epoch(group)
+    }
+
+    /// Returns a leader's ISR as Apache Kafka would report it, where an election does not shrink
+    /// it. A new leader counts its followers only once they have responded.
+    pub fn reported_in_sync(
+        &self,
+        group: ReplicaGroupId,
+        info: LeaderInfo,
+        replicas: &[NodeId],
+    ) -> Vec<NodeId> {
+        let mut nodes = self.inner.leaders.former_in_sync(group);
+        nodes.retain(|&node| replicas.contains(&node) && self.is_alive(node));
+        nodes.extend(info.in_sync.into_iter().chain([info.leader]));
+        nodes.sort_unstable();
+        nodes.dedup();
+        nodes
+    }
+
+    /// Records that a client has asked for a topic that Apache Kafka would create by default.
+    pub fn record_missing_topic(&self, topic: &str, client_id: &str) {
+        self.inner.missing_topics.record(topic, client_id, self.inner.monotonic_ms());
+    }
+
+    /// Returns what [`Node::record_missing_topic`] has recorded recently, on any live node.
+    pub async fn missing_topics(&self) -> Vec<MissingTopic> {
+        let (inner, image) = (&self.inner, self.image());
+        let mut topics = inner.missing_topics.local(&image, inner.monotonic_ms());
+        for node in inner.missing_topics.peers().into_iter().filter(|&node| inner.is_alive(node)) {
+            let response =
+                inner.request(node, &Request::MissingTopics, loss_reports::HEALTH_TIMEOUT).await;
+            if let Some(Ok(Response::MissingTopics(more))) = response {
+                topics.extend(more);
+            }
+        }
+        topics.sort_unstable();
+        topics.dedup();
+        topics
     }
 
     /// Returns the leader of the controller group.

@@ -38,6 +38,7 @@ const REPLAY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_CONCURRENT_OPENS: usize = 256;
 /// The feature level from which the shards share one journal.
 const SHARED_JOURNAL_LEVEL: i32 = 5;
+const RANGES_LEVEL: i32 = 5;
 /// Small, because the controller state is small.
 const CONTROLLER_SEGMENT_BYTES: u64 = 16 << 20;
 
@@ -75,6 +76,7 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
             index_interval_bytes: config.index_interval_bytes,
             compaction,
             may_bypass_journal: image.feature_level() >= 3,
+            removes_history: image.feature_level() >= RANGES_LEVEL,
         },
         config: PartitionConfig {
             log_append_time: config.timestamp_type == TimestampType::LogAppendTime,
@@ -88,6 +90,7 @@ fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSetti
             follower_reads: image.local_config().rack_aware_reads,
         },
         goal: Some(partition.goal()),
+        initial_term: topic.initial_term.unwrap_or(0),
         racks: moving.filter_map(|&id| Some((id, image.node(id)?.rack.clone()?))).collect(),
         recoveries: partition.recoveries.clone(),
         tiering: Tiering {
@@ -165,6 +168,7 @@ pub(crate) async fn open_controller(inner: &Arc<Inner>) -> Result<(), String> {
             follower_reads: false,
         },
         goal: None,
+        initial_term: 0,
         racks: BTreeMap::new(),
         recoveries: Vec::new(),
         tiering: Tiering::default(),

@@ -118,7 +118,7 @@ async fn fetch_from<F: Future<Output = Fetched>>(
                 // The peer's log starts later, and may have done so only since the last request.
                 entries.clear();
             }
-            from = first.saturating_add(fetched.len() as u64);
+            from = fetched.last().map_or(first, LogEntry::last_index).saturating_add(1);
             entries.extend(fetched.into_iter().filter(|entry| gap.contains(&entry.index)));
         }
     }

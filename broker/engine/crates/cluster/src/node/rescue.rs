@@ -47,8 +47,8 @@ async fn fetch_next(
     let request =
         Request::Rescue { group, indexes, terms, horizon: entries::horizon(inner, group) };
     let mut entries = entries::request(inner, node, &request, TIMEOUT).await?;
-    entries.retain(|entry| lost.indexes.contains(&entry.index));
-    lost.indexes.start = entries.last().map_or(lost.indexes.end, |entry| entry.index + 1);
+    entries.retain(|e| e.index < lost.indexes.end && e.last_index() >= lost.indexes.start);
+    lost.indexes.start = entries.last().map_or(lost.indexes.end, |entry| entry.last_index() + 1);
     Ok(entries)
 }
 
@@ -62,18 +62,24 @@ pub(super) async fn for_repair(
     let log = inspect(inner, group, Ok).await.ok()??;
     let mut rescued = BTreeMap::new();
     for gap in gaps {
-        let first_missing =
-            |rescued: &BTreeMap<_, _>| gap.clone().find(|index| !rescued.contains_key(index));
+        // The entries are ordered by their last index, because ranges can overlap.
+        let first_missing = |rescued: &BTreeMap<(u64, u64), LogEntry>| {
+            let mut next = gap.start;
+            for &(last, first) in rescued.range((gap.start, 0)..).map(|(indexes, _)| indexes) {
+                next = if first <= next { next.max(last + 1) } else { next };
+            }
+            (next < gap.end).then_some(next)
+        };
         for &node in peers.iter().filter(|&&node| inner.is_alive(node)) {
             let Some(first) = first_missing(&rescued) else { break };
-            let terms = gap.clone().filter_map(|index| log.term_at(index)).collect();
+            let terms = log.reader().terms_in(gap.clone());
             let mut lost = LostEntries { indexes: first..gap.end, terms };
             while !lost.indexes.is_empty() {
                 let Ok(mut entries) = fetch_next(inner, group, node, &mut lost).await else {
                     break;
                 };
-                entries.retain(|entry| log.term_at(entry.index) == Some(entry.term));
-                rescued.extend(entries.into_iter().map(|entry| (entry.index, entry)));
+                entries.retain(|e| log.term_at(e.index.max(gap.start)) == Some(e.term));
+                rescued.extend(entries.into_iter().map(|e| ((e.last_index(), e.index), e)));
             }
         }
         if first_missing(&rescued).is_some() {
@@ -81,7 +87,9 @@ pub(super) async fn for_repair(
         }
     }
     inner.metrics.record_damage_action(group, "rescue_for_repair");
-    Some(rescued.into_values().collect())
+    let mut entries: Vec<_> = rescued.into_values().collect();
+    entries.sort_by_key(|entry| entry.index);
+    Some(entries)
 }
 
 /// Stores those of the `lost` entries that `node` has, so that a salvage keeps them.

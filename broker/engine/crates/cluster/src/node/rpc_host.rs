@@ -196,6 +196,7 @@ impl Inner {
         }
         self.health.set_peer_degraded(from, gossip.degraded_reason);
         self.losses.set_peer(from, gossip.has_losses, gossip.has_lost_metadata);
+        self.missing_topics.set_peer(from, gossip.has_missing_topics);
         let claims = gossip.complete.then_some(&gossip.leaders[..]);
         self.leaders.expire_unclaimed(from, claims, self.monotonic_ms());
         for (group, info) in gossip.leaders {
@@ -254,6 +255,9 @@ impl Inner {
                 Response::CompactedOffset(replica.map(|replica| replica.durably_compacted_offset()))
             }
             Request::Losses => Response::Losses(self.losses.local().into_iter().collect()),
+            Request::MissingTopics => Response::MissingTopics(
+                self.missing_topics.local(&self.view.image(), self.monotonic_ms()),
+            ),
             Request::AcknowledgeLosses { group } => {
                 loss_reports::acknowledge_local_losses(&self, group).await
             }

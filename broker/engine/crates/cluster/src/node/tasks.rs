@@ -116,13 +116,14 @@ async fn gossip(inner: Arc<Inner>) {
             tokio::time::sleep(GOSSIP_LINGER).await;
         }
         open_links(&inner, &host);
-        let full = Instant::now() >= next_full;
+        let (full, image) = (Instant::now() >= next_full, inner.view.image());
         let changed = inner.leaders.take_changed();
         let mut leaders = if full { inner.leaders.served() } else { changed };
         if Instant::now() >= next_orphans {
             next_orphans = Instant::now() + GOSSIP_INTERVAL;
             let Some(leader) = inner.node_id() else { continue };
             let info = |epoch| LeaderInfo { leader, epoch, in_sync: Vec::new() };
+            inner.leaders.age_former(|group| image.group(group).is_some());
             let orphans = inner.leaders.take_orphans(full);
             leaders.extend(orphans.into_iter().map(|(group, epoch)| (group, info(epoch))));
         }
@@ -139,6 +140,10 @@ async fn gossip(inner: Arc<Inner>) {
             complete: full,
             has_losses,
             has_lost_metadata: inner.losses.has_lost_metadata(),
+            has_missing_topics: !inner
+                .missing_topics
+                .local(&image, inner.monotonic_ms())
+                .is_empty(),
             leaders,
             now_ms,
             degraded_reason,

@@ -38,6 +38,8 @@ struct Run<'a> {
     replicas: BTreeMap<NodeId, Position>,
     /// The highest log start offset that any replica has reported.
     log_start: i64,
+    /// The highest offset below which any replica may have removed markers.
+    ranges_end: i64,
     differences: Vec<Difference>,
     not_compared: Vec<NotCompared>,
     bytes_read: u64,
@@ -53,6 +55,7 @@ pub(super) async fn verify(inner: &Inner, group: ReplicaGroupId, bytes_per_s: u6
         bytes_per_s: bytes_per_s.max(1),
         replicas: nodes.iter().map(|&node| (node, Position::default())).collect(),
         log_start: 0,
+        ranges_end: 0,
         differences: Vec::new(),
         not_compared: Vec::new(),
         bytes_read: 0,
@@ -90,11 +93,11 @@ impl Run<'_> {
         let Some(mismatch) = self.search(self.log_start, end, batches(false)).await? else {
             return Ok(());
         };
-        if !mismatch.is_compacted {
+        if !mismatch.is_compacted && mismatch.offsets.0 >= self.ranges_end {
             self.report(DifferenceKind::Records, mismatch);
             return Ok(());
         }
-        // Compaction preserves the markers, and the latest value of each key.
+        // Compaction preserves the markers after the ranges, and the latest value of each key.
         if let Some(mismatch) = self.search(mismatch.offsets.0, end, batches(true)).await? {
             self.report(DifferenceKind::Records, mismatch);
         }
@@ -119,7 +122,7 @@ impl Run<'_> {
 
     /// Returns false if a replica cannot advance its captured state to `index`.
     async fn compare_state_at(&mut self, index: u64) -> Result<bool, Stopped> {
-        let (log_start, mut next_page) = (self.log_start, Some(0));
+        let (log_start, mut next_page) = (self.log_start.max(self.ranges_end), Some(0));
         while let Some(from_producer) = next_page {
             let bodies = self.query(Query::State { index, log_start, from_producer }).await?;
             let states = self.select(bodies, |body| match body {
@@ -195,12 +198,17 @@ impl Run<'_> {
     ) -> Result<Option<Mismatch>, Stopped> {
         let mut search = Search::new(from, end);
         while let Some(range) = search.next_range() {
-            let bodies = self.query(query(range)).await?;
+            let query = query(range);
+            let bodies = self.query(query).await?;
+            let start = match query {
+                Query::Batches { markers_only: true, .. } => self.log_start.max(self.ranges_end),
+                _ => self.log_start,
+            };
             let digests = self.select(bodies, |body| match body {
                 Body::Range(digest) => Some(digest),
                 _ => None,
             })?;
-            if let Some(mismatch) = search.advance(&digests, self.log_start) {
+            if let Some(mismatch) = search.advance(&digests, start) {
                 return Ok(Some(mismatch));
             }
         }
@@ -247,6 +255,7 @@ impl Run<'_> {
                 Ok(Reply { position, bytes_read, body }) => {
                     self.replicas.insert(node, position);
                     self.log_start = self.log_start.max(position.log_start);
+                    self.ranges_end = self.ranges_end.max(position.ranges_end);
                     most_bytes = most_bytes.max(bytes_read);
                     bodies.push((node, body));
                 }

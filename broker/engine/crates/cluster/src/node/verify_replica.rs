@@ -60,6 +60,7 @@ pub(super) async fn serve(
         high_watermark: offsets.high_watermark,
         last_stable: offsets.last_stable,
         is_leader: offsets.is_leader,
+        ranges_end: replica.shared().reader.ranges_end().offset,
     };
     Ok(Reply { position, bytes_read: bytes_read as u64, body })
 }

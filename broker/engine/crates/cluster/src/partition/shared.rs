@@ -9,7 +9,7 @@ use headrace_raft::ConfState;
 use headrace_tier::Uploaded;
 use tokio::sync::watch;
 
-use super::aborted::AbortedTxns;
+use super::aborted::{AbortedTxn, AbortedTxns};
 use super::types::Offsets;
 use crate::image::{NodeId, ReplicaGroupId};
 use crate::remote::Remote;
@@ -113,6 +113,15 @@ impl PartitionShared {
 
     pub fn aborted(&self) -> &Arc<AbortedTxns> {
         &self.aborted
+    }
+
+    /// Returns the aborted transactions that overlap `from..to`, for batches that were read before
+    /// this call. It omits those whose marker may be gone, because a consumer would then discard
+    /// the producer's later records too.
+    pub fn aborted_within(&self, from: i64, to: i64) -> Vec<AbortedTxn> {
+        let mut aborted = self.aborted.overlapping(from, to);
+        aborted.retain(|txn| txn.last_offset >= self.reader.ranges_end().offset);
+        aborted
     }
 
     pub fn uploaded(&self) -> Option<Arc<Uploaded>> {

@@ -1,7 +1,7 @@
-//! Removes superseded records from entries that repair another replica.
+//! Removes superseded and aborted records from entries that repair another replica.
 //!
 //! A log that was replayed from its journal or restored from a copy has values that all replicas
-//! had compacted away. The other replica may have dropped their tombstones since.
+//! had compacted away. The other replica may have dropped their tombstones and markers since.
 
 use std::collections::HashMap;
 
@@ -28,6 +28,9 @@ pub(crate) fn without_superseded(
     aborted: &AbortedTxns,
     horizon: i64,
 ) -> Vec<LogEntry> {
+    let is_aborted = |header: &BatchHeader| {
+        header.is_transactional() && aborted.contains(header.producer_id, header.base_offset)
+    };
     let all = entries.iter().filter_map(records).flat_map(|(_, records)| records);
     let old = all.filter(|record| record.offset < horizon && log.compacted_offset() < horizon);
     let mut latest: HashMap<Bytes, i64> =
@@ -37,7 +40,7 @@ pub(crate) fn without_superseded(
     while index <= log.last_index() {
         let read = log.entries(index, log.last_index() + 1, READ_BYTES);
         let read = read.or_else(|_| log.entries(index, index + 1, 1)).unwrap_or_default();
-        index += read.len().max(1) as u64;
+        index = read.last().map_or(index, LogEntry::last_index) + 1;
         bytes += read.iter().map(|entry| entry.batch.len() as u64).sum::<u64>();
         if bytes > MAX_SCAN_BYTES {
             return Vec::new();
@@ -45,9 +48,7 @@ pub(crate) fn without_superseded(
         for (header, records) in read.iter().filter_map(records) {
             if header.base_offset >= horizon {
                 index = u64::MAX;
-            } else if !header.is_transactional()
-                || !aborted.contains(header.producer_id, header.base_offset)
-            {
+            } else if !is_aborted(&header) {
                 for record in records.filter(|record| record.offset < horizon) {
                     let offset = record.key.and_then(|key| latest.get_mut(&key));
                     offset.into_iter().for_each(|offset| *offset = record.offset);
@@ -59,9 +60,9 @@ pub(crate) fn without_superseded(
         record.key.as_ref().and_then(|key| latest.get(key)).is_none_or(|&at| at <= record.offset)
     };
     for entry in &mut entries {
-        let header = records(entry).map(|(header, _)| header);
-        if let Some(Ok(Some(batch))) = header.map(|header| retain(&header, &entry.batch, is_latest))
-        {
+        let Some((header, _)) = records(entry) else { continue };
+        let is_dropped = header.base_offset < horizon && is_aborted(&header);
+        if let Ok(Some(batch)) = retain(&header, &entry.batch, |r| !is_dropped && is_latest(r)) {
             entry.batch = batch;
         }
     }

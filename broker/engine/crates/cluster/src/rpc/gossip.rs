@@ -14,6 +14,7 @@ const FLAG_DRAINING: u8 = 1;
 const FLAG_COMPLETE: u8 = 2;
 const FLAG_LOSSES: u8 = 4;
 const FLAG_METADATA_LOSSES: u8 = 8;
+const FLAG_MISSING_TOPICS: u8 = 16;
 /// The minimum encoded size of a leader entry: group, epoch and ISR length.
 const MIN_LEADER_BYTES: usize = 3;
 const MAX_IN_SYNC: u64 = 1024;
@@ -29,6 +30,8 @@ pub struct Gossip {
     pub has_losses: bool,
     /// They include entries of the controller's log.
     pub has_lost_metadata: bool,
+    /// The sender has recently refused to create a topic automatically. Ignored before 0.5.0.
+    pub has_missing_topics: bool,
     /// Groups that the sender leads. An empty ISR means that it stepped down in that epoch without
     /// a successor; older releases ignore such entries.
     pub leaders: Vec<(ReplicaGroupId, LeaderInfo)>,
@@ -45,6 +48,7 @@ impl Gossip {
         let flag = |set: bool, flag: u8| if set { flag } else { 0 };
         let status = flag(self.draining, FLAG_DRAINING)
             | flag(self.has_losses, FLAG_LOSSES)
+            | flag(self.has_missing_topics, FLAG_MISSING_TOPICS)
             | flag(self.has_lost_metadata, FLAG_METADATA_LOSSES);
         out.put_u8(status | flag(self.complete, FLAG_COMPLETE));
         out.put_varint(self.leaders.len() as u64);
@@ -104,6 +108,7 @@ impl Gossip {
             complete,
             has_losses,
             has_lost_metadata: flags & FLAG_METADATA_LOSSES != 0,
+            has_missing_topics: flags & FLAG_MISSING_TOPICS != 0,
             leaders,
             now_ms,
             degraded_reason,
@@ -128,6 +133,7 @@ mod tests {
             complete: true,
             has_losses: true,
             has_lost_metadata: true,
+            has_missing_topics: true,
             leaders,
             ..Gossip::default()
         };

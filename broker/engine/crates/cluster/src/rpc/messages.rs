@@ -6,6 +6,7 @@ use uuid::Uuid;
 
 use crate::controller::command::NodeRegistration;
 use crate::controller::healing::NodeHealing;
+use crate::controller::health::MissingTopic;
 use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
 use crate::identity::InitialMember;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
@@ -84,6 +85,8 @@ pub enum Request {
     CompactedOffset { group: ReplicaGroupId },
     /// Requests the peer's unacknowledged losses.
     Losses,
+    /// Requests the topics that the peer has recently refused to create automatically.
+    MissingTopics,
     /// Makes the peer stop reporting a group's losses.
     AcknowledgeLosses { group: ReplicaGroupId },
     /// Requests where the peer's replica ends.
@@ -132,6 +135,7 @@ pub enum Response {
     CompactedOffset(Option<i64>),
     /// Each group's lost offset ranges.
     Losses(Vec<(ReplicaGroupId, Vec<(i64, i64)>)>),
+    MissingTopics(Vec<MissingTopic>),
     Acknowledged,
     /// The error says why the peer's replica cannot be compared.
     Verify(Result<Reply, String>),

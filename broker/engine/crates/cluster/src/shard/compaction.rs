@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use headrace_env::Moment;
 use headrace_log::{CleanJob, Cleanable};
+use headrace_raft::RaftMessage;
 use headrace_wire::batch::BatchHeader;
 
 use super::replica::Replica;
@@ -67,6 +68,35 @@ impl Shard {
             }
             Ok(())
         });
+    }
+
+    /// Stages the entries of an append up to its last range, which Raft cannot hold.
+    pub(super) fn stage_ranges(&mut self, group: ReplicaGroupId, message: &RaftMessage) {
+        // They follow the entries of earlier messages.
+        self.process_group(group);
+        let store = self.store.clone();
+        self.guarded(group, |replica, _| {
+            if replica.waits_for_files {
+                return Ok(());
+            }
+            let hard = replica.raft.hard_state();
+            let stage = |entries| {
+                tracing::debug!(target: "decisions", { group, action = "copy_ranges" }, "copying");
+                store.borrow_mut().stage(group, entries, Some(hard)).map_err(|e| e.to_string())
+            };
+            replica.raft.stage_ranges(message, stage).map_err(|e| e.to_string())
+        });
+    }
+
+    /// Starts each log with ranges after its first entry, so that new replicas get a snapshot.
+    pub(super) fn prevent_replay_of_ranges(&mut self) -> Result<(), String> {
+        let is_due = |replica: &&Replica| {
+            replica.log.first_index() == 1
+                && replica.log.ranges_end().index > 0
+                && replica.positions.applied > 0
+        };
+        let due: Vec<_> = self.replicas.values().filter(is_due).map(|r| r.group).collect();
+        due.into_iter().try_for_each(|group| self.prevent_replay(group).map(drop))
     }
 
     pub(super) fn clean_done(&mut self, job: CleanJob) {

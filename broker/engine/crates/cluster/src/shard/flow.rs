@@ -46,6 +46,7 @@ struct Sink<'a> {
     log: &'a LogReader,
     throttle: &'a ReplicaThrottle,
     outbox: &'a mut Outbox,
+    allows_packs: bool,
     now_ms: i64,
 }
 
@@ -75,6 +76,10 @@ impl AppendSink for Sink<'_> {
         let route = self.route(request.peer, request.traffic);
         self.outbox.read(route, self.group, self.log.clone(), request);
     }
+
+    fn allows_packs(&self) -> bool {
+        self.allows_packs
+    }
 }
 
 impl Replica {
@@ -86,7 +91,9 @@ impl Replica {
         let in_sync = self.in_sync.as_ref().map_or(&[][..], IsrTracker::nodes);
         self.throttle_state.update(&self.raft, in_sync);
         let (group, log, throttle) = (self.group, &self.log, &self.throttle_state);
-        (&mut self.raft, Sink { group, log, throttle, outbox, now_ms })
+        let allows_packs =
+            self.settings.log.removes_history && self.settings.log.compaction.is_some();
+        (&mut self.raft, Sink { group, log, throttle, outbox, allows_packs, now_ms })
     }
 
     /// Estimates the bytes that the leader has committed since its previous catch-up append.

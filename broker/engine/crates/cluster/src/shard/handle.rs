@@ -297,7 +297,7 @@ impl PartitionHandle {
             if let Some(Ok(Some(slice))) = &slice {
                 if isolation == Isolation::ReadCommitted {
                     // Complete up to the last stable offset that was read above.
-                    result.aborted = self.shared.aborted().overlapping(offset, slice.next_offset);
+                    result.aborted = self.shared.aborted_within(offset, slice.next_offset);
                 }
             }
             // An eviction during the read removes segments and aborted transactions.

@@ -114,7 +114,9 @@ impl Shard {
             return None;
         }
         self.save_commits();
-        if let Err(reason) = self.update_boot_marker().and_then(|()| self.truncate_machine_logs()) {
+        let trimmed = (self.update_boot_marker().and_then(|()| self.truncate_machine_logs()))
+            .and_then(|()| self.prevent_replay_of_ranges());
+        if let Err(reason) = trimmed {
             self.poison(reason);
             return None;
         }
@@ -125,8 +127,9 @@ impl Shard {
                 true => wall_ms.saturating_sub(replica.settings.config.producer_expiration_ms),
                 false => i64::MIN,
             };
-            let local_start = replica.shared.offsets().local_start;
-            replica.app.borrow_mut().expire(before_ms, activity_ms, local_start);
+            let aborts_from =
+                replica.shared.offsets().local_start.max(replica.log.ranges_end().offset);
+            replica.app.borrow_mut().expire(before_ms, activity_ms, aborts_from);
             if let Some(leader) = &mut replica.leader {
                 leader.expire(before_ms, activity_ms, now_ms);
             }
@@ -282,7 +285,8 @@ impl Shard {
 fn tick(replica: &mut Replica, now_ms: i64) -> bool {
     replica.raft.tick();
     let status = replica.raft.status();
-    if now_ms < replica.eager_until_ms && status.leader.is_none() && status.term == 0 {
+    let is_new = status.leader.is_none() && status.term == replica.settings.initial_term;
+    if now_ms < replica.eager_until_ms && is_new {
         // Peers may not have created their replicas yet, so campaign on every tick.
         replica.raft.campaign();
     }

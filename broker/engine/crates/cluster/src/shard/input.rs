@@ -55,6 +55,8 @@ pub struct ReplicaSettings {
     pub racks: BTreeMap<NodeId, String>,
     pub recoveries: Vec<ForcedRecovery>,
     pub tiering: Tiering,
+    /// The group's first election follows this term.
+    pub initial_term: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

@@ -136,14 +136,14 @@ impl Shard {
         }
     }
 
-    /// Starts a log with fillers after its first entry, so that new replicas get a snapshot. They
-    /// would otherwise miss the membership changes and transaction markers that were lost.
+    /// Starts a log with fillers or ranges after its first entry, so that new replicas get a
+    /// snapshot. They would otherwise miss membership changes and transaction markers.
     /// Returns false if a read error requires another attempt.
-    fn prevent_replay(&mut self, group: ReplicaGroupId) -> Result<bool, String> {
+    pub(super) fn prevent_replay(&mut self, group: ReplicaGroupId) -> Result<bool, String> {
         let Some(replica) = self.replicas.get(&group) else { return Ok(true) };
         let is_needed = replica.machine.is_none()
             && replica.log.start().index == 0
-            && self.store.borrow().was_salvaged(group);
+            && (self.store.borrow().was_salvaged(group) || replica.log.ranges_end().index > 0);
         match is_needed.then(|| replica.log.try_end_offset_at(1)) {
             Some(Some(0)) => self.trim_log(group, 1, 0).map(|()| true),
             Some(None) => Ok(false),

@@ -431,6 +431,9 @@ impl Shard {
             if !self.has_space_for(group, &message.body) || !self.admits(group, &message) {
                 continue;
             }
+            if message.has_ranges() {
+                self.stage_ranges(group, &message);
+            }
             if message == quiescence::WAKE_UP {
                 self.wake_for_idle_period(group);
                 continue;

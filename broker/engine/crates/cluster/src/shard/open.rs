@@ -187,7 +187,8 @@ impl Shard {
         }
         // A log caches nothing before its creation is durable.
         config.in_doubt &= !is_new || health != Health::Whole;
-        let mut raft = self.open_raft(config, source, state.members.clone(), applied)?;
+        let mut raft =
+            self.open_raft(config, source, &new.settings, state.members.clone(), applied)?;
         if state.members.voters == [peer_of(self.config.node)] {
             // The only voter need not wait for an election timeout.
             raft.campaign();
@@ -264,10 +265,14 @@ impl Shard {
         &self,
         config: GroupConfig,
         source: LogSource,
+        settings: &ReplicaSettings,
         members: ConfState,
         applied: u64,
     ) -> Result<RaftGroup, String> {
-        let hard_state = self.store.borrow().hard_state(config.group);
+        let mut hard_state = self.store.borrow().hard_state(config.group);
+        if hard_state == HardState::default() {
+            hard_state.term = settings.initial_term;
+        }
         let members_index = source.app.borrow().index;
         let durable = PersistedState { hard_state, members, applied };
         let mut raft =
@@ -286,7 +291,13 @@ impl Shard {
         let config = self.raft_config(group, &replica.name, &replica.settings, health);
         let source = LogSource { log: replica.log.clone(), app: replica.app.clone() };
         let applied = replica.positions.applied.min(replica.log.last_index());
-        let raft = self.open_raft(config, source, replica.raft.members().clone(), applied)?;
+        let raft = self.open_raft(
+            config,
+            source,
+            &replica.settings,
+            replica.raft.members().clone(),
+            applied,
+        )?;
         let commit = self.store.borrow().hard_state(group).commit;
         let replica = self.replicas.get_mut(&group).expect("looked up above");
         replica.positions = Positions::open(replica.log.start().index, &raft.status(), commit, 0);

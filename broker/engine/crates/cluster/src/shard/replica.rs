@@ -152,13 +152,13 @@ impl AppState {
         self.producers.iter_mut().for_each(|producers| producers.truncate(limit));
     }
 
-    /// Removes producers inactive since before `before_ms` and aborted transactions below
-    /// `local_start`. The bucket has those of evicted records.
-    pub fn expire(&mut self, before_ms: i64, activity_ms: i64, local_start: i64) {
+    /// Removes producers inactive since before `before_ms` and aborted transactions that end below
+    /// `aborts_from`. The bucket has those of evicted records.
+    pub fn expire(&mut self, before_ms: i64, activity_ms: i64, aborts_from: i64) {
         if let Some(producers) = &mut self.producers {
             producers.expire(before_ms, activity_ms);
         }
-        self.aborted.remove_before(local_start);
+        self.aborted.remove_before(aborts_from);
     }
 }
 
@@ -364,7 +364,7 @@ impl Replica {
                     app.tier.apply(change, deleted_before);
                     self.shared.publish_uploaded(app.tier.uploaded.clone());
                 }
-                (Payload::Empty | Payload::Membership { .. }, None) => {}
+                (Payload::Empty | Payload::Membership { .. } | Payload::Range { .. }, None) => {}
             }
         }
     }
@@ -580,10 +580,8 @@ pub(super) fn scan_after(
     let (mut index, end) = (log.first_index().max(index + 1), log.last_index() + 1);
     while index < end {
         let entries = log.entries(index, end, SCAN_BYTES).map_err(|e| e.to_string())?;
-        if entries.is_empty() {
-            return Err(format!("entry {index} cannot be read"));
-        }
-        index += entries.len() as u64;
+        let last = entries.last().ok_or_else(|| format!("entry {index} cannot be read"))?;
+        index = last.last_index() + 1;
         entries.iter().try_for_each(|entry| visit(&entry.batch))?;
     }
     Ok(())

@@ -53,7 +53,7 @@ impl PartitionHandle {
 
     /// Returns the aborted transactions that overlap `from..to` and end in the local log.
     pub fn aborted(&self, from: i64, to: i64) -> Vec<Aborted> {
-        let overlapping = self.shared().aborted().overlapping(from, to).into_iter();
+        let overlapping = self.shared().aborted_within(from, to).into_iter();
         overlapping.map(|txn| Aborted(txn.producer_id, txn.first_offset, txn.last_offset)).collect()
     }
 

@@ -54,6 +54,9 @@ pub struct Position {
     pub high_watermark: i64,
     pub last_stable: i64,
     pub is_leader: bool,
+    /// Markers and aborted transactions below this offset may be gone.
+    #[serde(default)]
+    pub ranges_end: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

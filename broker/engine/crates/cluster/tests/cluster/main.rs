@@ -4,6 +4,7 @@ mod damage;
 mod flow;
 mod harness;
 mod healing;
+mod history;
 mod membership;
 mod network_partitions;
 mod operations;

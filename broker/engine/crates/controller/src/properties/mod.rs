@@ -10,6 +10,8 @@ mod effective;
 mod levels;
 mod named;
 pub(super) mod table;
+
+pub use table::ALTERNATIVE_KEYS;
 mod value;
 
 use std::collections::BTreeMap;
@@ -447,12 +449,25 @@ impl Scope {
 }
 
 /// Describes all topic properties. Internal properties are included only if set.
-pub fn describe_topic(overrides: &Overrides, layers: Layers<'_>) -> Vec<ConfigEntry> {
+///
+/// Writes need a majority of the `replicas`, so an inherited `min.insync.replicas` is raised to
+/// that. The topic's own value is not, because tools compare it with what they have set.
+pub fn describe_topic(
+    overrides: &Overrides,
+    layers: Layers<'_>,
+    replicas: usize,
+) -> Vec<ConfigEntry> {
     let mut internal = describe_named(INTERNAL, ConfigSource::Topic, overrides, layers);
     internal.retain(|entry| overrides.contains_key(&entry.name));
     // Internal properties have no inherited value or default.
     internal.iter_mut().for_each(|entry| entry.synonyms.truncate(1));
     let mut entries = describe_named(TOPIC, ConfigSource::Topic, overrides, layers);
+    let is_inherited_minimum = |entry: &&mut ConfigEntry| {
+        entry.name == "min.insync.replicas" && entry.source != ConfigSource::Topic
+    };
+    if let Some(entry) = entries.iter_mut().find(is_inherited_minimum) {
+        entry.value = entry.value.parse().unwrap_or(1).max(replicas / 2 + 1).to_string();
+    }
     entries.append(&mut internal);
     entries
 }

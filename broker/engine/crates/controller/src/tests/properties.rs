@@ -174,7 +174,7 @@ fn every_default_is_valid_and_described() {
         assert!(table.windows(2).all(|w| w[0].name < w[1].name), "sorted and unique");
     }
     let none = BTreeMap::new();
-    assert_eq!(describe_topic(&none, Layers::cluster(&none)).len(), TOPIC.len());
+    assert_eq!(describe_topic(&none, Layers::cluster(&none), 1).len(), TOPIC.len());
     let described = describe_cluster(Layers::cluster(&none));
     assert!(described.windows(2).all(|w| w[0].name < w[1].name), "sorted and unique");
 }
@@ -186,7 +186,7 @@ fn described_value_reports_its_source() {
     let node = BTreeMap::from([("log.retention.ms".to_string(), "3".to_string())]);
     let none = BTreeMap::new();
     let find = |topic: &BTreeMap<_, _>, node: &BTreeMap<_, _>, cluster: &BTreeMap<_, _>| {
-        let all = describe_topic(topic, Layers { node, ..Layers::cluster(cluster) });
+        let all = describe_topic(topic, Layers { node, ..Layers::cluster(cluster) }, 1);
         all.into_iter().find(|e| e.name == "retention.ms").unwrap()
     };
     let entry = find(&topic, &node, &cluster);
@@ -210,14 +210,14 @@ fn internal_property_is_described_only_if_set() {
     };
     let (none, cluster) = (BTreeMap::new(), set(&[("log.segment.bytes", "3000000")]));
     let small = set(&[("internal.segment.bytes", "2000"), ("segment.bytes", "1048576")]);
-    let described = describe_topic(&small, Layers::cluster(&cluster));
+    let described = describe_topic(&small, Layers::cluster(&cluster), 1);
     let entry = described.iter().find(|e| e.name == "internal.segment.bytes").unwrap();
     assert_eq!((entry.value.as_str(), entry.source), ("2000", ConfigSource::Topic));
     assert_eq!(entry.synonyms.len(), 1);
     assert_eq!(described.len(), TOPIC.len() + 1);
     assert_eq!(TopicConfig::effective(&small, &cluster).segment_bytes, 2000);
     assert_eq!(TopicConfig::effective(&none, &cluster).segment_bytes, 3_000_000);
-    assert!(describe_topic(&none, Layers::cluster(&cluster))
+    assert!(describe_topic(&none, Layers::cluster(&cluster), 1)
         .iter()
         .all(|e| !e.name.starts_with("internal.")));
 }
@@ -567,5 +567,26 @@ fn check_maps(state: &State) {
             assert_eq!((&owner.name, index), (&topic.name, position));
             assert!(partition.group < image.next_group());
         }
+    }
+}
+
+#[test]
+fn an_inherited_min_insync_replicas_is_described_as_at_least_a_majority() {
+    let set = |value: Option<&str>| {
+        value
+            .map(|value| ("min.insync.replicas".to_owned(), value.to_owned()))
+            .into_iter()
+            .collect()
+    };
+    for (topic, cluster, replicas, expected) in [
+        (None, None, 1, "1"),
+        (None, None, 2, "2"),
+        (None, Some("2"), 5, "3"),
+        (None, Some("3"), 3, "3"),
+        (Some("1"), None, 3, "1"),
+    ] {
+        let entries = describe_topic(&set(topic), Layers::cluster(&set(cluster)), replicas);
+        let entry = entries.iter().find(|entry| entry.name == "min.insync.replicas").unwrap();
+        assert_eq!(entry.value, expected);
     }
 }

@@ -31,6 +31,8 @@ const TOPIC: i8 = 2;
 const BROKER: i8 = 4;
 const CLIENT_METRICS: i8 = 16;
 const GROUP: i8 = 32;
+/// The release from which `headrace-wire` is generated. Consoles derive their features from it.
+const KAFKA_VERSION: &str = "4.4";
 
 pub(crate) async fn describe_configs(
     cx: RequestContext,
@@ -76,7 +78,7 @@ fn describe(
                 false => ErrorCode::InvalidTopicException,
             };
             let topic = image.topic(name).ok_or(unknown)?;
-            Ok(properties::describe_topic(&topic.overrides, layers))
+            Ok(properties::describe_topic(&topic.overrides, layers, topic.replication_factor()))
         }
         BROKER => {
             cx.authorize(Operation::DescribeConfigs, Resource::Cluster)?;
@@ -91,6 +93,7 @@ fn describe(
             }
             let id = broker_id(image, name)?;
             let mut entries = properties::describe_cluster(image.layers(Some(id)));
+            entries.extend(in_other_units(&entries));
             entries.extend(node_entries(cx, image, id));
             Ok(entries)
         }
@@ -148,6 +151,34 @@ fn broker_id(image: &Image, name: &str) -> Result<i32, ApiError> {
     })
 }
 
+/// Returns read-only entries for Kafka's keys in hours and minutes, which tools read. They are
+/// rounded up.
+fn in_other_units(entries: &[ConfigEntry]) -> Vec<ConfigEntry> {
+    let convert = |&(name, key): &(&str, &str)| {
+        let entry = entries.iter().find(|entry| entry.name == key)?;
+        let unit_ms = if name.ends_with("minutes") { 60_000 } else { 3_600_000 };
+        let count = |ms: u64| i32::try_from(ms.div_ceil(unit_ms)).unwrap_or(i32::MAX);
+        let value = entry.value.parse().map_or(-1, count).to_string();
+        // A tool that copies dynamic settings must not try to set this one.
+        let source = match entry.source {
+            ConfigSource::Default => ConfigSource::Default,
+            _ => ConfigSource::NodeFile,
+        };
+        let (name, doc) = (name.to_owned(), format!("Derived from {key}."));
+        let synonyms = vec![(name.clone(), value.clone(), source)];
+        Some(ConfigEntry {
+            name,
+            synonyms,
+            value,
+            source,
+            read_only: true,
+            kind: ConfigType::Int,
+            doc,
+        })
+    };
+    properties::ALTERNATIVE_KEYS.iter().filter_map(convert).collect()
+}
+
 /// Returns the static node settings that clients and tools commonly read.
 fn node_entries(cx: &RequestContext, image: &Image, id: i32) -> Vec<ConfigEntry> {
     use ConfigType::{Int, List, String as Text};
@@ -166,6 +197,13 @@ fn node_entries(cx: &RequestContext, image: &Image, id: i32) -> Vec<ConfigEntry>
     let mut entries = vec![
         entry("broker.id", id.to_string(), Int, "The node ID."),
         entry("node.id", id.to_string(), Int, "The node ID."),
+        entry(
+            "inter.broker.protocol.version",
+            KAFKA_VERSION.into(),
+            Text,
+            "The release of Apache Kafka whose API the node implements.",
+        ),
+        entry("process.roles", "broker,controller".into(), List, "Every node has both roles."),
     ];
     if let Some(node) = image.node(id) {
         let endpoint = |l: &Listener| uri(&l.name, &l.host, l.port);

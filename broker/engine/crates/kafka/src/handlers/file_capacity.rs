@@ -1,4 +1,4 @@
-//! Rejects new partitions that would exhaust the open file limit. Every replica keeps files open,
+//! Rejects new partitions that would exhaust the open file limit. Every replica keeps a file open,
 //! and a node without free descriptors cannot serve any client.
 
 use std::cell::Cell;

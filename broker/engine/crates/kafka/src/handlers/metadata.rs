@@ -40,7 +40,8 @@ pub(crate) async fn metadata(cx: RequestContext, request: MetadataRequest) -> Me
             if auto_create && create_missing(&cx, &image, &requested).await {
                 image = cx.image();
             }
-            let options = TopicOptions { operations, auto_create };
+            let refuses_creation = request.allow_auto_topic_creation && !auto_create;
+            let options = TopicOptions { operations, auto_create, refuses_creation };
             requested.iter().map(|topic| requested_topic(&cx, &image, topic, options)).collect()
         }
     };
@@ -158,6 +159,8 @@ struct TopicOptions {
     /// Include each topic's authorized operations.
     operations: bool,
     auto_create: bool,
+    /// The client allows auto-creation, but the cluster does not.
+    refuses_creation: bool,
 }
 
 fn requested_topic(
@@ -191,7 +194,14 @@ fn requested_topic(
         None if name.is_some_and(|name| names::check(name).is_err()) => {
             failed(ErrorCode::InvalidTopicException)
         }
-        None => failed(unknown),
+        None => {
+            if let Some(name) =
+                name.filter(|name| options.refuses_creation && !names::is_internal(name))
+            {
+                cx.node().record_missing_topic(name, cx.client_id.as_deref().unwrap_or_default());
+            }
+            failed(unknown)
+        }
     }
 }
 
@@ -239,17 +249,14 @@ fn partition(
         let error_code = cx.code(ErrorCode::LeaderNotAvailable);
         return MetadataResponsePartition { error_code, isr_nodes, ..base };
     };
-    if cx.reachable(image, info.leader).is_none() {
+    let (leader_id, leader_epoch) = (info.leader, info.epoch);
+    let isr_nodes = cx.node().reported_in_sync(metadata.group, info, &metadata.replicas);
+    if cx.reachable(image, leader_id).is_none() {
         // The leader has no address for the client's listener (KIP-103).
         let error_code = cx.code(ErrorCode::ListenerNotFound);
-        return MetadataResponsePartition { error_code, isr_nodes: info.in_sync, ..base };
+        return MetadataResponsePartition { error_code, isr_nodes, ..base };
     }
-    MetadataResponsePartition {
-        leader_id: info.leader,
-        leader_epoch: info.epoch,
-        isr_nodes: info.in_sync,
-        ..base
-    }
+    MetadataResponsePartition { leader_id, leader_epoch, isr_nodes, ..base }
 }
 
 /// Auto-creates missing topics where authorized, and returns whether any creation was attempted.

@@ -143,7 +143,7 @@ fn partition(
         leader_epoch: cx.last_epoch(metadata.group),
         replica_nodes: metadata.replicas.clone(),
         isr_nodes: match leader {
-            Some(info) => info.in_sync,
+            Some(info) => cx.node().reported_in_sync(metadata.group, info, &metadata.replicas),
             None => metadata.replicas.iter().copied().filter(alive).collect(),
         },
         // Raft elects leaders by majority, so there are no eligible leader replicas.

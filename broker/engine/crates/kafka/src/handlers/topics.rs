@@ -247,6 +247,7 @@ fn new_topic(cx: &RequestContext, topic: &CreatableTopic) -> NewTopic {
     });
     let configs = topic.configs.iter();
     NewTopic {
+        initial_term: None,
         name: topic.name.to_string(),
         topic_id: random_uuid(cx),
         partitions: topic.num_partitions,

@@ -222,6 +222,15 @@ fn admit<S: Service>(
     stream: Socket,
     address: SocketAddr,
 ) {
+    if let Some(limit) = stream.exceeded_file_limit() {
+        if let Some(suppressed) = shared.limit_log.allow() {
+            tracing::error!(
+                listener = %bound.name, peer = %address, limit, suppressed,
+                "connection rejected: too many open files; raise LimitNOFILE for headrace.service"
+            );
+        }
+        return;
+    }
     let slot = Arc::clone(&shared.slots).try_acquire_owned();
     let ip_slot = shared.per_ip.take(address.ip());
     let (Ok(slot), Some(ip_slot)) = (slot, ip_slot) else {

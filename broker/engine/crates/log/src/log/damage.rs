@@ -146,7 +146,7 @@ impl Log {
         self.record_missing(disk, lost)?;
         Quarantine::new(disk, &dir)?.take(&old.path)?;
         sync()?;
-        let renamed = self.replace(disk, old, old.generation(), new)?;
+        let renamed = self.replace(disk, &[(old.clone(), old.generation())], new)?;
         sync()?;
         retire_quarantined(disk, &dir)?;
         Ok(renamed)
@@ -222,8 +222,9 @@ impl Log {
     ) -> Result<(), StoreError> {
         // A quarantined file is only known by its path.
         self.write_buffer()?;
-        self.invalidate_segments();
         let segments = self.with(|state| state.segments.clone());
+        segments.iter().try_for_each(|segment| segment.complete_merge())?;
+        self.invalidate_segments();
         let from = segments.partition_point(|segment| segment.next_index() <= index);
         // Corruption earlier in the segment may be what makes `index` unreachable.
         let index = segments
@@ -419,7 +420,7 @@ impl<'a> Quarantine<'a> {
 
     /// Writes each run of consecutive entries to a quarantined segment.
     fn write_all(&self, meta: LogMeta, entries: &[LogEntry]) -> Result<(), StoreError> {
-        let mut runs = entries.chunk_by(|previous, next| previous.index + 1 == next.index);
+        let mut runs = entries.chunk_by(|previous, next| previous.last_index() + 1 == next.index);
         runs.try_for_each(|run| self.write(meta, run))
     }
 

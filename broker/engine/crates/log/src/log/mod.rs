@@ -5,6 +5,7 @@
 
 pub(crate) mod damage;
 mod metadata;
+mod replace;
 
 use std::io::ErrorKind;
 use std::ops::Deref;
@@ -16,11 +17,14 @@ use headrace_env::Disk;
 use headrace_wire::batch::BatchHeader;
 
 use crate::reader::LogReader;
-use crate::segment::{remove_leftovers, Header, Replacement, Segment, SegmentState, TermStart};
+use crate::segment::{base_index, complete_merges, remove_leftovers, Header, Segment, TermStart};
 use crate::state::{LogState, SharedState, StateGuard, TailBatch, Undoable};
-use crate::types::{HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart};
+use crate::types::{
+    Foldable, HardState, LogConfig, LogEnd, LogEntry, LogMeta, LogStart, RangesEnd,
+};
 use crate::{codec, LogId, StoreError};
 pub(crate) use metadata::{MetadataFile, TruncationMarker};
+pub(crate) use replace::Renamed;
 
 /// Holds the log start and application state after a checkpoint.
 const START_FILE: &str = "start";
@@ -40,6 +44,11 @@ pub struct Log {
     pub(crate) start_dirty: bool,
     /// Compaction has mapped all keys below this offset. Segment headers may cover more.
     pub(crate) cleaned_before: i64,
+    /// What the last pass that changed nothing could have replaced with ranges.
+    pub(crate) folded: Foldable,
+    /// The start of the active segment when a pass last replaced transactional batches, or else at
+    /// the first pass. Only records before it can have superseded theirs.
+    pub(crate) transactions_folded_at: Option<i64>,
     /// When the last compaction pass failed, if it did.
     pub(crate) clean_failed_ms: Option<i64>,
     truncation: Option<TruncationMarker>,
@@ -109,6 +118,7 @@ impl Log {
             end_offset: 0,
             compacted_offset: 0,
             undoable: Undoable::default(),
+            ranges_end: RangesEnd::default(),
             tail: Default::default(),
             evicted: Default::default(),
         };
@@ -128,6 +138,8 @@ impl Log {
             dirty: true,
             start_dirty: false,
             cleaned_before: 0,
+            folded: Foldable::default(),
+            transactions_folded_at: None,
             clean_failed_ms: None,
             truncation: None,
             truncating_to: None,
@@ -170,13 +182,13 @@ impl Log {
             None => start != LogStart::default() || disk.exists(&log.dir.join(START_FILE)),
         };
         log.set_empty(start.clone());
+        complete_merges(disk, &log.dir)?;
         let names = disk.list(&log.dir).map_err(StoreError::io("list", &log.dir))?;
         remove_leftovers(disk, &log.dir, &names)?;
         let names: Vec<&String> = names.iter().filter(|name| name.ends_with(".log")).collect();
-        let base = |name: &str| name.get(21..41).and_then(|digits| digits.parse::<u64>().ok());
         let before_start = names
             .windows(2)
-            .take_while(|pair| base(pair[1]).is_some_and(|next| next <= start_index + 1));
+            .take_while(|pair| base_index(pair[1]).is_some_and(|next| next <= start_index + 1));
         let (obsolete, names) = names.split_at(before_start.count());
         for name in obsolete {
             let path = log.dir.join(name);
@@ -269,6 +281,7 @@ impl Log {
         let (next_index, next_offset, terms) =
             segment.with(|body| (body.next_index, body.next_offset, body.terms.clone()));
         let mut state = self.write();
+        state.ranges_end.extend(segment.with(|body| body.ranges_end));
         for term in terms {
             if state.terms.last().is_none_or(|last| last.term != term.term) {
                 state.terms.push(term);
@@ -312,6 +325,7 @@ impl Log {
         state.last_index = start.index;
         state.end_offset = start.offset;
         state.start = start;
+        state.ranges_end = RangesEnd::default();
         state.segments.clear();
         state.terms.clear();
         state.tail.clear();
@@ -349,14 +363,17 @@ impl Log {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
         let bad =
             |index, reason: String| StoreError::BadEntry { log_id: self.log_id, index, reason };
-        if first.index < self.first_index() || first.index > self.last_index() + 1 {
+        let splits_range =
+            first.index <= self.last_index() && first.index <= self.ranges_end().index;
+        if first.index < self.first_index() || first.index > self.last_index() + 1 || splits_range {
             let range = format!("the log holds {} to {}", self.first_index(), self.last_index());
             return Err(bad(first.index, range));
         }
         // If the previous batch is unreadable, a truncation after it fails or flags it for repair.
         let mut expected = self.try_end_offset_at(first.index - 1);
         let mut headers = Vec::with_capacity(entries.len());
-        for (entry, index) in entries.iter().zip(first.index..) {
+        let mut index = first.index;
+        for entry in entries {
             let header = BatchHeader::parse(&entry.batch).map_err(|e| bad(index, e.to_string()))?;
             if entry.index != index || header.size_bytes != entry.batch.len() {
                 return Err(bad(entry.index, "entry index or batch size mismatch".into()));
@@ -369,7 +386,7 @@ impl Log {
                 );
                 return Err(bad(index, reason));
             }
-            expected = Some(header.next_offset());
+            (expected, index) = (Some(header.next_offset()), index + header.entry_count());
             headers.push(header);
         }
         Ok(headers)
@@ -423,6 +440,13 @@ impl Log {
             }
             state.last_index = entry.index;
             state.end_offset = header.next_offset();
+            if header.is_range() {
+                let last_index = entry.index + header.entry_count() - 1;
+                state.last_index = last_index;
+                state.ranges_end.record(last_index, header);
+                state.tail.clear();
+                continue;
+            }
             let (index, batch) = (entry.index, entry.batch.clone());
             state.tail.push_back(TailBatch { index, header: *header, batch });
         }
@@ -459,6 +483,7 @@ impl Log {
         base_term: u64,
     ) -> Result<Arc<Segment>, StoreError> {
         self.write_buffer()?;
+        self.with(|state| state.segments.last().cloned()).inspect(|last| last.share_descriptor());
         let meta = self.meta;
         let header = Header { meta, base_offset, base_index, base_term, cleaned_ms: 0 };
         let interval = self.config.index_interval_bytes;
@@ -504,7 +529,8 @@ impl Log {
         state.compacted_offset = state.compacted_offset.min(next_offset);
         state.undoable.limit(next_offset);
         state.segments = segments;
-        state.terms.retain(|term| term.index < index);
+        state.ranges_end.limit(next_index - 1, next_offset);
+        state.terms.retain(|term| term.index < index.min(next_index));
         state.last_index = next_index - 1;
         state.end_offset = next_offset;
         while state.tail.back().is_some_and(|batch| batch.index >= index) {
@@ -521,38 +547,6 @@ impl Log {
         self.dirty = true;
         self.start_dirty = true;
         self.truncation = None;
-    }
-
-    /// Returns a segment's position, unless it was truncated or removed since `generation`.
-    pub(crate) fn position_of(&self, old: &Arc<Segment>, generation: u64) -> Option<usize> {
-        let position =
-            self.with(|s| s.segments.iter().position(|segment| Arc::ptr_eq(segment, old)));
-        position.filter(|_| old.generation() == generation && self.truncating_to.is_none())
-    }
-
-    /// Replaces a closed segment with its rewritten version. Returns `None` if the segment
-    /// was truncated or removed in the meantime. Recovery accepts either file, provided the old
-    /// index file is durably removed first.
-    pub(crate) fn replace(
-        &mut self,
-        disk: &dyn Disk,
-        old: &Arc<Segment>,
-        generation: u64,
-        new: Replacement,
-    ) -> Result<Option<Renamed>, StoreError> {
-        let Some(position) = self.position_of(old, generation) else { return Ok(None) };
-        old.remove_index(disk)?;
-        let new = new.install()?;
-        let (body, generation, next_index) = (new.body(), new.generation(), new.next_index());
-        let segment = Arc::new(new);
-        self.dirty = true;
-        let mut state = self.write();
-        state.segments[position] = segment.clone();
-        // The tail cache must not serve records that were compacted away.
-        while state.tail.front().is_some_and(|batch| batch.index < next_index) {
-            state.tail.pop_front();
-        }
-        Ok(Some(Renamed { segment, body, generation }))
     }
 
     /// Durably records an upcoming truncation, if it removes any entries.
@@ -713,6 +707,7 @@ pub(crate) fn remove_log_files(
     dir: &Path,
     segments: &[Arc<Segment>],
 ) -> Result<(), StoreError> {
+    segments.iter().try_for_each(|segment| segment.complete_merge())?;
     segments.iter().for_each(|segment| segment.invalidate());
     let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
     // A checkpoint may be about to rename a temporary start file.
@@ -727,27 +722,6 @@ pub(crate) fn remove_log_files(
         }
     }
     disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
-}
-
-/// A segment that has replaced another. Until it is synced, a power loss may restore the old file.
-#[must_use]
-pub(crate) struct Renamed {
-    segment: Arc<Segment>,
-    body: SegmentState,
-    generation: u64,
-}
-
-impl Renamed {
-    /// Syncs the directory, and only then writes the index, which does not match the old file.
-    pub(crate) fn sync(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let dir = self.segment.path.parent().expect("a segment has a parent directory");
-        match disk.sync_dir(dir) {
-            // The log was removed.
-            Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
-            Err(error) => Err(StoreError::io("sync", dir)(error)),
-            Ok(()) => self.segment.write_index(disk, &self.body, self.generation),
-        }
-    }
 }
 
 pub(crate) fn log_dir(store: &Path, log_id: LogId) -> PathBuf {

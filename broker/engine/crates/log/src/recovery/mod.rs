@@ -437,7 +437,7 @@ impl Replay<'_> {
 fn end_of_entry(entry: &LogEntry) -> LogEnd {
     let header = BatchHeader::parse(&entry.batch);
     let offset = header.map_or(-1, |header| header.next_offset());
-    LogEnd { index: entry.index, term: entry.term, offset }
+    LogEnd { index: entry.last_index(), term: entry.term, offset }
 }
 
 fn end_of(start: &LogStart) -> LogEnd {
@@ -596,13 +596,13 @@ impl ReplayedLog {
         if !is_comparable || !(self.log.first_index()..=self.end.index).contains(&index) {
             return None;
         }
-        // The entries of a pack share one stored epoch, so they cannot confirm each other.
+        // The entries of a pack or range share one stored epoch, so they cannot confirm each other.
         let segment = self
             .log
             .with(|state| state.segments.iter().rfind(|s| s.header.base_index <= index).cloned())?;
         let term_start = segment.with(|body| body.terms.last().map(|start| start.index));
         let first = term_start
-            .filter(|_| segment.header.cleaned_ms > 0)
+            .filter(|_| segment.header.cleaned_ms > 0 || segment.with(|body| body.folded > 0))
             .unwrap_or(index)
             .max(self.log.first_index());
         let is_doubtful = match index == self.end.index {

@@ -5,12 +5,12 @@
 
 use std::io;
 use std::ops::Range;
-use std::os::fd::BorrowedFd;
+use std::path::Path;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 
 use bytes::Bytes;
-use headrace_env::{DiskFile, FileTimes};
+use headrace_env::{Descriptor, DiskFile, FileTimes};
 
 /// Writeback is started each time this many bytes have been written.
 const WRITEBACK_BYTES: u64 = 1 << 20;
@@ -167,15 +167,17 @@ impl DiskFile for BufferedFile {
         self.file.cache_epoch()
     }
 
-    fn descriptor(&self) -> Option<BorrowedFd<'_>> {
+    fn share_descriptor(&self, path: &Path) {
+        self.file.share_descriptor(path);
+    }
+
+    fn descriptor(&self) -> Option<io::Result<Arc<Descriptor>>> {
         self.file.descriptor()
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::path::Path;
-
     use headrace_env::sim::SimEnv;
     use headrace_env::{Disk, OpenMode};
 

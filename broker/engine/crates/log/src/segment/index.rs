@@ -8,7 +8,10 @@ use headrace_wire::batch::BatchHeader;
 
 use super::{Header, HEADER_BYTES, NO_TIMESTAMP_MS, VERSION};
 use crate::codec::{self, Decoded, Malformed};
+use crate::types::RangesEnd;
 
+/// The version of a file whose segment has ranges.
+const WITH_RANGES: u16 = 2;
 const INDEX_MAGIC: &[u8; 8] = b"HRSGINDX";
 /// At this many index entries, every other one is dropped and the interval doubles.
 const MARKS_MAX: usize = 8192;
@@ -44,6 +47,9 @@ pub(crate) struct SegmentState {
     /// `marks` is empty because it is not loaded.
     pub(super) is_summary: bool,
     pub(crate) terms: Vec<TermStart>,
+    pub(crate) ranges_end: RangesEnd,
+    /// How many more entries than batches there are, because of ranges.
+    pub(crate) folded: u64,
     pub(super) interval_bytes: u64,
     next_mark_at: u64,
 }
@@ -59,6 +65,8 @@ impl SegmentState {
             marks: Vec::new(),
             is_summary: false,
             terms: Vec::new(),
+            ranges_end: RangesEnd::default(),
+            folded: 0,
             interval_bytes: u64::from(interval_bytes.max(1)),
             next_mark_at: 0,
         }
@@ -81,7 +89,11 @@ impl SegmentState {
             self.mark();
         }
         self.len += bytes as u64;
-        self.next_index += headers.len() as u64;
+        for header in headers {
+            self.next_index += header.entry_count();
+            self.folded += header.entry_count() - 1;
+            self.ranges_end.record(self.next_index - 1, header);
+        }
         self.next_offset = headers[headers.len() - 1].next_offset();
         for header in headers.iter().filter(|header| !header.is_raft_only()) {
             self.max_timestamp_ms = self.max_timestamp_ms.max(header.max_timestamp_ms);
@@ -137,7 +149,14 @@ impl SegmentState {
     fn fields(&self) -> BytesMut {
         let mut out = BytesMut::new();
         out.put_slice(INDEX_MAGIC);
-        out.put_u16(VERSION);
+        if self.ranges_end == RangesEnd::default() && self.folded == 0 {
+            out.put_u16(VERSION);
+        } else {
+            out.put_u16(WITH_RANGES);
+            out.put_u64(self.ranges_end.index);
+            out.put_i64(self.ranges_end.offset);
+            out.put_u64(self.folded);
+        }
         for number in [self.len, self.next_index, self.interval_bytes, self.next_mark_at] {
             out.put_u64(number);
         }
@@ -162,9 +181,17 @@ impl SegmentState {
 
     pub(super) fn decode(data: Bytes) -> Decoded<SegmentState> {
         let from = &mut codec::verify_checksum(data)?;
-        if from.len() < 8 || from.split_to(8) != INDEX_MAGIC[..] || codec::u16(from)? != VERSION {
+        if from.len() < 8 || from.split_to(8) != INDEX_MAGIC[..] {
             return Err(Malformed);
         }
+        let (ranges_end, folded) = match codec::u16(from)? {
+            VERSION => (RangesEnd::default(), 0),
+            WITH_RANGES => {
+                let end = RangesEnd { index: codec::counter(from)?, offset: codec::i64(from)? };
+                (end, codec::counter(from)?)
+            }
+            _ => return Err(Malformed),
+        };
         let (len, next_index) = (codec::counter(from)?, codec::counter(from)?);
         let (interval_bytes, next_mark_at) = (codec::counter(from)?, codec::counter(from)?);
         let next_offset = codec::i64(from)?;
@@ -201,6 +228,8 @@ impl SegmentState {
             marks,
             is_summary: false,
             terms,
+            ranges_end,
+            folded,
             interval_bytes,
             next_mark_at,
         })

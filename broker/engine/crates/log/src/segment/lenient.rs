@@ -8,6 +8,7 @@ use bytes::{Buf, Bytes};
 use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::{self, BatchHeader};
 
+use super::walk::end_offset_within;
 use super::{IndexEntry, LogCursor, Segment, SegmentState, TermStart, Walker, HEADER_BYTES};
 use crate::StoreError;
 
@@ -125,9 +126,8 @@ impl LenientReader {
 
     pub(crate) fn next(&mut self) -> Option<(u64, BatchHeader, Bytes)> {
         loop {
-            let index = self.walker.index();
             match self.walker.next() {
-                Ok(entry) => return entry.map(|entry| (index, entry.header, entry.batch)),
+                Ok(entry) => return entry.map(|entry| (entry.index, entry.header, entry.batch)),
                 Err(error) => {
                     tracing::warn!(%error, "skipping unreadable log data");
                     self.intact = false;
@@ -141,11 +141,11 @@ impl LenientReader {
     /// Returns the end offset of the batch at `index`, using the next batch if it is unreadable.
     pub(crate) fn end_offset_at(mut self, index: u64) -> Option<i64> {
         while let Some((entry_index, header, _)) = self.next() {
-            if entry_index == index {
-                return Some(header.next_offset());
-            }
             if entry_index > index {
                 return (entry_index == index + 1).then_some(header.base_offset);
+            }
+            if let Some(offset) = end_offset_within(entry_index, &header, index) {
+                return Some(offset);
             }
         }
         None
@@ -154,11 +154,11 @@ impl LenientReader {
     /// Returns the first unreadable index, or the end index if there is none.
     pub(crate) fn first_gap(mut self) -> u64 {
         let mut next = self.walker.index();
-        while let Some((index, ..)) = self.next() {
+        while let Some((index, header, _)) = self.next() {
             if index != next {
                 break;
             }
-            next += 1;
+            next += header.entry_count();
         }
         next
     }
@@ -166,17 +166,21 @@ impl LenientReader {
     /// Skips a corrupt batch by its length field, if that leads to a valid batch with a known
     /// index. Otherwise resumes at the next sparse index entry.
     fn skip_corrupt(&mut self) -> Option<()> {
-        let next = match self.has_packs {
-            false => self.after_length().or_else(|| self.at_next_mark()),
-            true => self.at_next_mark().or_else(|| self.after_length().filter(|_| self.may_guess)),
-        };
-        self.walker = next?;
+        let exact = || (!self.has_packs).then(|| self.after_length(false)).flatten();
+        let guessed = || self.may_guess.then(|| self.after_length(true)).flatten();
+        self.walker = exact().or_else(|| self.at_next_mark()).or_else(guessed)?;
         Some(())
     }
 
-    fn after_length(&self) -> Option<Walker> {
+    /// Whether a corrupt batch is too large for a range, which may stand for any number of entries.
+    pub(crate) fn is_one_entry(&self, at: u64) -> bool {
+        self.unchecked_header(at).is_some_and(|h| h.next > at + batch::HEADER_BYTES as u64)
+    }
+
+    fn after_length(&self, may_guess: bool) -> Option<Walker> {
         let (mut at, mut offset) = (self.walker.position(), self.walker.offset()?);
         for index in self.walker.index().. {
+            (may_guess || self.is_one_entry(at)).then_some(())?;
             if let Some((next, offset)) = self.batch_after(at, index, offset) {
                 return Some(self.walk(next, index + 1, Some(offset)));
             }

@@ -1,15 +1,17 @@
 //! A segment file and its sparse index.
 //!
-//! The file holds a [`Header`] followed by contiguous batches. Batch `n` has Raft index
-//! `base_index + n`. The index file (`.idx`) covers a synced prefix; if it is missing or
+//! The file holds a [`Header`] followed by contiguous batches. They have consecutive Raft
+//! indexes from `base_index`, and a range has several. The index file (`.idx`) covers a synced prefix; if it is missing or
 //! corrupt, the segment is scanned.
 
 mod buffered;
 mod index;
 mod lenient;
+mod merge;
 mod merged;
 mod on_demand;
 mod rewrite;
+mod truncate;
 mod verified;
 mod walk;
 
@@ -29,11 +31,12 @@ use crate::{LogMeta, StoreError};
 use buffered::BufferedFile;
 pub(crate) use index::{IndexEntry, SegmentState, TermStart};
 pub(crate) use lenient::LenientReader;
+pub(crate) use merge::{base_index, complete_merges};
 pub(crate) use merged::{term_of, MergedReader};
 pub(crate) use rewrite::{remove_leftovers, Purpose, Replacement, Rewrite};
 pub(crate) use verified::Boundary;
 pub use verified::FileRange;
-pub(crate) use walk::{Frame, LocatedBatch, LogCursor, Next, Walker};
+pub(crate) use walk::{end_offset_within, Frame, LocatedBatch, LogCursor, Next, Walker};
 
 const MAGIC: &[u8; 8] = b"HRSEGMNT";
 const VERSION: u16 = 1;
@@ -121,6 +124,8 @@ pub(crate) struct Segment {
     /// Held while the index entries are loaded.
     loading: Mutex<()>,
     verified: Mutex<verified::Verified>,
+    /// Whether the files that this one replaces still exist (`merge.rs`).
+    is_merging: Mutex<bool>,
 }
 
 /// Writes data back in place, so that the next sync covers it.
@@ -185,13 +190,6 @@ pub(crate) struct ScanResult {
     pub(crate) reason: Option<String>,
 }
 
-/// What a truncation keeps of a segment.
-pub(crate) struct Prefix {
-    kept: SegmentState,
-    /// If the truncation splits a pack, `kept` ends before it, and these are its earlier batches.
-    rest: Vec<LocatedBatch>,
-}
-
 impl Segment {
     pub(crate) fn name(base_offset: i64, base_index: u64) -> String {
         format!("{base_offset:020}-{base_index:020}.log")
@@ -248,7 +246,13 @@ impl Segment {
             index_is_used: AtomicBool::new(false),
             loading: Mutex::new(()),
             verified: Mutex::default(),
+            is_merging: Mutex::new(false),
         }
+    }
+
+    /// Lets a closed segment give up its descriptor while it is not used.
+    pub(crate) fn share_descriptor(&self) {
+        self.file.share_descriptor(&self.path);
     }
 
     /// Whether some changes to the file may not be durable.
@@ -342,6 +346,9 @@ impl Segment {
             true => ScanResult::default(),
             false => segment.scan(file_len, &terms())?,
         };
+        if is_closed {
+            segment.share_descriptor();
+        }
         Ok((segment, opened))
     }
 
@@ -473,6 +480,7 @@ impl Segment {
 
     /// Durably removes the index file and stops checkpoints in flight from recreating it.
     pub(crate) fn remove_index(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        self.complete_merge()?;
         self.invalidate();
         self.unlink_index(disk)
     }
@@ -505,135 +513,11 @@ impl Segment {
         Ok(())
     }
 
-    /// Copies the entries before `index` of a quarantined segment back to its original path.
-    pub(crate) fn copy_prefix(&self, disk: &dyn Disk, index: u64) -> Result<Segment, StoreError> {
-        let Prefix { kept: body, rest } = self.prefix(index)?;
-        let copy = || {
-            let file = disk.open(&self.path, OpenMode::Create)?;
-            file.set_len(0)?;
-            file.write_all_at(&self.header.encode(), 0)?;
-            let mut position = HEADER_BYTES;
-            while position < body.len {
-                let part = (body.len - position).min(REWRITE_BYTES as u64);
-                file.write_all_at(&self.file.read_vec_at(part as usize, position)?, position)?;
-                position += part;
-            }
-            Ok(file)
-        };
-        let file = copy().map_err(StoreError::io("write", &self.path))?;
-        let segment = Segment::new(disk, self.path.clone(), file, self.header, body);
-        segment.append_located(rest)?;
-        segment.file.sync_data().map_err(StoreError::io("sync", &self.path))?;
-        segment.with_mtime_of(self)
-    }
-
     /// Copies the modification time of `old`, so that records without timestamps keep their age.
     pub(crate) fn with_mtime_of(self, old: &Segment) -> Result<Segment, StoreError> {
         let kept = old.file.times().and_then(|times| self.file.set_modified(times.modified_ms));
         kept.map_err(StoreError::io("set the modification time of", &self.path))?;
         Ok(self)
-    }
-
-    /// Finds what a truncation at `index` keeps. The index file is removed first, so that it never
-    /// covers overwritten bytes, and so that the next start detects any corruption met here.
-    pub(crate) fn prepare_truncation(
-        &self,
-        disk: &dyn Disk,
-        index: u64,
-    ) -> Result<Prefix, StoreError> {
-        self.dirty.store(true, Ordering::Release);
-        self.remove_index(disk)?;
-        self.prefix(index)
-    }
-
-    /// Removes the entries after a prefix.
-    pub(crate) fn truncate(
-        &self,
-        disk: &dyn Disk,
-        Prefix { kept, rest }: Prefix,
-    ) -> Result<(), StoreError> {
-        // A checkpoint may have written the index file again.
-        self.remove_index(disk)?;
-        // Sync now. Recovery keeps valid batches beyond the journal, so a power loss could
-        // otherwise restore truncated batches after their replacements.
-        self.set_len(kept.len)?;
-        self.sync()?;
-        *self.body.write().expect("lock poisoned") = kept;
-        self.append_located(rest)
-    }
-
-    fn append_located(&self, batches: Vec<LocatedBatch>) -> Result<(), StoreError> {
-        let (parts, headers): (Vec<_>, Vec<_>) =
-            batches.into_iter().map(|entry| (entry.batch, entry.header)).unzip();
-        self.append_buffered(parts.into_iter(), &headers).and_then(|()| self.write_buffer())
-    }
-
-    /// Returns the part of the file before `index`.
-    fn prefix(&self, index: u64) -> Result<Prefix, StoreError> {
-        let body = self.with_index(SegmentState::clone)?;
-        if index >= body.next_index {
-            // Nothing is read, so corruption here cannot prevent the removal of later segments.
-            return Ok(Prefix { kept: body, rest: Vec::new() });
-        }
-        let entry = body.seek(|mark| mark.index <= index);
-        let mut kept = SegmentState::empty(&self.header, 1);
-        kept.interval_bytes = body.interval_bytes;
-        if let Some(mark) = entry {
-            kept.len = mark.position;
-            kept.next_index = mark.index;
-            kept.next_offset = mark.offset;
-            kept.max_timestamp_ms = mark.max_before_ms;
-            kept.first_timestamp_ms = body.first_timestamp_ms;
-            kept.marks = body.marks.iter().filter(|m| m.index < mark.index).copied().collect();
-            kept.terms = body.terms.iter().filter(|t| t.index < mark.index).copied().collect();
-        }
-        let mut walker = Walker::new(&self.path, self.file.clone(), kept.len, body.len, 256 << 10);
-        let mut rest = Vec::new();
-        while kept.next_index + (rest.len() as u64) < index {
-            let next = match walker.next_frame(usize::MAX) {
-                Ok(next) => next,
-                Err(error) => {
-                    let at = self.keep_damaged(&mut kept, &body).ok_or(error)?;
-                    walker = Walker::new(&self.path, self.file.clone(), at, body.len, 256 << 10);
-                    continue;
-                }
-            };
-            match next {
-                Next::Batch(Frame::Pack(_, batches))
-                    if kept.next_index + batches.len() as u64 > index =>
-                {
-                    rest = batches;
-                    rest.truncate(usize::try_from(index - kept.next_index).unwrap_or(0));
-                }
-                Next::Batch(frame) => {
-                    let stored = frame.stored();
-                    kept.record_stored(stored.bytes.len(), &stored.headers);
-                }
-                Next::TooLarge | Next::End => {
-                    let (path, reason) = (self.path.clone(), format!("entry {index} is missing"));
-                    return Err(StoreError::Corrupt { path, position: kept.len, reason });
-                }
-            }
-        }
-        // Keep the in-memory terms, because the epochs just read are not covered by a CRC.
-        kept.terms = body.terms.iter().filter(|t| t.index < kept.next_index).copied().collect();
-        Ok(Prefix { kept, rest })
-    }
-
-    /// Counts a corrupt batch as one entry and flags it for repair. Returns the position of the
-    /// next batch, or `None` if the batch cannot be skipped safely.
-    fn keep_damaged(&self, kept: &mut SegmentState, original: &SegmentState) -> Option<u64> {
-        if self.header.cleaned_ms > 0 {
-            return None; // It may be a pack with any number of entries.
-        }
-        let reader = LenientReader::for_segment(self);
-        let (next, offset) = reader.batch_after(kept.len, kept.next_index, kept.next_offset)?;
-        self.flag_suspect();
-        (kept.len, kept.next_index, kept.next_offset) = (next, kept.next_index + 1, offset);
-        // The batch's timestamps are unknown. Use the segment's so that retention is not early.
-        kept.max_timestamp_ms = original.max_timestamp_ms;
-        kept.first_timestamp_ms = original.first_timestamp_ms;
-        Some(next)
     }
 
     /// Truncates the torn tail found by the scan.
@@ -672,6 +556,7 @@ impl Segment {
 
     /// Removes the files and stops checkpoints in flight from recreating the index.
     pub(crate) fn remove(&self, disk: &dyn Disk) -> Result<(), StoreError> {
+        self.complete_merge()?;
         let _guard = self.index_lock.lock().expect("lock poisoned");
         self.generation.fetch_add(1, Ordering::AcqRel);
         for path in [Self::index_path(&self.path), self.path.clone()] {
@@ -702,12 +587,13 @@ impl Segment {
         self.with(|body| body.next_index)
     }
 
-    /// Returns a walker and its starting index, at the last index entry that satisfies `before`.
-    pub(crate) fn walk(
-        &self,
-        before: impl Fn(&IndexEntry) -> bool,
-        chunk_bytes: usize,
-    ) -> (u64, Walker) {
+    /// Returns the number of batches, including those in packs.
+    pub(crate) fn stored_batches(&self) -> u64 {
+        self.with(|body| (body.next_index - self.header.base_index).saturating_sub(body.folded))
+    }
+
+    /// Returns a walker that starts at the last index entry that satisfies `before`.
+    pub(crate) fn walk(&self, before: impl Fn(&IndexEntry) -> bool, chunk_bytes: usize) -> Walker {
         let seek = |body: &SegmentState| (body.seek(&before), body.len, body.terms.clone());
         // Without the index, the walk starts at the first batch and meets the same error.
         let (mark, len, terms) = self.with_index(seek).unwrap_or_else(|_| self.with(seek));
@@ -715,6 +601,6 @@ impl Segment {
         let (index, offset, position) =
             mark.map_or(first, |mark| (mark.index, mark.offset, mark.position));
         let walker = Walker::new(&self.path, self.file.clone(), position, len, chunk_bytes);
-        (index, walker.with_cursor(LogCursor { index, offset: Some(offset), terms }))
+        walker.with_cursor(LogCursor { index, offset: Some(offset), terms })
     }
 }

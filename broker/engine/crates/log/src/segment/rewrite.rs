@@ -1,13 +1,13 @@
-//! Writes the compacted or repaired version of a segment to a temporary file.
+//! Writes the compacted, merged or repaired version of a segment to a temporary file.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use headrace_env::{Disk, OpenMode};
+use headrace_env::{Disk, DiskFile, OpenMode};
 use headrace_wire::batch::BatchHeader;
 
-use super::{Header, Segment, SegmentState, REWRITE_BYTES};
+use super::{merge, Header, Segment, SegmentState, REWRITE_BYTES};
 use crate::pack::{Pack, StoredBatches};
 use crate::space::Reservation;
 use crate::StoreError;
@@ -43,10 +43,14 @@ pub(crate) struct Replacement {
 }
 
 impl Replacement {
-    /// Renames the file over the original. The caller syncs the directory.
-    pub(crate) fn install(self) -> Result<Segment, StoreError> {
-        let renamed = self.temporary.disk.rename(&self.temporary.path, &self.segment.path);
-        renamed.map_err(StoreError::io("rename", &self.segment.path))?;
+    /// Renames the file over the original, or commits a merge. The caller syncs the directory.
+    pub(crate) fn install(self, is_merge: bool) -> Result<Segment, StoreError> {
+        let Segment { path, .. } = &self.segment;
+        let target = if is_merge { merge::committed_path(&self.segment) } else { path.clone() };
+        let renamed = self.temporary.disk.rename(&self.temporary.path, &target);
+        renamed.map_err(StoreError::io("rename", path))?;
+        self.segment.file.share_descriptor(&target);
+        *self.segment.is_merging.lock().expect("lock poisoned") = is_merge;
         Ok(self.segment)
     }
 }
@@ -89,32 +93,21 @@ impl Rewrite {
     pub(crate) fn put(&mut self, batch: Bytes) -> Result<(), StoreError> {
         let header = BatchHeader::parse(&batch);
         let header = header.map_err(|e| StoreError::batch(&self.out.segment.path, 0, &e))?;
-        if let Some(batch) = self.try_pack(batch, header) {
-            self.end_pack();
-            // It may begin the next pack.
-            if let Some(batch) = self.try_pack(batch, header) {
-                self.pending_bytes += batch.len();
-                self.pending.push(StoredBatches::single(batch, header));
-            }
+        let before = self.pending.len();
+        // Only compacted segments use packs.
+        match self.out.segment.header.cleaned_ms {
+            0 => self.pending.push(StoredBatches::single(batch, header)),
+            _ => self.pack.push(batch, header, &mut self.pending),
         }
+        self.count_pending(before);
         if self.pending_bytes >= REWRITE_BYTES {
             self.write()?;
         }
         Ok(())
     }
 
-    /// Returns the batch if it cannot be packed. Only compacted segments use packs.
-    fn try_pack(&mut self, batch: Bytes, header: BatchHeader) -> Option<Bytes> {
-        match self.out.segment.header.cleaned_ms {
-            0 => Some(batch),
-            _ => self.pack.try_push(batch, header),
-        }
-    }
-
-    fn end_pack(&mut self) {
-        let stored = self.pack.finish();
-        self.pending_bytes += stored.iter().map(|stored| stored.bytes.len()).sum::<usize>();
-        self.pending.extend(stored);
+    fn count_pending(&mut self, from: usize) {
+        self.pending_bytes += self.pending[from..].iter().map(|s| s.bytes.len()).sum::<usize>();
     }
 
     fn write(&mut self) -> Result<(), StoreError> {
@@ -125,7 +118,9 @@ impl Rewrite {
 
     /// Flushes and syncs the file, and gives it the modification time of `old`.
     pub(crate) fn finish(mut self, old: &Segment) -> Result<Replacement, StoreError> {
-        self.end_pack();
+        let before = self.pending.len();
+        self.pending.extend(self.pack.finish());
+        self.count_pending(before);
         self.write()?;
         let Replacement { segment, temporary } = self.out;
         segment.sync()?;

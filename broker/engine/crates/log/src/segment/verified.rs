@@ -103,7 +103,7 @@ impl FileRange {
     /// Reads and verifies the batches, for a range that is no longer current or cached. Blocks.
     pub fn read(&self) -> Result<Bytes, StoreError> {
         let Range { start, end } = self.positions;
-        let (_, mut walker) = self.segment.walk(|mark| mark.position <= start, self.size_bytes());
+        let mut walker = self.segment.walk(|mark| mark.position <= start, self.size_bytes());
         let mut data = Vec::with_capacity(self.size_bytes());
         while walker.position() < end {
             let is_wanted = walker.position() >= start;
@@ -237,7 +237,7 @@ impl Segment {
         if !is_worthwhile || !self.file.is_cached(mark.position..next) {
             return None;
         }
-        let (_, mut walker) = self.walk(|mark| mark.offset <= offset, seek_bytes as usize);
+        let mut walker = self.walk(|mark| mark.offset <= offset, seek_bytes as usize);
         let mut batches = std::iter::from_fn(|| walker.next().ok().flatten());
         Some(batches.find(|batch| batch.header.next_offset() > offset)?.position)
     }

@@ -13,12 +13,27 @@ use crate::pack::{self, StoredBatches};
 use crate::StoreError;
 
 pub(crate) struct LocatedBatch {
+    /// The first index of a range. Meaningful only after [`Walker::with_cursor`].
+    pub(crate) index: u64,
     pub(crate) header: BatchHeader,
     /// The whole batch; shares the chunk's memory.
     pub(crate) batch: Bytes,
     /// File position of the batch or its enclosing pack.
     pub(crate) position: u64,
     pub(crate) is_packed: bool,
+}
+
+impl LocatedBatch {
+    pub(crate) fn next_index(&self) -> u64 {
+        self.index + self.header.entry_count()
+    }
+}
+
+/// Returns the end offset of the entry at `index`, if the batch at `first` has it or a later one.
+/// The offsets of a range count as those of its last entry.
+pub(crate) fn end_offset_within(first: u64, header: &BatchHeader, index: u64) -> Option<i64> {
+    let last = first + header.entry_count() - 1;
+    (last >= index).then(|| if last == index { header.next_offset() } else { header.base_offset })
 }
 
 /// A unit of storage in a segment file.
@@ -67,7 +82,8 @@ impl LogCursor {
         if term.is_some_and(|mark| i32::try_from(mark.term) != Ok(header.leader_epoch)) {
             return Err(BatchError::Inconsistent("unexpected leader epoch"));
         }
-        (self.index, self.offset) = (self.index + 1, Some(header.next_offset()));
+        self.index += header.entry_count();
+        self.offset = Some(header.next_offset());
         Ok(())
     }
 }
@@ -108,7 +124,7 @@ impl Walker {
 
     /// Returns the next batch's index. Meaningful only after [`Walker::with_cursor`].
     pub(crate) fn index(&self) -> u64 {
-        self.cursor.index - self.unpacked.len() as u64
+        self.unpacked.front().map_or(self.cursor.index, |entry| entry.index)
     }
 
     /// Returns the base offset that the next stored batch or pack must have, if it is known.
@@ -170,18 +186,19 @@ impl Walker {
         };
         header.verify_crc(&self.chunk).map_err(corrupt)?;
         let batch = self.chunk.slice(..header.size_bytes);
-        let position = self.position;
+        let (position, index) = (self.position, self.cursor.index);
         let frame = match pack::unpack(&header, &batch).map_err(corrupt)? {
             None => {
                 self.cursor.check(&header).map_err(corrupt)?;
-                Frame::Batch(LocatedBatch { header, batch, position, is_packed: false })
+                Frame::Batch(LocatedBatch { index, header, batch, position, is_packed: false })
             }
             Some(batches) => {
                 let (mut cursor, mut entries) =
                     (self.cursor.clone(), Vec::with_capacity(batches.len()));
                 for (batch, header) in batches {
+                    let index = cursor.index;
                     cursor.check(&header).map_err(corrupt)?;
-                    entries.push(LocatedBatch { header, batch, position, is_packed: true });
+                    entries.push(LocatedBatch { index, header, batch, position, is_packed: true });
                 }
                 self.cursor = cursor;
                 Frame::Pack(batch, entries)

@@ -71,7 +71,8 @@ impl Task {
             }
             Task::Reset(Reset { dir, segments, .. }) => remove_log_files(disk, dir, segments),
             Task::RemoveSegment(segment) => segment.remove(disk),
-            Task::RemoveDirectory(dir, _) => {
+            Task::RemoveDirectory(dir, segments) => {
+                segments.iter().try_for_each(|segment| segment.complete_merge())?;
                 disk.remove_dir_all(dir).map_err(StoreError::io("remove", dir))
             }
             Task::SyncReplacement(renamed) => renamed.sync(disk),

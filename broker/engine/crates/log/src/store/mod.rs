@@ -6,6 +6,7 @@
 mod buffers;
 mod checkpoint;
 mod clean;
+mod clean_plan;
 mod damage;
 mod files;
 mod last_term;

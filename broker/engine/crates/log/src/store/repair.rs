@@ -20,7 +20,7 @@ use super::scrub::ScrubStep;
 use super::Task;
 use crate::filler::{self, Markers};
 use crate::io_budget::Pacer;
-use crate::segment::{Header, LenientReader, Purpose, Replacement, Rewrite, Segment};
+use crate::segment::{LenientReader, Purpose, Replacement, Rewrite, Segment};
 use crate::space::SpaceBudget;
 use crate::types::{LogEntry, LogMeta};
 use crate::{LogId, LogReader, Store, StoreError};
@@ -57,6 +57,7 @@ pub struct RepairJob {
     scrub: Option<ScrubStep>,
     started_ms: i64,
     source: Source,
+    allows_ranges: bool,
     poisoned: Arc<AtomicBool>,
     result: Option<Result<Outcome, StoreError>>,
 }
@@ -147,6 +148,7 @@ impl RepairJob {
             index: header.base_index,
             offset: header.base_offset,
             term: header.base_term,
+            allows_ranges: self.allows_ranges,
         };
         let (mut gaps, mut is_complete) = (Vec::new(), true);
         loop {
@@ -172,7 +174,7 @@ impl RepairJob {
             let Some((index, header, _)) = entry else { break };
             self.pacer.pace(header.size_bytes * (1 + usize::from(out.is_some())));
             let (offset, term) = (header.next_offset(), header.leader_epoch as u64);
-            position = Position { index: index + 1, offset, term };
+            position = Position { index: index + header.entry_count(), offset, term, ..position };
         }
         let is_io_error = reader.check_io().is_err();
         let loses_entries = matches!(self.source, Source::Fillers(_));
@@ -196,9 +198,9 @@ impl RepairJob {
             _ => 0,
         };
         // They may also hold obsolete records, so the result is not compacted and has no packs.
-        let Header { base_index, cleaned_ms, .. } = self.segment.header;
+        let cleaned_ms = self.segment.header.cleaned_ms;
         let (cleaned_ms, unpacked) = match fetched > 0 && cleaned_ms > 0 {
-            true => (0, (self.segment.next_index() - base_index) * UNPACKED_BYTES),
+            true => (0, self.segment.stored_batches() * UNPACKED_BYTES),
             false => (cleaned_ms, 0),
         };
         let bytes = self.segment.len() + fetched + unpacked;
@@ -213,7 +215,9 @@ impl Source {
         match self {
             Source::None => None,
             Source::Entries { entries, first } => {
-                let fits = |entry: &&LogEntry| (position.index..upto.0).contains(&entry.index);
+                let fits = |entry: &&LogEntry| {
+                    entry.index < upto.0 && entry.last_index() >= position.index
+                };
                 let in_gap: Vec<&LogEntry> = entries.iter().filter(fits).collect();
                 position.batches_until(&in_gap, *first, upto)
             }
@@ -228,6 +232,7 @@ struct Position {
     index: u64,
     offset: i64,
     term: u64,
+    allows_ranges: bool,
 }
 
 impl Position {
@@ -239,33 +244,39 @@ impl Position {
         first: u64,
         upto: (u64, i64),
     ) -> Option<Vec<Bytes>> {
-        let (index, offset) = match entries.first() {
+        let (mut index, mut offset) = match entries.first() {
+            Some(entry) if entry.index <= self.index => (self.index, self.offset),
             Some(entry) => (entry.index, BatchHeader::parse(&entry.batch).ok()?.base_offset),
             None => upto,
         };
-        let mut filler = match index > self.index {
+        let mut batches = match index > self.index {
             true if index > first => return None,
             true => self.fillers((index, offset), &Markers::new()),
             false => Vec::new(),
         };
-        let batches: Vec<Bytes> = entries.iter().map(|entry| entry.batch.clone()).collect();
-        let start = Position { index, offset, term: self.term };
-        start.fits(&batches, upto).then(|| {
-            filler.extend(batches);
-            filler
-        })
-    }
-
-    /// Whether `batches` are valid and exactly cover the range from here to `upto`.
-    fn fits(&self, batches: &[Bytes], upto: (u64, i64)) -> bool {
-        let mut offset = self.offset;
-        let contiguous = batches.iter().all(|batch| {
-            let Ok(header) = BatchHeader::parse(batch) else { return false };
-            let fits = header.base_offset == offset && header.verify_crc(batch).is_ok();
-            offset = header.next_offset();
-            fits
-        });
-        contiguous && (self.index + batches.len() as u64, offset) == upto
+        for entry in entries {
+            let header = BatchHeader::parse(&entry.batch).ok()?;
+            header.verify_crc(&entry.batch).ok()?;
+            let next_index = entry.index + header.entry_count();
+            let end = if next_index > upto.0 { upto } else { (next_index, header.next_offset()) };
+            if next_index <= index {
+                // Replicas have different ranges, so their entries can overlap.
+                continue;
+            } else if header.is_range() && entry.index <= index && header.base_offset <= offset {
+                let offsets = i32::try_from(end.1 - offset).ok().filter(|&count| count >= 0)?;
+                batches
+                    .push(batch::range(offset, header.leader_epoch, end.0 - index, offsets).into());
+            } else if (entry.index, header.base_offset) == (index, offset) {
+                batches.push(entry.batch.clone());
+            } else {
+                return None;
+            }
+            (index, offset) = end;
+            if index == upto.0 {
+                break;
+            }
+        }
+        ((index, offset) == upto).then_some(batches)
     }
 
     fn fillers(&self, (index, offset): (u64, i64), markers: &Markers) -> Vec<Bytes> {
@@ -275,7 +286,8 @@ impl Position {
             batch::stamp(&mut filler, std::mem::replace(&mut base_offset, next_offset), epoch);
             Bytes::from(filler)
         };
-        let fillers = filler::batches(self.index..index, self.offset..offset, markers);
+        let fillers =
+            filler::batches(self.index..index, self.offset..offset, markers, self.allows_ranges);
         fillers.into_iter().map(stamp).collect()
     }
 }
@@ -331,6 +343,7 @@ impl Store {
             scrub,
             started_ms: now_ms,
             source: Source::None,
+            allows_ranges: self.logs[&log_id].config.removes_history,
             poisoned: self.poisoned.clone(),
             result: None,
         })
@@ -396,7 +409,7 @@ impl Store {
                 // Another replica's entries may hold records that compaction had removed here.
                 log.set_compacted(0);
                 let replaced = match lost.is_empty() {
-                    true => log.replace(&*disk, &job.segment, job.generation, *new),
+                    true => log.replace(&*disk, &[(job.segment.clone(), job.generation)], *new),
                     false => log.replace_lossily(&*disk, &job.segment, *new, offsets.clone()),
                 };
                 if let Some(renamed) = self.poison_on_io_error(replaced)? {

@@ -1,7 +1,5 @@
 //! Exchanges entries between damaged replicas, each of which may have the last copy of some.
 
-use headrace_wire::batch::BatchHeader;
-
 use super::InspectJob;
 use crate::log::damage;
 use crate::segment::{term_of, LenientReader, MergedReader};
@@ -29,9 +27,11 @@ impl Collector<'_> {
         let segments = segments.map(|segment| Ok(segment?.exact_from(indexes.start)));
         let mut reader = MergedReader::new(segments, Some(end.term));
         while let Some((index, header, batch)) = reader.next_after(end)? {
-            let is_wanted = index > end.index && self.wants(index, &header);
-            let term = term_of(&header);
-            end = LogEnd { index: index.max(end.index), term, offset: header.next_offset() };
+            let (last, term) = (index + header.entry_count() - 1, term_of(&header));
+            let is_wanted = last > end.index
+                && (index < indexes.end && last >= indexes.start)
+                && !(header.is_filler() || header.is_padding());
+            end = LogEnd { index: last.max(end.index), term, offset: header.next_offset() };
             if is_wanted {
                 // Only the first entry may exceed the limit.
                 let bytes = batch.len() as u64;
@@ -47,16 +47,12 @@ impl Collector<'_> {
                 self.entries.extend(unproven.into_iter().filter(|entry| entry.term <= term));
                 self.proven = self.entries.len();
             }
-            let has_all = index + 1 >= indexes.end || self.remaining_bytes == 0;
+            let has_all = last + 1 >= indexes.end || self.remaining_bytes == 0;
             if has_all && self.proven == self.entries.len() {
                 return Ok(false);
             }
         }
         Ok(true)
-    }
-
-    fn wants(&self, index: u64, header: &BatchHeader) -> bool {
-        self.lost.indexes.contains(&index) && !header.is_filler()
     }
 }
 
@@ -97,7 +93,7 @@ impl InspectJob {
     }
 
     /// Returns the first of another replica's lost entries that this log or its quarantined files
-    /// have. They are in order, and may have gaps.
+    /// have. They are in order, and may have gaps. A range may extend beyond the lost entries.
     pub fn rescue(&self, lost: &LostEntries, max_bytes: u64) -> Result<Vec<LogEntry>, StoreError> {
         let mut collector =
             Collector { lost, remaining_bytes: max_bytes, entries: Vec::new(), proven: 0 };

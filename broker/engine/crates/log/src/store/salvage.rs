@@ -26,6 +26,7 @@ struct Salvager<'a> {
     /// A new term for all salvaged entries, so that they never match another replica's entries.
     term: u64,
     markers: &'a Markers,
+    allows_ranges: bool,
     write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
     entries: Vec<LogEntry>,
     bytes: usize,
@@ -45,6 +46,7 @@ impl<'a> Salvager<'a> {
         from: LogEnd,
         term: u64,
         markers: &'a Markers,
+        allows_ranges: bool,
         write: &'a mut dyn FnMut(&[LogEntry]) -> Result<(), StoreError>,
     ) -> Salvager<'a> {
         let (entries, missing) = (Vec::new(), Vec::new());
@@ -52,6 +54,7 @@ impl<'a> Salvager<'a> {
         Salvager {
             term,
             markers,
+            allows_ranges,
             write,
             entries,
             bytes: 0,
@@ -111,16 +114,17 @@ impl<'a> Salvager<'a> {
             self.missing.push((self.end.offset, offset));
         }
         let (indexes, offsets) = (self.end.index + 1..index, self.end.offset..offset);
-        let mut fillers = filler::batches(indexes, offsets, self.markers).into_iter();
-        fillers.try_for_each(|(batch, next_offset)| self.push(batch, next_offset))
+        let fillers = filler::batches(indexes, offsets, self.markers, self.allows_ranges);
+        fillers.into_iter().try_for_each(|(batch, next_offset)| self.push(batch, next_offset))
     }
 
     fn push(&mut self, mut bytes: Vec<u8>, next_offset: i64) -> Result<(), StoreError> {
         let epoch = i32::try_from(self.term).unwrap_or(i32::MAX);
         batch::stamp(&mut bytes, self.end.offset, epoch);
-        self.end = LogEnd { index: self.end.index + 1, term: self.term, offset: next_offset };
         self.bytes += bytes.len();
-        self.entries.push(LogEntry { index: self.end.index, term: self.term, batch: bytes.into() });
+        let entry = LogEntry { index: self.end.index + 1, term: self.term, batch: bytes.into() };
+        self.end = LogEnd { index: entry.last_index(), term: self.term, offset: next_offset };
+        self.entries.push(entry);
         if self.bytes >= CHUNK_BYTES {
             self.flush()?;
         }
@@ -177,7 +181,7 @@ impl InspectJob {
         if let Some(damage) = self.damage {
             let mut discard = |_: &[LogEntry]| Ok(());
             let markers = Markers::new();
-            let mut salvager = Salvager::new(end, end.term, &markers, &mut discard);
+            let mut salvager = Salvager::new(end, end.term, &markers, true, &mut discard);
             salvager.min_term = Some(self.confirmed_term);
             salvager.last_entries = self.last_entries(end.index)?;
             // A salvage begins its term with records.
@@ -204,6 +208,8 @@ impl InspectJob {
                 read => read.unwrap_or_default(),
             };
             match read.first().map(|entry| BatchHeader::parse(&entry.batch)) {
+                // The entries of a range cannot confirm each other.
+                Some(Ok(header)) if header.entry_count() > 1 => {}
                 Some(Ok(header)) => entries.push(index, &header),
                 _ => return Ok(LastEntries::default()),
             }
@@ -260,7 +266,8 @@ impl Store {
             bytes += entries.iter().map(|entry| entry.batch.len() as u64).sum::<u64>();
             Ok(())
         };
-        let mut dry_run = Salvager::new(log.end(), term, markers, &mut count);
+        let allows_ranges = log.config.removes_history;
+        let mut dry_run = Salvager::new(log.end(), term, markers, allows_ranges, &mut count);
         dry_run.build(&*disk, &log.dir, end)?;
         // The term is lost with the journal, and clients and coordinators fence an older epoch.
         let term = term.max(dry_run.last_term.min(MAX_CREDIBLE_TERM) + 1);
@@ -290,7 +297,8 @@ impl Log {
         term: u64,
         markers: &Markers,
     ) -> Result<(), StoreError> {
-        let (dir, from) = (self.dir.clone(), self.end());
+        let (dir, from, allows_ranges) =
+            (self.dir.clone(), self.end(), self.config.removes_history);
         let mut write = |entries: &[LogEntry]| {
             let headers = self.check(entries)?;
             self.append(disk, entries, &headers)?;
@@ -298,7 +306,8 @@ impl Log {
             self.clear_cache();
             Ok(())
         };
-        let mut obsolete = Salvager::new(from, term, markers, &mut write).build(disk, &dir, end)?;
+        let mut obsolete =
+            Salvager::new(from, term, markers, allows_ranges, &mut write).build(disk, &dir, end)?;
         for segment in self.with(|state| state.segments.clone()) {
             if segment.is_dirty() {
                 segment.sync()?;

@@ -55,7 +55,7 @@ impl ScrubStep {
         if let Some(Err(error)) = self.position_file.map(|file| file.write(disk)) {
             tracing::warn!(%error, "cannot save the scrubber's position");
         }
-        let (_, mut walker) = segment.walk(|mark| mark.index <= self.from_index, CHUNK_BYTES);
+        let mut walker = segment.walk(|mark| mark.index <= self.from_index, CHUNK_BYTES);
         let start = walker.position() / EVICTION_BYTES * EVICTION_BYTES;
         let end = segment.len().min(walker.position() + self.bytes);
         let parts = (start..end).step_by(EVICTION_BYTES as usize);

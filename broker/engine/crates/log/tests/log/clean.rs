@@ -1,5 +1,7 @@
 //! Log compaction: retained records, tombstones, transactions and concurrent truncation.
 
+mod history;
+
 use std::path::Path;
 use std::sync::Arc;
 

@@ -260,7 +260,11 @@ pub struct TopicDetail<'a> {
 pub async fn topic(context: &Context, args: Topic) -> Outcome<TopicDetail<'static>> {
     let image = context.node.image();
     let topic = require_topic(&image, &args.name)?;
-    let configs = describe_topic(&topic.overrides, image.layers(context.node.node_id()));
+    let configs = describe_topic(
+        &topic.overrides,
+        image.layers(context.node.node_id()),
+        topic.replication_factor(),
+    );
     let configs = configs.into_iter().map(config_property).collect();
     to_json(&TopicDetail { summary: topic_summary(topic), configs })
 }
@@ -269,9 +273,10 @@ pub async fn health(context: &Context, args: Limit) -> Outcome<health::HealthOve
     let mut lost_offsets = context.node.lost_offsets().await;
     lost_offsets.truncate(args.limit);
     let healing = context.node.healing().await;
+    let missing_topics = context.node.missing_topics().await;
     let view = NodeView::of(context);
     let overview = run_blocking(|| health::overview(&view, args.limit));
-    to_json(&health::HealthOverview { healing, lost_offsets, ..overview })
+    to_json(&health::HealthOverview { healing, lost_offsets, missing_topics, ..overview })
 }
 
 /// Runs a potentially long scan of all partitions without blocking the runtime's other tasks.

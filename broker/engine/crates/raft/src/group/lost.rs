@@ -25,6 +25,10 @@ impl LogRecovery {
     pub(crate) fn new(log: LostLog) -> LogRecovery {
         LogRecovery { log, ..LogRecovery::default() }
     }
+
+    pub(crate) fn was_reset_in(self, term: u64) -> bool {
+        self.reset_term == term
+    }
 }
 
 impl RaftGroup {
@@ -36,7 +40,7 @@ impl RaftGroup {
         message: &RaftMessage,
     ) -> bool {
         let term = message.term;
-        let was_reset = lost.reset_term == term;
+        let was_reset = lost.was_reset_in(term);
         let last_index = self.raw.raft.raft_log.last_index();
         match message.body {
             // Compare against the previous log end, so the winner has every acknowledged entry.

@@ -52,7 +52,7 @@ impl RaftGroup {
         let mut changes = Vec::new();
         while next < end {
             let entries = source.entries(next, end, self.config.max_committed_bytes).ok()?;
-            next = entries.last()?.index + 1;
+            next = entries.last()?.last_index() + 1;
             // The stored entries may await their truncation.
             let current = entries.iter().filter(|entry| log.match_term(entry.index, entry.term));
             changes

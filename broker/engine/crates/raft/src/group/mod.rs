@@ -9,10 +9,11 @@ mod cached;
 mod first_election;
 pub(crate) mod lost;
 mod membership;
+mod ranges;
 pub(crate) mod replicate;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -197,6 +198,8 @@ pub struct RaftGroup {
     has_cache_loss: bool,
     pub(crate) extension_messages: Vec<(PeerId, RaftMessage)>,
     pub(crate) pipelines: BTreeMap<PeerId, Pipeline>,
+    /// The last index and term of each [`RaftGroup::stage_ranges`], with the ready that syncs it.
+    staged_ranges: VecDeque<(Option<Token>, (u64, u64))>,
     /// Ticks since a snapshot was sent, by peer.
     snapshot_ticks: BTreeMap<PeerId, usize>,
     /// Set when committed entries are unreadable. Applying is retried on the next tick.
@@ -266,6 +269,7 @@ impl RaftGroup {
             has_cache_loss: false,
             extension_messages: Vec::new(),
             pipelines: BTreeMap::new(),
+            staged_ranges: VecDeque::new(),
             snapshot_ticks: BTreeMap::new(),
             paused: false,
             before_conflict: Cell::new(None),
@@ -468,7 +472,8 @@ impl RaftGroup {
     }
 
     /// Processes a message from a peer.
-    pub fn step(&mut self, from: PeerId, message: RaftMessage) {
+    pub fn step(&mut self, from: PeerId, mut message: RaftMessage) {
+        self.remove_ranges(&mut message);
         match message.body {
             Body::LostLog { last_index } => {
                 return self.reset_progress(from, message.term, last_index);
@@ -657,7 +662,7 @@ impl RaftGroup {
             snapshot,
             entries,
             hard_state,
-            must_sync: ready.must_sync(),
+            must_sync: self.include_ranges(Token(ready.number())) || ready.must_sync(),
             messages_after_persist: self.outgoing(ready.take_persisted_messages()),
             committed,
             token: Token(ready.number()),
@@ -672,27 +677,20 @@ impl RaftGroup {
         snapshot: Option<&InstallSnapshot>,
     ) -> Result<Vec<LogEntry>, SourceError> {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
-        let mut offset = match snapshot {
+        let offset = match snapshot {
             // `step` drops appends while a snapshot is pending.
             Some(_) => return Err(SourceError::corrupt("unexpected entries with a snapshot")),
             None => (self.end_offset_at(first.index - 1)).ok_or_else(|| {
                 SourceError::Failed("the entry before a conflict is unreadable".into())
             })?,
         };
-        let mut previous_term = self.raw.store().source.term(first.index - 1);
-        let mut stored = Vec::with_capacity(entries.len());
-        for entry in &mut entries {
-            let payload =
-                Payload::take_from(entry).ok_or(SourceError::corrupt("unknown entry kind"))?;
-            let batch = payload
-                .into_batch_after(previous_term.replace(entry.term), offset, entry.term)
-                .map_err(|error| SourceError::Corrupt(format!("entry {}: {error}", entry.index)))?;
-            let header = headrace_wire::batch::BatchHeader::parse(&batch)
-                .map_err(|_| SourceError::corrupt("an entry is not a batch"))?;
-            offset = header.next_offset();
-            stored.push(LogEntry { index: entry.index, term: entry.term, batch });
-        }
-        Ok(stored)
+        let previous_term = self.raw.store().source.term(first.index - 1);
+        let payloads = entries.iter_mut().map(|entry| {
+            let payload = Payload::take_from(entry);
+            let payload = payload.ok_or_else(|| SourceError::corrupt("unknown entry kind"))?;
+            Ok((entry.index, entry.term, payload))
+        });
+        Payload::to_stored(payloads, previous_term, offset)
     }
 
     /// Reports that the last [`GroupReady`] is staged and its committed entries are applied.
@@ -741,6 +739,7 @@ impl RaftGroup {
     /// Reports that all readies up to `token` are durable.
     pub fn persisted(&mut self, token: Token) {
         self.raw.on_persist_ready(token.0);
+        self.ranges_persisted(token);
         self.raw.advance_apply_to(self.applied_up_to());
         self.update_recovery();
     }

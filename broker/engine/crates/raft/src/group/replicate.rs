@@ -6,7 +6,7 @@
 use std::collections::VecDeque;
 use std::ops::Range;
 
-use headrace_log::LogEntry;
+use headrace_log::{pack_batches, LogEntry};
 use raft::eraftpb::Entry;
 use raft::{Progress, ProgressState, StateRole};
 
@@ -41,6 +41,10 @@ pub trait AppendSink {
     fn admit(&mut self, peer: PeerId, traffic: Traffic) -> bool;
     fn send(&mut self, peer: PeerId, traffic: Traffic, message: RaftMessage);
     fn read(&mut self, request: ReadRequest);
+    /// Whether the followers accept packs.
+    fn allows_packs(&self) -> bool {
+        false
+    }
 }
 
 /// The appends to one follower since its last probe.
@@ -56,6 +60,8 @@ pub(crate) struct Pipeline {
     /// The first index of the last read request.
     reading: Option<u64>,
     read_has_failed: bool,
+    /// The last index of the last message with packs, which the next message waits for.
+    packed_upto: u64,
     sent_commit: u64,
     /// An empty append is due, which the follower rejects if a message was lost.
     needs_check: bool,
@@ -66,6 +72,26 @@ fn from_stored(stored: &[LogEntry]) -> Vec<RaftEntry> {
         Some(RaftEntry { term: entry.term, payload: Payload::from_batch(&entry.batch).ok()?.0 })
     };
     stored.iter().map_while(convert).collect()
+}
+
+/// Returns `entries` with their runs of emptied batches as packs, if those are most of their bytes.
+fn packed(entries: &[RaftEntry]) -> Option<Vec<RaftEntry>> {
+    let batch = |entry: &RaftEntry| match &entry.payload {
+        Payload::Batch(batch) => Some(batch.clone()),
+        _ => None,
+    };
+    let bytes = |entries: &[RaftEntry]| entries.iter().filter_map(batch).map(|b| b.len()).sum();
+    let mut out = Vec::new();
+    for run in entries.chunk_by(|a, b| a.term == b.term && batch(a).and(batch(b)).is_some()) {
+        let RaftEntry { term, payload: Payload::Batch(_) } = run[0] else {
+            out.push(run[0].clone());
+            continue;
+        };
+        let packs = pack_batches(run.iter().filter_map(batch)).ok()?.into_iter();
+        out.extend(packs.map(|pack| RaftEntry { term, payload: Payload::Batch(pack) }));
+    }
+    let (before, after): (usize, usize) = (bytes(entries), bytes(&out));
+    (2 * after < before).then_some(out)
 }
 
 impl RaftGroup {
@@ -99,7 +125,7 @@ impl RaftGroup {
         if term == self.raw.raft.term && [next, pipeline.reading] == [Some(indexes.start); 2] {
             let is_valid = read.first().is_some_and(|first| first.index == indexes.start);
             let entries = from_stored(if is_valid { read } else { &[] });
-            pipeline.is_caught_up = indexes.start + entries.len() as u64 >= indexes.end;
+            pipeline.is_caught_up = indexes.start + RaftEntry::count(&entries) >= indexes.end;
             pipeline.read_has_failed =
                 entries.is_empty() || self.send(peer, &mut pipeline, entries, sink).is_none();
         }
@@ -135,7 +161,8 @@ impl RaftGroup {
             pipeline.has_acknowledged = true;
         }
         let (log, source) = (&self.raw.raft.raft_log, &self.raw.store().source);
-        let window = if pipeline.has_acknowledged { self.config.max_inflight_messages } else { 1 };
+        let is_pipelined = pipeline.has_acknowledged && pipeline.packed_upto <= matched;
+        let window = if is_pipelined { self.config.max_inflight_messages } else { 1 };
         if matched >= log.last_index() {
             return None;
         }
@@ -204,7 +231,7 @@ impl RaftGroup {
         &mut self,
         peer: PeerId,
         pipeline: &mut Pipeline,
-        entries: Vec<RaftEntry>,
+        mut entries: Vec<RaftEntry>,
         sink: &mut dyn AppendSink,
     ) -> Option<()> {
         let index = self.replicating(peer)?.next_idx - 1;
@@ -212,9 +239,15 @@ impl RaftGroup {
         let log = Some(&raft.raft_log).filter(|log| index + 1 >= log.first_index())?;
         let (log_term, commit) = (log.term(index).ok()?, log.committed);
         if !entries.is_empty() {
-            let last = index + entries.len() as u64;
+            let last = index + RaftEntry::count(&entries);
             raft.mut_prs().get_mut(peer)?.optimistic_update(last);
             pipeline.in_flight.push_back(last);
+        }
+        if pipeline.reading == Some(index + 1) && sink.allows_packs() {
+            if let Some(packed) = packed(&entries) {
+                // Flow control counts only the packed size, so this limits the follower's memory.
+                (entries, pipeline.packed_upto) = (packed, index + RaftEntry::count(&entries));
+            }
         }
         (pipeline.sent_commit, pipeline.needs_check) = (commit, false);
         let horizon = raft.store().source.horizon();

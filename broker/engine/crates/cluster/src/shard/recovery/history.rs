@@ -62,6 +62,7 @@ impl Shard {
         let diverges = divergence.is_some() || replica.is_state_unconfirmed(message.term);
         let observation = match (diverges, &message.body) {
             (true, _) => Observation::Divergence,
+            (false, _) if replica.raft.lacks_state_for(message) => Observation::UncoveredRanges,
             (false, &Body::Append { horizon: horizon @ 1.., .. }) => {
                 let damage = self.store.borrow().damage(group).map_or(0, |end| end.offset);
                 Observation::Horizon { reached: replica.reached(message, horizon, damage), horizon }

@@ -24,9 +24,14 @@ pub(in crate::shard) struct StoredState {
     pub state: GroupState,
     /// The index after which Raft delivers entries.
     pub applied: u64,
-    /// False if every state is older than the log start. `state` then has no producers, and only
-    /// this replica as a member.
+    /// False if every state is older than the log start or the last range. `state` then has no
+    /// producers, and only this replica as a member.
     pub is_complete: bool,
+}
+
+/// Returns the index that a state must have reached for the rest of the log to bring it up to date.
+fn replayable_after(log: &LogReader) -> u64 {
+    log.ranges_end().index.max(log.first_index() - 1)
 }
 
 impl Shard {
@@ -197,15 +202,12 @@ impl Shard {
         };
         let saved = self.saved.get(&group).filter(|saved| in_log(saved) || is_possible(saved));
         let mut state = saved.filter(|s| s.index >= at_start.index).cloned().unwrap_or(at_start);
-        let is_complete = state.index >= start.index;
+        let index = replayable_after(log);
+        let is_complete = state.index >= index;
         if !is_complete {
             let members = ConfState { voters: vec![peer_of(self.config.node)], learners: vec![] };
-            state = GroupState {
-                index: start.index,
-                term: start.term,
-                members,
-                ..GroupState::default()
-            };
+            let term = log.term_at(index).unwrap_or(start.term);
+            state = GroupState { index, term, members, ..GroupState::default() };
         }
         let applied = match in_log(&state) {
             true => state.index,
@@ -222,13 +224,14 @@ impl Shard {
     }
 
     /// Stores another replica's state at the log start of one that has none. Ignores a state that
-    /// is not needed, or that does not reach the log start.
+    /// is not needed, or too old.
     pub(in crate::shard) fn receive_state(&mut self, group: ReplicaGroupId, state: Bytes) {
         let is_closed = !self.replicas.contains_key(&group) && !self.fenced.contains_key(&group);
         let stored = self.stored_state(group, &ConfState::default());
         let start = self.store.borrow().start(group);
+        let required = self.log(group).map_or(u64::MAX, |log| replayable_after(&log));
         let is_usable = GroupState::decode(state.clone()).is_ok_and(|state| {
-            state.index >= start.index && snapshot::decode(&state.payload).is_some()
+            state.index >= required && snapshot::decode(&state.payload).is_some()
         });
         if is_closed && is_usable && stored.is_ok_and(|stored| !stored.is_complete) {
             let stored =
@@ -253,8 +256,8 @@ impl Shard {
         while index < end {
             // Fall back to single entries to find the first unreadable one.
             let read = log.entries(index, end, CHECK_BYTES);
-            match read.or_else(|_| log.entries(index, index + 1, 1)) {
-                Ok(entries) if !entries.is_empty() => index += entries.len() as u64,
+            match read.or_else(|_| log.entries(index, index + 1, 1)).map(|mut read| read.pop()) {
+                Ok(Some(last)) => index = last.last_index() + 1,
                 Err(error @ StoreError::Io { .. }) if retries => {
                     return Err(Failure::Retry(error.to_string()));
                 }
@@ -290,7 +293,7 @@ impl Shard {
                 );
                 return store.quarantine_from(new.group, index).map_err(Failure::from);
             }
-            next += entries.len().max(1) as u64;
+            next = entries.last().map_or(next, LogEntry::last_index) + 1;
         }
         Ok(())
     }

@@ -98,6 +98,7 @@ fn replica(node: usize) -> NewReplica {
         config,
         goal: None,
         tiering: Default::default(),
+        initial_term: 0,
     };
     NewReplica {
         group: GROUP,
