@@ -125,6 +125,8 @@ fn validate_v2(metadata: &Metadata, params: &Params) -> Result<EndAction, ErrorC
         (State::CompleteCommit, true) | (State::CompleteAbort, false) if is_retry => {
             Ok(EndAction::Done)
         }
+        // The coordinator has aborted it after a timeout. INVALID_TXN_STATE would be fatal.
+        (State::CompleteAbort, true) if is_retry => Err(ErrorCode::ProducerFenced),
         // A producer may abort even if it sent nothing, since it may not know whether it did.
         (State::Empty, false) => Ok(prepare(false)),
         (State::CompleteCommit | State::CompleteAbort, false) if !is_retry => Ok(prepare(false)),

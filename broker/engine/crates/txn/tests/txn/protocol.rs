@@ -64,7 +64,7 @@ fn repeated_end_txn_v2() {
         (State::PrepareCommit, Busy, Busy),
         (State::PrepareAbort, Busy, Busy),
         (State::CompleteCommit, Success, Invalid),
-        (State::CompleteAbort, Invalid, Success),
+        (State::CompleteAbort, ErrorCode::ProducerFenced, Success),
     ] {
         for (committed, expected) in [(true, commit), (false, abort)] {
             let (mut harness, producer) = in_state(state, V2);
@@ -291,7 +291,7 @@ fn timed_out_transaction_is_aborted() {
     let markers = harness.complete_markers();
     assert_eq!((markers.producer, markers.commit), (epoch(producer, 1), false));
     harness.flush();
-    assert_eq!(harness.end(producer, true, V2), rejected(ErrorCode::InvalidTxnState));
+    assert_eq!(harness.end(producer, true, V2), rejected(ErrorCode::ProducerFenced));
     assert_eq!(harness.end(producer, false, V2), Response::Producer(epoch(producer, 1)));
 }
 
