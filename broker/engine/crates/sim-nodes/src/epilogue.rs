@@ -40,7 +40,7 @@ fn clone(world: &mut World, node: usize, keeps_address: bool) -> Result<(), Stri
         if copy.node().is_some_and(Node::is_ready) || now_ms() > deadline_ms {
             return Err(format!("the copy of node {node} was not refused"));
         }
-        if let Some(failure) = world.machines.iter().find_map(|m| m.node()?.failure()) {
+        if let Some(failure) = world.machines.iter().find_map(Machine::unexpected_failure) {
             return Err(format!("a copy has stopped a member: {failure}"));
         }
     }

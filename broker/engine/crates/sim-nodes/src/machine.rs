@@ -338,6 +338,13 @@ impl Machine {
         }
     }
 
+    /// Returns why the node has stopped itself, unless it was decommissioned.
+    pub fn unexpected_failure(&self) -> Option<Arc<StartError>> {
+        let failure = self.node()?.failure()?;
+        (!matches!(*failure, StartError::Identity(IdentityError::Decommissioned)))
+            .then_some(failure)
+    }
+
     pub fn stop_until(&mut self, stop: Stop, until_ms: u64) {
         self.stopped_until_ms = until_ms;
         self.stop(stop);
