@@ -581,35 +581,46 @@ impl ReplayedLog {
         }
         remains.entries = entries.split_off(&(self.log.last_index() + 1)).into_values().collect();
         let end = self.log.quarantine(disk, self.end, remains)?;
-        if let Some(index) = self.first_doubtful_epoch() {
+        if let Some(index) = self.first_doubtful_epoch()? {
             self.log.quarantine_from(disk, index, end)?;
         }
         self.adopt_last_term();
         Ok(end)
     }
 
-    /// Returns the first of the last entries if their epoch may be corrupt. No checksum covers it,
-    /// and no later entry confirms it. A higher one would let a short log win an election.
-    fn first_doubtful_epoch(&self) -> Option<u64> {
+    /// Returns the first of the last entries, unless something confirms their epoch. A corrupt one
+    /// could win an election, or become the term of the whole group.
+    fn first_doubtful_epoch(&self) -> Result<Option<u64>, StoreError> {
         let LogEnd { index, term, .. } = self.log.end();
-        let is_comparable = self.end.term != UNKNOWN_TERM && self.opened.truncation.is_none();
-        if !is_comparable || !(self.log.first_index()..=self.end.index).contains(&index) {
-            return None;
+        let is_journaled = index >= self.end.index && term == self.end.term;
+        let segments = self.log.with(|state| state.segments.clone());
+        let segment = segments.iter().rfind(|segment| segment.header.base_index <= index);
+        let Some(segment) = segment.filter(|_| index >= self.log.first_index()) else {
+            return Ok(None);
+        };
+        if is_journaled || self.opened.truncation.is_some() {
+            return Ok(None);
         }
         // The entries of a pack or range share one stored epoch, so they cannot confirm each other.
-        let segment = self
-            .log
-            .with(|state| state.segments.iter().rfind(|s| s.header.base_index <= index).cloned())?;
         let term_start = segment.with(|body| body.terms.last().map(|start| start.index));
         let first = term_start
             .filter(|_| segment.header.cleaned_ms > 0 || segment.with(|body| body.folded > 0))
             .unwrap_or(index)
             .max(self.log.first_index());
-        let is_doubtful = match index == self.end.index {
-            true => term != self.end.term,
-            false => self.log.term_at(first - 1) != Some(term),
+        let is_contradicted = index == self.end.index && self.end.term != UNKNOWN_TERM;
+        let is_confirmed = !is_contradicted
+            && ([self.log.term_at(first - 1), self.log.salvage_term].contains(&Some(term))
+                || self.records_its_epoch(first)?);
+        Ok((!is_confirmed).then_some(first))
+    }
+
+    fn records_its_epoch(&self, index: u64) -> Result<bool, StoreError> {
+        let entries = match self.log.reader().entries(index, index + 1, 1) {
+            Err(error @ StoreError::Io { .. }) => return Err(error),
+            read => read.unwrap_or_default(),
         };
-        is_doubtful.then_some(first)
+        let header = entries.first().and_then(|entry| BatchHeader::parse(&entry.batch).ok());
+        Ok(header.is_some_and(|header| header.previous_epoch().is_some()))
     }
 
     /// Discards invalid data after replay. Returns a reason instead if the log is damaged.
@@ -631,10 +642,15 @@ impl ReplayedLog {
         if self.journal_damaged {
             return Ok(Some("the journal may have lost entries of this log".into()));
         }
-        if self.first_doubtful_epoch().is_some() {
+        let doubtful = self.first_doubtful_epoch()?;
+        if doubtful.is_some_and(|first| first <= self.end.index) {
             return Ok(Some(format!("entry {last} has an unexpected leader epoch")));
         }
         self.drop_torn()?;
+        if let Some(first) = doubtful {
+            // The journal does not have it, so it counts as a torn write.
+            self.log.truncate(disk, first)?;
+        }
         // Newest first, or an interruption would make the first segments appear to be missing.
         for path in std::mem::take(&mut self.opened.stale).into_iter().rev() {
             let used = self.log.with(|s| s.segments.iter().any(|segment| segment.path == path));

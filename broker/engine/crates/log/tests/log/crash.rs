@@ -18,7 +18,7 @@ use headrace_log::{
     CheckpointJob, CleanJob, Cleanable, Compaction, FileJob, HardState, LogConfig, LogEntry,
     LogMeta, LogStart, RecoveryReport, Removable, SharedJournal, Store, StoreConfig, StoreError,
 };
-use headrace_wire::batch::{raft_only, stamp, BatchHeader};
+use headrace_wire::batch::{begin_epoch, raft_only, stamp, BatchHeader};
 use headrace_wire::records::{BatchBuilder, Record, RecordIter};
 use uuid::Uuid;
 
@@ -253,7 +253,11 @@ impl Run {
         after.entries.truncate(keep);
         let mut entries = Vec::new();
         for _ in 0..=below(&random, 4) {
-            let batch = batch(&random, after.end_offset(after.entries.len()), term);
+            let offset = after.end_offset(after.entries.len());
+            let batch = match after.entries.last().map_or(after.start.term, |e| e.0) {
+                previous if previous == term => batch(&random, offset, term),
+                previous => begin_epoch(offset, term as i32, previous as i32).into(),
+            };
             after.entries.push((term, batch.clone()));
             let staged = self.staged.entry(id).or_default();
             staged.entries.push((after.last_index(), term, batch.clone()));

@@ -3,9 +3,9 @@
 use std::path::Path;
 
 use headrace_env::sim::SimEnv;
-use headrace_env::Disk;
+use headrace_env::{Disk, OpenMode};
 use headrace_log::{HardState, LogEntry, LogMeta, Markers, SalvagePreview};
-use headrace_wire::batch::{begin_epoch, stamp};
+use headrace_wire::batch::{begin_epoch, raft_only, stamp};
 
 use crate::damage::{
     all_but, config, cut, entry, epoch_at, first_index, flip, open, populated_env, records, round,
@@ -91,6 +91,28 @@ fn corrupt_epoch_of_the_last_readable_entry_is_detected() {
     }
 }
 
+/// The other replicas would adopt the term, and take a high one for a forced recovery.
+#[test]
+fn a_corrupt_epoch_that_the_journal_cannot_confirm_does_not_become_the_term() {
+    for (has_journal, has_records) in [(false, false), (false, true), (true, false), (true, true)] {
+        let sim = populated_env();
+        let mut last = match has_records {
+            true => entry(ENTRIES + 1, 0).batch.to_vec(),
+            false => raft_only(0, 0, -1, b"members"),
+        };
+        stamp(&mut last, END.offset, TERM as i32 | 1 << 28);
+        let file = sim.disk.open(&segments(&sim).pop().unwrap(), OpenMode::ReadWrite).unwrap();
+        file.write_all_at(&last, file.len().unwrap()).and_then(|()| file.sync_data()).unwrap();
+        if !has_journal {
+            sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+        }
+        let (store, _) = open(&sim);
+        let state = (store.log(LOG).unwrap().last_index(), store.hard_state(LOG).term);
+        assert_eq!(state, (ENTRIES, TERM), "journal: {has_journal}, records: {has_records}");
+        assert_eq!(store.damage(LOG).is_none(), has_journal);
+    }
+}
+
 /// The last term ranks replicas for a forced recovery, so a higher one would select a stale log.
 #[test]
 fn a_corrupt_epoch_does_not_raise_the_last_term_of_a_log_without_a_journal() {
@@ -123,6 +145,17 @@ fn a_term_that_a_salvage_began_is_not_taken_for_a_corrupt_epoch() {
     sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
     let preview = open(&sim).0.inspect(LOG).unwrap().run().unwrap();
     assert_eq!(readable_end(&preview), (TERM + 1, ENTRIES));
+}
+
+#[test]
+fn the_only_entry_of_a_salvage_survives_a_crash_before_the_next_round() {
+    let sim = populated_env();
+    let path = segments(&sim).pop().unwrap();
+    sim.disk.remove_file(&path.with_extension("idx")).unwrap();
+    flip(&sim, &path, epoch_at(&sim, &path, (ENTRIES - first_index(&path)) as usize));
+    sim.disk.remove_dir_all(Path::new("/d/shard-0/journal")).unwrap();
+    open(&sim).0.salvage(LOG, &Markers::new(), 0).unwrap();
+    assert_eq!(records(&open(&sim).0), all_but(|_| false));
 }
 
 #[test]
