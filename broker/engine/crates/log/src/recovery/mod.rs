@@ -592,7 +592,11 @@ impl ReplayedLog {
     /// could win an election, or become the term of the whole group.
     fn first_doubtful_epoch(&self) -> Result<Option<u64>, StoreError> {
         let LogEnd { index, term, .. } = self.log.end();
-        let is_journaled = index >= self.end.index && term == self.end.term;
+        let is_journaled = match self.end.term {
+            // The baselines of 0.1.0 have no term.
+            UNKNOWN_TERM => !self.journal_damaged && index <= self.end.index,
+            journaled => index >= self.end.index && term == journaled,
+        };
         let segments = self.log.with(|state| state.segments.clone());
         let segment = segments.iter().rfind(|segment| segment.header.base_index <= index);
         let Some(segment) = segment.filter(|_| index >= self.log.first_index()) else {
