@@ -31,6 +31,7 @@ def test_more_segments_and_connections_than_descriptors(start_cluster):
         assert not any(errors)
 
     write(range(SEGMENTS // 2))
+    assert len(list(Path(f"/proc/{node['pid']}/fd").iterdir())) < limit - SPARE_DESCRIPTORS // 4
     host, port = node["kafka"].rsplit(":", 1)
     log = Path(node["dir"]) / "log"
     with contextlib.ExitStack() as stack:

@@ -160,9 +160,11 @@ impl Slot {
         shared.open.push_back(Arc::downgrade(self));
         let excess = (shared.open.len() as u64).saturating_sub(capacity);
         drop(shared);
+        // Files with unsynced writes must not take the descriptors that connections need.
+        let urgency = if excess > capacity / 2 { Urgency::Exhausted } else { Urgency::Routine };
         // Closing two lets the cache shrink again.
         for _ in 0..excess.min(2) {
-            close_one(Urgency::Routine);
+            close_one(urgency);
         }
     }
 
