@@ -105,3 +105,4 @@ nav:
           - decisions/0023-one-admin-layer.md
           - decisions/0024-tiered-storage.md
           - decisions/0025-one-journal-per-disk.md
+          - decisions/0026-compaction-removes-history.md

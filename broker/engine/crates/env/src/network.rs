@@ -137,6 +137,8 @@ impl RealListener {
         // Lets a restarted node rebind while old connections are in TIME_WAIT. Two processes can
         // then bind the same port, and only `listen` detects the conflict.
         socket.set_reuseaddr(true)?;
+        // Accepted connections inherit this. Those of a peer that vanished would stay open forever.
+        socket.set_keepalive(true)?;
         socket.bind(address)?;
         let socket = socket.listen(BACKLOG)?;
         Ok(RealListener { address: socket.local_addr()?, socket })
@@ -199,5 +201,18 @@ impl Connection for TcpStream {
         // The kernel assigns the lowest free number, so all lower ones are in use.
         let used = u64::try_from(self.as_raw_fd()).ok()?;
         crate::descriptors::limit().filter(|limit| used + RESERVED_MIN.max(limit / 20) >= *limit)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn accepted_connections_probe_their_peer() {
+        let listener = RealListener::bind(([127, 0, 0, 1], 0).into()).unwrap();
+        let _client = TcpStream::connect(listener.address).await.unwrap();
+        let (accepted, _) = listener.socket.accept().await.unwrap();
+        assert!(SockRef::from(&accepted).keepalive().unwrap());
     }
 }

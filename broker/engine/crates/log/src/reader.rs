@@ -157,6 +157,12 @@ impl LogReader {
         self.with(|state| state.ranges_end)
     }
 
+    /// Returns the first index and offset of the active segment, or zeros if there is none.
+    pub fn active_start(&self) -> (u64, i64) {
+        let start = |active: &Arc<Segment>| (active.header.base_index, active.header.base_offset);
+        self.with(|state| state.segments.last().map_or((0, 0), start))
+    }
+
     /// Returns the terms of the entries in `indexes`.
     pub fn terms_in(&self, indexes: Range<u64>) -> BTreeSet<u64> {
         self.with(|s| {

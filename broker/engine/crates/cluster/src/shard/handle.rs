@@ -462,6 +462,11 @@ impl PartitionHandle {
         self.call(move |group, reply| Input::DeleteRecords { group, before_offset, reply })
     }
 
+    /// Returns the offset at which the closed segments end.
+    pub fn active_segment_offset(&self) -> i64 {
+        self.shared.reader.active_start().1
+    }
+
     /// Returns the log's size in bytes.
     pub fn size_bytes(&self) -> u64 {
         self.shared.reader.size_bytes()

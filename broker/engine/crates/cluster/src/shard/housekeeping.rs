@@ -200,11 +200,14 @@ impl Shard {
         }
     }
 
-    /// Snapshots and truncates state machine logs that have grown too long.
+    /// Snapshots and truncates state machine logs that have grown too long or closed a segment.
     fn truncate_machine_logs(&mut self) -> Result<(), String> {
         let threshold = self.config.machine_log_entries;
-        let is_long =
-            |replica: &Replica| replica.positions.applied >= replica.log.start().index + threshold;
+        let is_long = |replica: &Replica| {
+            let (first, applied) = (replica.log.first_index(), replica.positions.applied);
+            applied + 1 >= first + threshold
+                || (first + 1..=applied + 1).contains(&replica.log.active_start().0)
+        };
         let machines = self.replicas.iter().filter(|(_, replica)| replica.machine.is_some());
         let long = machines.filter(|(_, replica)| is_long(replica)).map(|(&group, _)| group);
         long.collect::<Vec<_>>().into_iter().try_for_each(|group| self.truncate_machine_log(group))

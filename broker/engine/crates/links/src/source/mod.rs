@@ -221,7 +221,11 @@ impl Source {
         };
         let response = self.pool().send(&address, request).await?;
         let mut cache = lock(&self.cache);
-        if code_of(&response) == 0 && cache.coordinators.len() < MAX_CACHED_COORDINATORS {
+        if cache.coordinators.len() >= MAX_CACHED_COORDINATORS {
+            // Most of those groups may be gone.
+            cache.coordinators.clear();
+        }
+        if code_of(&response) == 0 {
             cache.coordinators.insert(group.to_owned(), address);
         }
         Ok(response)

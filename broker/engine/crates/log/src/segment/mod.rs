@@ -1,8 +1,8 @@
 //! A segment file and its sparse index.
 //!
 //! The file holds a [`Header`] followed by contiguous batches. They have consecutive Raft
-//! indexes from `base_index`, and a range has several. The index file (`.idx`) covers a synced prefix; if it is missing or
-//! corrupt, the segment is scanned.
+//! indexes from `base_index`, and a range has several. The index file (`.idx`) covers a synced
+//! prefix; if it is missing or corrupt, the segment is scanned.
 
 mod buffered;
 mod index;
