@@ -368,14 +368,19 @@ impl Machine {
             self.network.set_power(self.host, false);
             self.lost_page_cache = true;
         }
-        self.endpoint.set(None);
-        self.running = None;
+        self.end();
         match stop {
             Stop::PowerLoss => self.sim.disk.crash(random()),
             _ => self.sim.disk.kill(),
         }
         (self.paused_until_ms, self.is_losing_power) = (0, false);
         self.stopped_until_ms = self.stopped_until_ms.max(now_ms() + RESTART_DELAY_MS);
+    }
+
+    /// Frees the node's process.
+    pub fn end(&mut self) {
+        self.endpoint.set(None);
+        self.running = None;
     }
 
     fn start(&mut self) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! Generates, runs and shrinks plans of faults for whole nodes. See `USAGE`.
 
+mod aging;
 mod bucket;
 mod clients;
 mod damage;
@@ -44,6 +45,7 @@ usage: sim-nodes [link] SEED [HISTORY_FILE]   run the plan of a seed
        sim-nodes search [link]                run the plans of consecutive seeds
        sim-nodes replay PLAN.json|DIRECTORY   run saved plans, then the same with other seeds
        sim-nodes shrink PLAN.json             reduce a plan that fails
+       sim-nodes age SEED PERIODS             age two linked clusters for periods of 28 days
 options of search, replay and shrink:
   --runs N            the seeds to search (default 100), or the other seeds for each plan (0)
   --seconds N         start no run after this time; --runs is then unlimited by default
@@ -78,6 +80,7 @@ fn execute(arguments: &[&str]) -> Result<bool, String> {
         ["replay", path] => replay(Path::new(path), &Options::parse(options)?),
         ["shrink", path] => shrink(Path::new(path), &Options::parse(options)?),
         _ if !options.is_empty() => Err(USAGE.to_owned()),
+        ["age", seed, periods] => aging::run(number(seed)?, number(periods)?),
         [pool::WORKER] => run::run(&read_plan(Path::new("/dev/stdin"))?, None, |report| {
             println!("{}", serde_json::to_string(&report).expect("plain data"));
             exit(0)

@@ -190,6 +190,16 @@ impl World {
         Request(task, result)
     }
 
+    /// Starts work that already has a client, for [`World::response`].
+    pub fn continue_client<F>(&mut self, name: &'static str, work: F) -> Request<F::Output>
+    where
+        F: Future<Output: Send> + Send + 'static,
+    {
+        let (sender, result) = mpsc::channel();
+        let task = self.clients.handle().spawn(async move { drop(sender.send(work.await)) });
+        Request((name, task), result)
+    }
+
     pub fn response<T>(&mut self, Request(task, result): Request<T>) -> Result<T, String> {
         self.wait_for_clients(&[task])?;
         result.try_recv().map_err(|error| error.to_string())
@@ -213,10 +223,14 @@ impl World {
     }
 
     pub fn step(&mut self) {
-        advance_ms(self.plan.step_ms.into());
+        self.step_by(self.plan.step_ms);
+    }
+
+    pub fn step_by(&mut self, elapsed_ms: u32) {
+        advance_ms(elapsed_ms.into());
         self.network.step();
         for (host, machine) in (0..).zip(&mut self.machines) {
-            machine.step(self.plan.step_ms);
+            machine.step(elapsed_ms);
             let new_id = machine.node().and_then(Node::node_id).filter(|id| *id != i32::from(host));
             new_id.inspect(|&id| self.recorder.set_node_id(host, id));
         }

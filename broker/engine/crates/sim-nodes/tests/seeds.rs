@@ -86,6 +86,12 @@ fn linked_clusters_violate_no_guarantee() {
 }
 
 #[test]
+fn an_older_cluster_costs_no_more() {
+    let status = Command::new(PROGRAM).args(["age", &first_seed(), "4"]).status().unwrap();
+    assert!(status.success(), "see the table above");
+}
+
+#[test]
 fn saved_plans_violate_no_guarantee() {
     assert_passes("saved", &["replay", "plans", "--runs", "2"]);
 }

@@ -26,6 +26,7 @@ pub type Host = u8;
 const WINDOW_BYTES: usize = 256 << 10;
 /// The longest time that a request stalls if its sender keeps waiting.
 const MAX_REQUEST_STALL_MS: u64 = 30_000;
+const KEEPALIVE_MS: u64 = 7_200_000;
 const MIN_RETRANSMIT_MS: u64 = 200;
 const MAX_RETRANSMIT_MS: u64 = 12_800;
 
@@ -109,6 +110,8 @@ struct State {
     powered_off: BTreeSet<Host>,
     request_stalls: RequestStalls,
     bottlenecks: BTreeMap<(Host, Host), Bottleneck>,
+    received_bytes: BTreeMap<Host, u64>,
+    last_keepalive_ms: u64,
     /// The data that each end has received, and its host.
     captured: Option<BTreeMap<u64, (Host, Vec<u8>)>>,
 }
@@ -182,6 +185,17 @@ impl State {
             end.outgoing.clear();
         }
         self.send(id, if is_graceful { Segment::Finish } else { Segment::Reset });
+    }
+
+    /// Does what TCP keepalive does for an accepted connection whose peer is gone.
+    fn reset_abandoned(&mut self) {
+        self.last_keepalive_ms = now_ms();
+        let is_gone = |id: &&u64| {
+            id.is_multiple_of(2) && self.ends[id].is_closed && !self.sending.contains(id)
+        };
+        for id in Vec::from_iter(self.ends.keys().filter(is_gone).copied()) {
+            self.receive(id ^ 1, Segment::Reset);
+        }
     }
 
     fn route(&self, id: u64) -> (Host, Host) {
@@ -270,6 +284,7 @@ impl State {
             Segment::Data(data) => {
                 end.answers += u64::from(std::mem::take(&mut end.sent_last));
                 end.received.extend_from_slice(&data);
+                *self.received_bytes.entry(end.host).or_default() += data.len() as u64;
                 if let Some(captured) = &mut self.captured {
                     captured.entry(id).or_insert((end.host, Vec::new())).1.extend(data);
                 }
@@ -289,6 +304,10 @@ impl SimNetwork {
         self.0.lock().expect("a panic ends the process")
     }
 
+    pub fn received_bytes(&self, host: Host) -> u64 {
+        self.state().received_bytes.get(&host).copied().unwrap_or(0)
+    }
+
     /// Returns the network as seen from one host.
     pub fn interface(&self, host: Host) -> Arc<dyn Network> {
         Arc::new(Interface { network: self.clone(), host })
@@ -297,6 +316,9 @@ impl SimNetwork {
     /// Delivers the segments that are due.
     pub fn step(&self) {
         let mut state = self.state();
+        if now_ms() >= state.last_keepalive_ms + KEEPALIVE_MS {
+            state.reset_abandoned();
+        }
         let allowances = state.allowances();
         for id in Vec::from_iter(state.sending.iter().copied()) {
             state.transmit(id, allowances.get(&id).copied().unwrap_or(usize::MAX));

@@ -76,9 +76,13 @@ pub fn hash(seed: u64, name: &str) -> u64 {
 /// Starts the simulation. Must be called before this thread uses entropy.
 pub fn start(seed: u64) {
     assert!(RANDOM.set(Stream::new(seed)).is_ok(), "a process runs one simulation");
+    renew_time_limit();
+    fail_on_panic();
+}
+
+pub fn renew_time_limit() {
     // SAFETY: `alarm` has no preconditions.
     unsafe { libc::alarm(REAL_TIME_LIMIT_S) };
-    fail_on_panic();
 }
 
 /// A node survives most panics, but in a simulation each of them is a bug.

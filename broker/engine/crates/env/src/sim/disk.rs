@@ -214,6 +214,11 @@ impl SimDisk {
         self.state().used_bytes()
     }
 
+    /// Counts the open files, and the clones of this disk.
+    pub fn handles(&self) -> usize {
+        Arc::strong_count(&self.state)
+    }
+
     pub fn stats(&self) -> SimDiskStats {
         self.state().stats
     }

@@ -23,6 +23,7 @@ use super::{consumer, share_group, topics, Client, TopicPartition};
 use crate::plan::{Operation, Plan, PROBE, TABLE, VALIDATED};
 
 const TOPIC_RESOURCE: i8 = 2;
+pub(super) const BROKER_RESOURCE: i8 = 4;
 const GROUP_RESOURCE: i8 = 32;
 
 pub(super) async fn create_topic(
@@ -55,7 +56,7 @@ pub(super) async fn create_topic(
     }
 }
 
-async fn configure(
+pub(super) async fn configure(
     client: &mut Client,
     (resource_type, name): (i8, &str),
     (key, value): (&str, &str),

@@ -46,9 +46,10 @@ pub async fn run(mut client: Client) {
 }
 
 /// An assignment is one byte per partition. The coordinator does not interpret it.
-async fn join(client: &mut Client, member: &mut Member) -> Result<(), ErrorCode> {
+pub(super) async fn join(client: &mut Client, member: &mut Member) -> Result<(), ErrorCode> {
+    let coordinator = Coordinator::Group(member.group);
     let request = JoinGroupRequest {
-        group_id: GROUP.into(),
+        group_id: member.group.into(),
         session_timeout_ms: TIMEOUT_MS,
         rebalance_timeout_ms: TIMEOUT_MS,
         member_id: member.id.clone(),
@@ -56,7 +57,7 @@ async fn join(client: &mut Client, member: &mut Member) -> Result<(), ErrorCode>
         protocols: vec![JoinGroupRequestProtocol { name: "random".into(), ..Default::default() }],
         ..Default::default()
     };
-    let joined = client.call_coordinator(COORDINATOR, (7, &request), |response| {
+    let joined = client.call_coordinator(coordinator, (7, &request), |response| {
         match error_code(response.error_code) {
             ErrorCode::MemberIdRequired => 0,
             _ => response.error_code,
@@ -80,13 +81,13 @@ async fn join(client: &mut Client, member: &mut Member) -> Result<(), ErrorCode>
                 .collect(),
         });
     let request = SyncGroupRequest {
-        group_id: GROUP.into(),
+        group_id: member.group.into(),
         generation_id: joined.generation_id,
         member_id: member.id.clone(),
         assignments: assignments.collect(),
         ..Default::default()
     };
-    let synced = client.call_coordinator(COORDINATOR, (4, &request), |r| r.error_code).await?;
+    let synced = client.call_coordinator(coordinator, (4, &request), |r| r.error_code).await?;
     member.generation = joined.generation_id;
     member.partitions = synced.assignment.iter().map(|&index| index.into()).collect();
     Ok(())

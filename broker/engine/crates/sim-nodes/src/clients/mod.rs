@@ -7,6 +7,7 @@ mod classic_group;
 mod connection;
 pub mod consumer;
 mod consumer_group;
+pub mod daily;
 pub mod moving_group;
 pub mod offsets;
 pub mod probe;

@@ -20,7 +20,7 @@ use crate::recorder::Pending;
 /// The header that holds a record's ID, since tombstones have no value.
 pub const ID_HEADER: &str = "id";
 /// The wall clock of all machines at the start of a run.
-const START_MS: i64 = 1_767_225_600_000;
+pub(super) const START_MS: i64 = 1_767_225_600_000;
 const KEYS: u64 = 100;
 const PRODUCE_VERSION: i16 = 11;
 

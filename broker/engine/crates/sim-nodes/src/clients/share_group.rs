@@ -18,7 +18,7 @@ const ACCEPT: i8 = 1;
 const SETTLE: Duration = Duration::from_secs(10);
 
 #[derive(Default)]
-struct Progress {
+pub(super) struct Progress {
     delivered: BTreeSet<i64>,
     accepted: BTreeSet<i64>,
 }
@@ -26,12 +26,12 @@ struct Progress {
 pub async fn run(mut client: Client) {
     let (mut progress, partition) = (Progress::default(), TopicPartition::events(0).to_string());
     while !client.recorder.faults_ended() {
-        consume(&mut client, &mut progress, false).await;
+        consume(&mut client, GROUP, &mut progress, false).await;
     }
     tokio::time::sleep(SETTLE).await;
     let mut missing = client.recorder.acknowledged_offsets(&partition);
     while !missing.is_empty() {
-        consume(&mut client, &mut progress, true).await;
+        consume(&mut client, GROUP, &mut progress, true).await;
         let first = client.recorder.first_kept(&partition);
         missing.retain(|offset| *offset >= first && !progress.delivered.contains(offset));
         tracing::debug!(?missing, "not delivered to the share group");
@@ -39,16 +39,21 @@ pub async fn run(mut client: Client) {
 }
 
 /// Joins the group, and then acquires and accepts records in one session.
-async fn consume(client: &mut Client, progress: &mut Progress, is_settled: bool) -> Option<()> {
+pub(super) async fn consume(
+    client: &mut Client,
+    group: &'static str,
+    progress: &mut Progress,
+    is_settled: bool,
+) -> Option<()> {
     sleep_between(100, 800).await;
     let join = ShareGroupHeartbeatRequest {
-        group_id: GROUP.into(),
+        group_id: group.into(),
         member_id: client.name.into(),
         subscribed_topic_names: Some(vec![EVENTS.into()]),
         ..Default::default()
     };
-    client.call_coordinator(Coordinator::Group(GROUP), (1, &join), |r| r.error_code).await.ok()?;
-    let acquired = fetch(client, 0, Vec::new()).await?.acquired_records;
+    client.call_coordinator(Coordinator::Group(group), (1, &join), |r| r.error_code).await.ok()?;
+    let acquired = fetch(client, group, 0, Vec::new()).await?.acquired_records;
     let offsets = || acquired.iter().flat_map(|range| range.first_offset..=range.last_offset);
     let repeated = offsets().find(|offset| is_settled && progress.accepted.contains(offset));
     assert_eq!(repeated, None, "an accepted record was delivered again at {} ms", now_ms());
@@ -58,19 +63,20 @@ async fn consume(client: &mut Client, progress: &mut Progress, is_settled: bool)
         last_offset: range.last_offset,
         acknowledge_types: vec![ACCEPT],
     });
-    let closed = fetch(client, -1, batches.collect()).await?;
+    let closed = fetch(client, group, -1, batches.collect()).await?;
     (closed.acknowledge_error_code == 0).then(|| progress.accepted.extend(offsets()))
 }
 
 async fn fetch(
     client: &mut Client,
+    group: &str,
     share_session_epoch: i32,
     acknowledgement_batches: Vec<AcknowledgementBatch>,
 ) -> Option<PartitionData> {
     let (topic_id, leader) = client.locate(EVENTS).await?;
     let partitions = vec![FetchPartition { partition_index: 0, acknowledgement_batches }];
     let request = ShareFetchRequest {
-        group_id: Some(GROUP.into()),
+        group_id: Some(group.into()),
         member_id: Some(client.name.into()),
         share_session_epoch,
         max_wait_ms: 100,

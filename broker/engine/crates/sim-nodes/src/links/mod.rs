@@ -12,7 +12,7 @@ use crate::plan::Scenario;
 use crate::storage::Storage;
 use crate::witness::Witness;
 use crate::world::World;
-pub use operator::{SOURCE, TARGET};
+pub use operator::{Operator, SOURCE, TARGET};
 
 /// Returns a description of the run, or the reason why it could not finish.
 pub fn run(world: &mut World) -> Result<String, String> {
