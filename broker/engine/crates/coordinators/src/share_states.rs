@@ -22,7 +22,7 @@ use crate::{optimistic, HostSet, ServiceDeps};
 const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 /// A log is pruned once it has this many records, plus `PRUNE_RECORDS_PER_KEY` for each share
 /// partition. The latter limits the share of writes that are snapshots. A slower log is pruned once
-/// it has closed a segment.
+/// it has closed a segment, unless it has only the snapshots.
 const PRUNE_RECORDS: i64 = 2_000;
 const PRUNE_RECORDS_PER_KEY: i64 = 20;
 
@@ -91,15 +91,16 @@ async fn prune(
 ) -> Result<(), ErrorCode> {
     // Read first, so that any share partition that is not listed below starts after this offset.
     let offsets = log.offsets();
-    let excess = offsets.high_watermark - offsets.log_start - PRUNE_RECORDS;
+    let records = offsets.high_watermark - offsets.log_start;
     let has_closed_segment =
         (offsets.log_start + 1..=offsets.high_watermark).contains(&log.active_segment_offset());
-    if !offsets.is_leader || (excess < 0 && !has_closed_segment) {
+    let (allowed, allowed_per_key) =
+        if has_closed_segment { (0, 1) } else { (PRUNE_RECORDS, PRUNE_RECORDS_PER_KEY) };
+    if !offsets.is_leader || records <= allowed {
         return Ok(());
     }
     let list = move |states: &mut ShareStates, _| {
-        let is_due =
-            has_closed_segment || excess >= PRUNE_RECORDS_PER_KEY * states.keys().len() as i64;
+        let is_due = records > allowed + allowed_per_key * states.keys().len() as i64;
         (Vec::new(), is_due.then(|| states.keys().cloned().collect::<Vec<_>>()))
     };
     let jobs = hosts.jobs(partition)?;
