@@ -82,6 +82,8 @@ fn restart(world: &mut World, host: Host) -> Result<u64, String> {
     }
     let before = world.machines[host].sim.disk.stats().read_bytes;
     world.wait("a node did not restart", World::unsettled_partition)?;
+    // Otherwise the result depends on how much background work precedes the last election.
+    world.idle(super::BACKGROUND_MS);
     Ok(world.machines[host].sim.disk.stats().read_bytes - before)
 }
 
