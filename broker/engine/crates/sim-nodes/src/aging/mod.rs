@@ -37,7 +37,8 @@ pub fn run(seed: u64, periods: u64) -> Result<bool, String> {
     let mut plan = generate::linked(seed, &[]);
     (plan.faults, plan.operations, plan.step_ms) = (Vec::new(), Vec::new(), 10);
     plan.topics = [(EVENTS.into(), 1), (TABLE.into(), 1)].into();
-    plan.nodes.iter_mut().for_each(|node| node.tail_cache_bytes = 4 << 10);
+    // The caches of a shard must fill in the first period.
+    plan.nodes.iter_mut().for_each(|node| (node.shards, node.tail_cache_bytes) = (1, 4 << 10));
     system::start(seed);
     tracing_subscriber::registry().with(system::log_layer()).init();
     clients::use_topics_of(&plan);
