@@ -26,6 +26,7 @@ POLL_SECONDS = 0.2
 TAIL_LINES = 40
 # With fewer seeds, a test of the shard simulation may not reach the state that it asserts.
 BATCH_SEEDS_MIN, BATCH_SEEDS_MAX = 30, 500
+PERIODS_PER_YEAR = 13
 # These variables would narrow a step, or refer to a jobserver that it cannot reach.
 NOT_INHERITED = ("FUZZ", "FUZZ_INPUT", "HEADRACE_SIM_FAULTS", "PYTEST_ADDOPTS", "MAKEFLAGS")
 
@@ -133,9 +134,13 @@ def check_model(step: Step) -> None:
     step.check(program, "--ignored", "--nocapture", "--test-threads=1")
 
 
-def simulate_nodes(arguments: str, step: Step) -> None:
+def build_simulator(step: Step) -> str:
     cargo = "nice cargo build --release --locked"
-    program = step.program(cargo, "headrace-sim-nodes", "bin", "sim-nodes")
+    return step.program(cargo, "headrace-sim-nodes", "bin", "sim-nodes")
+
+
+def simulate_nodes(arguments: str, step: Step) -> None:
+    program = build_simulator(step)
     plans = LOGS / step.name
     plans.mkdir(exist_ok=True)
     options = ("--seconds", step.seconds, "--first-seed", step.seed, "--out", plans)
@@ -161,30 +166,36 @@ def fuzz(step: Step) -> None:
     step.check("tools/fuzz", FUZZ_TOTAL_SECONDS=step.seconds)
 
 
-def drill(step: Step) -> None:
+def run_real_nodes(test: str, step: Step) -> None:
     step.compile("make", "build")
     # Nodes leave the process group. When pytest ends, tests/fixtures/reaper.py kills them.
     options = ("-rfEP", "--show-capture=stdout", f"--basetemp={LOGS / step.name}")
-    step.check(sys.executable, "-m", "pytest", *options, "tests/faults/test_drill.py")
+    step.check(sys.executable, "-m", "pytest", *options, test)
+
+
+def age(step: Step) -> None:
+    step.check(build_simulator(step), "age", step.seed, PERIODS_PER_YEAR)
+    run_real_nodes("tests/faults/test_aging.py", step)
 
 
 # Each step's budget in minutes, and its function.
 STEPS: dict[str, tuple[int, Callable[[Step], None]]] = {
     "model": (5, check_model),
     "plans": (10, partial(simulate_nodes, "replay broker/engine/crates/sim-nodes/plans")),
-    "nodes": (39, partial(simulate_nodes, "search")),
+    "nodes": (35, partial(simulate_nodes, "search")),
     "links": (8, partial(simulate_nodes, "search link")),
-    "shards": (23, simulate_shards),
+    "shards": (15, simulate_shards),
     "fuzz": (14, fuzz),
-    "drill": (6, drill),
+    "aging": (12, age),
+    "drill": (6, partial(run_real_nodes, "tests/faults/test_drill.py")),
 }
 
 
 def run_step(name: str, minutes: int, seed: int) -> tuple[bool, str]:
     """Run a step of a gate of `minutes`. Return whether it passed, and its result as text."""
     budget_minutes, function = STEPS[name]
-    # An exhaustive search and a fixed sequence of faults cannot be shortened.
-    scale = 1 if name in ("model", "drill") else minutes / GATE_MINUTES
+    # An exhaustive search and fixed workloads cannot be shortened.
+    scale = 1 if name in ("model", "aging", "drill") else minutes / GATE_MINUTES
     step = Step(name, round(60 * budget_minutes * scale), seed)
     say(f"\n== {name} ({step.seconds / 60:.1f} min after compiling; log: {step.log})")
     # A rerun must not erase the failure that it investigates.

@@ -18,7 +18,7 @@ import pytest
 from devcluster import ROOT, has_exited
 from records import eventually
 
-STEPS = ["model", "plans", "nodes", "links", "shards", "fuzz", "drill"]
+STEPS = ["model", "plans", "nodes", "links", "shards", "fuzz", "aging", "drill"]
 PROGRAM = """#!/bin/bash
 name=${0##*/}
 cd "$TREE"
@@ -107,8 +107,9 @@ def test_all_steps_share_one_fresh_seed_and_105_minutes(gate, monkeypatch):
     options = f"--first-seed {seed} --out build/gate/{{}} seed={seed}".format
     assert calls("sim-nodes") == [
         f"sim-nodes replay broker/engine/crates/sim-nodes/plans --seconds 600 {options('plans')}",
-        f"sim-nodes search --seconds 2340 {options('nodes')}",
+        f"sim-nodes search --seconds 2100 {options('nodes')}",
         f"sim-nodes search link --seconds 480 {options('links')}",
+        f"sim-nodes age {seed} 13 seed={seed}",
     ]
     assert calls("fuzz")[-1] == f"fuzz  seed={seed} 840"
     assert calls()[-2] == f"make build seed={seed}"
@@ -122,7 +123,7 @@ def test_a_failed_step_does_not_stop_later_ones(gate):
     Path("sim-nodes.fails").write_text("always")
     status, output = gate("--minutes=12", "nodes", "fuzz")
     assert (status, summary(output)) == (1, {"nodes": "FAILED", "fuzz": "passed"})
-    assert " --seconds 234 " in calls("sim-nodes")[0]
+    assert " --seconds 210 " in calls("sim-nodes")[0]
     rerun = "PROPTEST_RNG_SEED=1000 make gate GATE=nodes GATE_MINUTES=12\n"
     assert rerun in output.partition("== summary")[2]
 
@@ -144,7 +145,7 @@ def test_a_compile_error_fails_the_step_and_is_shown(gate):
 
 
 def test_shard_batches_fill_the_budget_with_consecutive_seeds(gate):
-    assert gate("shards")[0] == 0
+    assert gate("--minutes=184", "shards")[0] == 0
     batches = [call.removeprefix("seeds  seed=").split() for call in calls("seeds")]
     assert batches == [["1000", "30"], ["1030", "500"], ["1530", "160"]]
 
@@ -160,7 +161,7 @@ def test_a_step_that_hangs_is_killed_with_its_children(gate):
     Path("sim-nodes.hangs").touch()
     status, output = gate("nodes", "fuzz")
     assert (status, summary(output)) == (1, {"nodes": "FAILED", "fuzz": "passed"})
-    assert "killed after 2940 s" in output
+    assert "killed after 2700 s" in output
     wait_until_the_child_exits()
 
 
