@@ -268,8 +268,7 @@ impl Store {
         };
         let log = self.logs.get_mut(&job.log_id)?;
         if foldable.includes_transactions || log.transactions_folded_at.is_none() {
-            let active = log.with(|state| state.segments.last().map(|s| s.header.base_offset));
-            log.transactions_folded_at = active;
+            log.transactions_folded_at = Some(log.active_start().1);
         }
         self.cleaning = true;
         Some(job)
