@@ -59,7 +59,7 @@ def write(producer: Producer, records: list[tuple[str, str, str | None]]) -> Non
     assert not any(errors)
 
 
-def live(period: int, side: Side, registry: httpx.Client, table: dict[str, str]) -> None:
+def live(period: int, side: Side, schemas: httpx.Client, table: dict[str, str]) -> None:
     """Do one period's work, with clients, a topic and a subject that never return."""
     name, value = f"short-{period:04}", f"{period:0500}"
     changes = {f"key-{(period * UPDATES + n) % KEYS:04}": value for n in range(UPDATES)}
@@ -82,9 +82,9 @@ def live(period: int, side: Side, registry: httpx.Client, table: dict[str, str])
         side.commit(group, "aged.events", period)
     side.delete(name)
     subject = f"/subjects/{name}"
-    registry.post(f"{subject}/versions", json={"schema": '"string"'}).raise_for_status()
-    registry.delete(subject).raise_for_status()
-    registry.delete(subject, params={"permanent": True}).raise_for_status()
+    schemas.post(f"{subject}/versions", json={"schema": '"string"'}).raise_for_status()
+    schemas.delete(subject).raise_for_status()
+    schemas.delete(subject, params={"permanent": True}).raise_for_status()
 
 
 def series(cluster: DevCluster) -> set[str]:
@@ -147,9 +147,9 @@ def test_costs_follow_live_data(start_cluster):
     link.topic("events", retention_ms=str(20 * RETENTION_MS))
     link.topic("table", cleanup_policy="compact", delete_retention_ms=str(20 * RETENTION_MS))
     link.create("--standby")
-    registry = httpx.Client(base_url=source.node(0)["registry"], timeout=WAIT_SECONDS)
+    schemas = httpx.Client(base_url=source.node(0)["registry"], timeout=WAIT_SECONDS)
     table, measured = {}, []
-    with registry, ShareConsumer(side.config | {"group.id": "shared"}) as shared:
+    with schemas, ShareConsumer(side.config | {"group.id": "shared"}) as shared:
         shared.subscribe(["aged.events"])
         for span in range(SPANS):
             source.kill(1 + span % 2)
@@ -157,7 +157,7 @@ def test_costs_follow_live_data(start_cluster):
             eventually(lambda: is_healthy(source.node(0)["admin"]), "a healthy cluster")
             for period in range(span * SPAN_PERIODS, (span + 1) * SPAN_PERIODS):
                 end = time.monotonic() + RETENTION_MS / 1000
-                live(period, side, registry, table)
+                live(period, side, schemas, table)
                 while time.monotonic() < end:
                     shared.poll(0.1)
                 shared.poll(0)

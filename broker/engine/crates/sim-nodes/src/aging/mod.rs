@@ -32,7 +32,7 @@ const GROWTH_MAX: f64 = 1.2;
 /// Prints the mean of each cost for each period, and returns whether none has grown.
 pub fn run(seed: u64, periods: u64) -> Result<bool, String> {
     if periods < 3 {
-        return Err("the second period is compared with the last, so there must be three".into());
+        return Err("the second period is compared with the last, so use at least three".into());
     }
     let mut plan = generate::linked(seed, &[]);
     (plan.faults, plan.operations, plan.step_ms) = (Vec::new(), Vec::new(), 10);
