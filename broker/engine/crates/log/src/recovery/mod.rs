@@ -18,6 +18,7 @@
 //!    the segments before its baseline describes them.
 
 mod journal;
+mod last_epoch;
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::path::Path;
@@ -586,45 +587,6 @@ impl ReplayedLog {
         }
         self.adopt_last_term();
         Ok(end)
-    }
-
-    /// Returns the first of the last entries, unless something confirms their epoch. A corrupt one
-    /// could win an election, or become the term of the whole group.
-    fn first_doubtful_epoch(&self) -> Result<Option<u64>, StoreError> {
-        let LogEnd { index, term, .. } = self.log.end();
-        let is_journaled = match self.end.term {
-            // The baselines of 0.1.0 have no term.
-            UNKNOWN_TERM => !self.journal_damaged && index <= self.end.index,
-            journaled => index >= self.end.index && term == journaled,
-        };
-        let segments = self.log.with(|state| state.segments.clone());
-        let segment = segments.iter().rfind(|segment| segment.header.base_index <= index);
-        let Some(segment) = segment.filter(|_| index >= self.log.first_index()) else {
-            return Ok(None);
-        };
-        if is_journaled || self.opened.truncation.is_some() {
-            return Ok(None);
-        }
-        // The entries of a pack or range share one stored epoch, so they cannot confirm each other.
-        let term_start = segment.with(|body| body.terms.last().map(|start| start.index));
-        let first = term_start
-            .filter(|_| segment.header.cleaned_ms > 0 || segment.with(|body| body.folded > 0))
-            .unwrap_or(index)
-            .max(self.log.first_index());
-        let is_contradicted = index == self.end.index && self.end.term != UNKNOWN_TERM;
-        let is_confirmed = !is_contradicted
-            && ([self.log.term_at(first - 1), self.log.salvage_term].contains(&Some(term))
-                || self.records_its_epoch(first)?);
-        Ok((!is_confirmed).then_some(first))
-    }
-
-    fn records_its_epoch(&self, index: u64) -> Result<bool, StoreError> {
-        let entries = match self.log.reader().entries(index, index + 1, 1) {
-            Err(error @ StoreError::Io { .. }) => return Err(error),
-            read => read.unwrap_or_default(),
-        };
-        let header = entries.first().and_then(|entry| BatchHeader::parse(&entry.batch).ok());
-        Ok(header.is_some_and(|header| header.previous_epoch().is_some()))
     }
 
     /// Discards invalid data after replay. Returns a reason instead if the log is damaged.
