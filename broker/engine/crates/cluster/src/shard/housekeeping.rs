@@ -70,7 +70,7 @@ impl Shard {
         for group in self.quiescence.active() {
             let busy = self.guarded(group, |replica, _| Ok(tick(replica, now_ms)));
             if busy == Some(true) {
-                self.dirty.insert(group);
+                self.dirty.push(group);
             }
         }
         if now_ms >= self.next_members_ms {

@@ -48,7 +48,10 @@ struct Processed {
 impl Shard {
     /// Processes all input received since the last iteration.
     pub fn run_iteration(&mut self) -> IterationOutput {
-        for group in std::mem::take(&mut self.dirty) {
+        let mut dirty = std::mem::take(&mut self.dirty);
+        dirty.sort_unstable();
+        dirty.dedup();
+        for group in dirty {
             self.process_group(group);
         }
         self.serve_waiting_groups();
@@ -109,7 +112,7 @@ impl Shard {
             self.wake.acts_before_sync |= done.acts_before_sync;
         }
         if done.has_more_work {
-            self.dirty.insert(group);
+            self.dirty.push(group);
         }
         self.quiesce_follower(group);
         if let Some((change, partition)) = done.change {
@@ -189,7 +192,7 @@ impl Shard {
                 }
                 Ok(())
             });
-            self.dirty.insert(group);
+            self.dirty.push(group);
         }
     }
 }

@@ -211,7 +211,8 @@ pub struct Shard {
     /// States found in the file at start, not yet claimed by a replica.
     saved: BTreeMap<ReplicaGroupId, GroupState>,
     boot: boot::BootMarker,
-    dirty: BTreeSet<ReplicaGroupId>,
+    /// Groups for the next iteration. They can repeat, or have been removed since.
+    dirty: Vec<ReplicaGroupId>,
     outbox: Outbox,
     quiescence: Quiescence,
     heartbeats: BTreeSet<NodeId>,
@@ -460,7 +461,7 @@ impl Shard {
                 replica.raft.step(peer, message);
                 Ok(())
             });
-            self.dirty.insert(group);
+            self.dirty.push(group);
         }
         if growth_bytes > 0 {
             self.config.io.earn(growth_bytes);
@@ -494,7 +495,6 @@ impl Shard {
     /// Stops scheduling a group and returns its replica, if it is open.
     fn take_replica(&mut self, group: ReplicaGroupId) -> Option<Replica> {
         self.wake_peers(group);
-        self.dirty.remove(&group);
         self.staged.retain(|&staged| staged != group);
         self.quiescence.remove(group);
         self.replicas.remove(&group)

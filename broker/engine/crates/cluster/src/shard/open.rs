@@ -76,7 +76,7 @@ impl Shard {
             fenced: BTreeMap::new(),
             saved,
             boot,
-            dirty: BTreeSet::new(),
+            dirty: Vec::new(),
             outbox: Outbox::new(config.windows.clone(), shard),
             quiescence: Quiescence::default(),
             heartbeats: BTreeSet::new(),
@@ -146,7 +146,7 @@ impl Shard {
         self.replicas.insert(group, replica);
         self.report_losses(group);
         self.quiescence.add(group);
-        self.dirty.insert(group);
+        self.dirty.push(group);
         Ok(shared)
     }
 

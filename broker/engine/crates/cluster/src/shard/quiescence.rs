@@ -116,7 +116,7 @@ impl Shard {
 
     /// Wakes a group and schedules it for the next iteration.
     pub(super) fn touch(&mut self, group: ReplicaGroupId) {
-        self.dirty.insert(group);
+        self.dirty.push(group);
         self.wake(group);
     }
 
