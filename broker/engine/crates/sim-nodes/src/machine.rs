@@ -189,6 +189,11 @@ impl Machine {
         self.sim.clock.advance_ms(now_ms() as u32);
     }
 
+    /// Takes effect at the next start.
+    pub fn disable_scrubbing(&mut self) {
+        self.config.scrub_bytes_per_second = 0;
+    }
+
     /// Returns a new machine with this one's configuration. Its disk is empty.
     pub fn copy_to(
         &self,

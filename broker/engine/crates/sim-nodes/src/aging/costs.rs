@@ -76,6 +76,8 @@ pub fn occasional(world: &mut World, table: &Table) -> Result<Costs, String> {
 
 fn restart(world: &mut World, host: Host) -> Result<u64, String> {
     let host = usize::from(host);
+    // The scrubber reads continuously, whether or not a node restarts. The daily I/O includes it.
+    world.machines[host].disable_scrubbing();
     world.machines[host].stop(Stop::Graceful);
     while world.machines[host].node().is_some() {
         world.step();
