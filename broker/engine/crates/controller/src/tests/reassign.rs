@@ -118,6 +118,16 @@ fn recommissioned_node_is_added_again() {
     assert!(finish(&mut cluster, group, &[0, 1, 2]));
 }
 
+#[test]
+fn replication_factor_cannot_grow_to_need_a_node_that_is_leaving() {
+    for (level, code) in [(4, 0), (5, crate::error::ErrorCode::INVALID_REPLICATION_FACTOR.0)] {
+        let (mut cluster, _) = setup_at_level(level);
+        cluster.ok(ControllerCommand::Decommission { node_id: 2, on: true });
+        assert_eq!(reassign(&mut cluster, Some(&[0, 1, 2, 3]), true), 0);
+        assert_eq!(reassign(&mut cluster, Some(&[0, 1, 2, 3, 4]), true), code);
+    }
+}
+
 /// Release 0.3.0 applies the same commands at this level.
 #[test]
 fn canceled_removal_adds_nothing_at_level_3() {
