@@ -122,7 +122,9 @@ impl Run<'_> {
 
     /// Returns false if a replica cannot advance its captured state to `index`.
     async fn compare_state_at(&mut self, index: u64) -> Result<bool, Stopped> {
-        let (log_start, mut next_page) = (self.log_start.max(self.ranges_end), Some(0));
+        let horizons = self.replicas.values().map(|position| position.horizon);
+        let log_start = horizons.fold(self.log_start.max(self.ranges_end), i64::max);
+        let mut next_page = Some(0);
         while let Some(from_producer) = next_page {
             let bodies = self.query(Query::State { index, log_start, from_producer }).await?;
             let states = self.select(bodies, |body| match body {

@@ -61,6 +61,7 @@ pub(super) async fn serve(
         last_stable: offsets.last_stable,
         is_leader: offsets.is_leader,
         ranges_end: replica.shared().reader.ranges_end().offset,
+        horizon: replica.horizon(),
     };
     Ok(Reply { position, bytes_read: bytes_read as u64, body })
 }

@@ -57,6 +57,10 @@ pub struct Position {
     /// Markers and aborted transactions below this offset may be gone.
     #[serde(default)]
     pub ranges_end: i64,
+    /// The tombstone horizon. The replica may have had ranges up to it, and forgotten their aborted
+    /// transactions, before it copied a log with fewer ranges.
+    #[serde(default)]
+    pub horizon: i64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
