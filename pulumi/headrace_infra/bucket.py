@@ -11,6 +11,7 @@ from pulumi import ComponentResource, Input, Output, ResourceOptions
 
 # A bucket name has at most 63 characters, which include the suffixes added here and by Pulumi.
 _MAX_NAME_CHARS = 48
+_VERSION_DAYS = 7
 _READ = ["s3:GetObject"]
 _WRITE = ["s3:PutObject", "s3:DeleteObject"]
 
@@ -22,7 +23,7 @@ class BucketArgs:
 
 
 class Bucket(ComponentResource):
-    """A private, encrypted bucket that accepts only TLS connections, and outlives the stack."""
+    """A private, encrypted, versioned bucket that accepts only TLS, and outlives the stack."""
 
     def __init__(self, name: str, args: BucketArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Bucket", name, {}, opts)
@@ -36,6 +37,7 @@ class Bucket(ComponentResource):
             rules=[{"apply_server_side_encryption_by_default": {"sse_algorithm": "AES256"}}],
             opts=retained,
         )
+        _keep_versions(name, self.name, retained)
         block = aws.s3.BucketPublicAccessBlock(
             name,
             bucket=self.name,
@@ -61,6 +63,28 @@ class Bucket(ComponentResource):
             opts=retained.merge(ResourceOptions(depends_on=[block])),
         )
         self.register_outputs({"name": self.name})
+
+
+def _keep_versions(name: str, bucket: Output[str], opts: ResourceOptions) -> None:
+    """Keep deleted objects for a while. The brokers have no permission to delete versions."""
+    versioning = aws.s3.BucketVersioning(
+        name, bucket=bucket, versioning_configuration={"status": "Enabled"}, opts=opts
+    )
+    aws.s3.BucketLifecycleConfiguration(
+        name,
+        bucket=bucket,
+        rules=[
+            {
+                "id": "expire-old-versions",
+                "status": "Enabled",
+                "filter": {"prefix": ""},
+                "noncurrent_version_expiration": {"noncurrent_days": _VERSION_DAYS},
+                # Delete markers slow down listings.
+                "expiration": {"expired_object_delete_marker": True},
+            }
+        ],
+        opts=opts.merge(ResourceOptions(depends_on=[versioning])),
+    )
 
 
 def access_policy(region: str, url: Input[str] | None, source: str | None) -> Output[str] | None:

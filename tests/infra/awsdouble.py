@@ -296,6 +296,24 @@ def public_access_block(inputs: dict) -> dict:
     return {"PublicAccessBlockConfiguration": flags}
 
 
+def versioning(inputs):
+    return {"VersioningConfiguration": {"Status": inputs["versioningConfiguration"]["status"]}}
+
+
+def lifecycle(inputs):
+    (rule,) = inputs["rules"]
+    days = int(rule["noncurrentVersionExpiration"]["noncurrentDays"])
+    expires_markers = rule["expiration"]["expiredObjectDeleteMarker"]
+    converted = {
+        "ID": rule["id"],
+        "Status": rule["status"],
+        "Filter": {"Prefix": rule["filter"]["prefix"]},
+        "NoncurrentVersionExpiration": {"NoncurrentDays": days},
+        "Expiration": {"ExpiredObjectDeleteMarker": expires_markers},
+    }
+    return {"LifecycleConfiguration": {"Rules": [converted]}}
+
+
 def encryption(inputs: dict) -> dict:
     algorithm = inputs["rules"][0]["applyServerSideEncryptionByDefault"]["sseAlgorithm"]
     rules = [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": algorithm}}]
@@ -428,6 +446,9 @@ HANDLERS = {
     ),
     "aws:s3/bucketServerSideEncryptionConfiguration:BucketServerSideEncryptionConfiguration":
         bucket_setting("bucket_encryption", encryption),
+    "aws:s3/bucketVersioning:BucketVersioning": bucket_setting("bucket_versioning", versioning),
+    "aws:s3/bucketLifecycleConfiguration:BucketLifecycleConfiguration":
+        bucket_setting("bucket_lifecycle_configuration", lifecycle),
     "aws:ebs/volume:Volume": Handlers(
         volume,
         lambda id_, _: EC2.delete_volume(VolumeId=id_),

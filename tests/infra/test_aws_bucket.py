@@ -48,6 +48,14 @@ def test_the_bucket_is_private_encrypted_and_retained(stack):
     assert statement["Resource"] == ["arn:aws:s3:::hr-backup-id", "arn:aws:s3:::hr-backup-id/*"]
 
 
+def test_the_bucket_keeps_old_versions_and_expires_only_those(stack):
+    resources = s3_resources(stack)
+    assert resources["BucketVersioning"].inputs["versioningConfiguration"] == {"status": "Enabled"}
+    (rule,) = resources["BucketLifecycleConfiguration"].inputs["rules"]
+    assert rule["noncurrentVersionExpiration"] == {"noncurrentDays": 7}
+    assert rule["expiration"] == {"expiredObjectDeleteMarker": True}
+
+
 def test_only_brokers_can_use_the_bucket(stack):
     assert grants(stack) == {"hr-backup-id/hr/*": WRITE, "hr-backup-id": ["s3:ListBucket"]}
     policies = {
