@@ -106,3 +106,4 @@ nav:
           - decisions/0024-tiered-storage.md
           - decisions/0025-one-journal-per-disk.md
           - decisions/0026-compaction-removes-history.md
+          - decisions/0027-checkpoints-are-the-backup.md

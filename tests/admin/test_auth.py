@@ -17,6 +17,8 @@ OPEN = {"/v1/status/ready", "/v1/status/live", "/v1/status/caught_up"}
 SUPERUSER_ONLY = {
     ("PUT", "/v1/storage"),
     ("DELETE", "/v1/storage"),
+    ("GET", "/v1/storage/history"),
+    ("POST", "/v1/storage/verify"),
     ("POST", "/v1/storage/restore"),
 }
 

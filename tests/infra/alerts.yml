@@ -334,6 +334,20 @@ tests:
         exp_samples:
           - labels: '{}'
             value: 1
+  - name: a sweep is reported once it has failed repeatedly
+    interval: 1m
+    input_series:
+      - series: headrace_storage_failed_sweeps{host="a"}
+        values: 1x200
+    promql_expr_test:
+      - expr: count(ALERTS{alertname="HeadraceSweepsFailing", alertstate="firing"})
+        eval_time: 2h
+        exp_samples: []
+      - expr: count(ALERTS{alertname="HeadraceSweepsFailing", alertstate="firing"})
+        eval_time: 3h
+        exp_samples:
+          - labels: '{}'
+            value: 1
   - name: the default upload interval causes no alert
     interval: 1m
     input_series:

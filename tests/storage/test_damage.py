@@ -16,7 +16,8 @@ if TYPE_CHECKING:
 
 SMALL = {"internal.segment.bytes": "4096"}
 TIERED = SMALL | {"remote.storage.enable": "true", "local.retention.bytes": "1"}
-SWEEP_SOON = ("cluster", "config", "--set=remote.delete.delay.ms=1000")
+NO_HISTORY = "--set=remote.backup.retention.ms=0"
+SWEEP_SOON = ("cluster", "config", "--set=remote.delete.delay.ms=1000", NO_HISTORY)
 
 
 @pytest.fixture

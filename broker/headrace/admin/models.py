@@ -394,6 +394,14 @@ class MissingTopic(ResponseModel):
     client_id: str
 
 
+class BackupProblem(ResponseModel):
+    """Something that is wrong with the cluster's bucket."""
+
+    partition: str | None = Field(description="Null for the metadata and deleted topics.")
+    problem: str
+    is_loss: bool = Field(description="Whether remote-only records cannot be read.")
+
+
 class LostOffsets(ResponseModel):
     """Records that a partition has permanently lost, because no replica had an intact copy."""
 
@@ -452,6 +460,9 @@ class HealthOverview(ResponseModel):
     healing: list[NodeHealing] = Field(default=[], description="Empty without a controller.")
     lost_offsets: list[LostOffsets] = Field(
         default=[], description="Listed until acknowledged. Does not affect `is_healthy`."
+    )
+    backup_problems: list[BackupProblem] = Field(
+        default=[], description="Losses come first. Does not affect `is_healthy`."
     )
     missing_topics: list[MissingTopic] = Field(
         default=[], description="Those of the last 15 minutes. Does not affect `is_healthy`."

@@ -12,6 +12,7 @@ from headrace.web.numbers import NUMBER
 Url = Annotated[str, Field(min_length=1, max_length=2048, examples=["s3://acme/headrace"])]
 Uuid = Annotated[str, Field(pattern=r"^[0-9a-fA-F]{8}(-[0-9a-fA-F]{4}){3}-[0-9a-fA-F]{12}$")]
 TopicName = Annotated[str, Field(min_length=1, max_length=249)]
+Time = Annotated[int, Field(ge=0, le=2**53), NUMBER]
 
 
 class StorageChange(RequestModel):
@@ -49,8 +50,8 @@ class TopicStorage(ResponseModel):
     unsaved_bytes: int = Field(description="The size of the records that are not uploaded.")
     unsaved_age_ms: int | None = Field(description="The age of the oldest of those records.")
     unsaved_partition: int | None = Field(description="The partition of that record.")
-    error: str | None = Field(description="Why an upload or the restore is failing.")
-    damaged_partitions: int = Field(description="Partitions with evicted records that are missing.")
+    error: str | None = Field(description="Why an upload, a sweep or the restore is failing.")
+    damaged_partitions: int = Field(description="Partitions with unreadable remote-only records.")
     restore_skipped_records: int = Field(description="The offsets that `skip_damaged` left empty.")
     restoring_partitions: int = Field(description="Clients can use the topic once this is 0.")
     restore_remaining_records: int = Field(description="The offsets that remain to be restored.")
@@ -64,6 +65,10 @@ class StorageStatus(ResponseModel):
     checkpoint_age_ms: int | None = Field(
         description="The age of the last checkpoint. A restore aborts later transactions."
     )
+    backup_retention_ms: int = Field(
+        description="How long restore points are kept: 0 if there are none, and -1 for no limit."
+    )
+    oldest_point_ms: int | None = Field(description="The earliest time that `at_ms` can restore.")
     waiting_for: str | None = Field(description="What the next checkpoint is waiting for.")
     error: str | None = Field(description="A failure that affects the whole backup.")
     topics: list[TopicStorage] = Field(
@@ -101,19 +106,71 @@ class TopicChoice(RequestModel):
     name: TopicName = Field(description="Its name in the backup.")
     new_name: TopicName | None = Field(default=None, description="Default: the same name.")
     id: Uuid | None = Field(default=None, description="Needed if several topics had that name.")
-    until_ms: Annotated[int, Field(ge=0, le=2**53), NUMBER] | None = Field(
+    until_ms: Time | None = Field(
         default=None, description="Each partition ends before its first later record."
     )
 
 
-class RestoreRequest(RequestModel):
-    """What to restore, and from where."""
+class TopicSelection(RequestModel):
+    """The topics of a cluster restore. Each entry is a name, or a prefix that ends in `*`."""
+
+    only: list[TopicName] = Field(default=[], description="Default: all topics.")
+    exclude: list[TopicName] = Field(default=[], description="Default: none.")
+    first: list[TopicName] = Field(
+        default=[], description="Copied in this order. The others follow, the smallest first."
+    )
+
+
+class BackupChoice(RequestModel):
+    """A backup, and a time in its history."""
 
     url: Url | None = Field(default=None, description="Default: this cluster's bucket.")
     cluster_uuid: Uuid | None = Field(
         default=None, description="Needed if several clusters have backups there."
     )
+    at_ms: Time | None = Field(
+        default=None,
+        description="The last restore point up to this time. Default: the newest data.",
+    )
+
+
+class History(ResponseModel):
+    """The restore points of a backup."""
+
+    url: str
+    cluster_uuid: str
+    points_ms: list[int] = Field(description="Their times, oldest first.")
+
+
+class VerifyStep(BackupChoice):
+    """The backup to verify."""
+
+    topics: list[TopicName] = Field(default=[], description="Default: all topics.")
+    cursor: Annotated[str, Field(max_length=16384)] | None = Field(
+        default=None, description="From the previous response."
+    )
+
+
+class VerifyProgress(ResponseModel):
+    """What one request has verified."""
+
+    url: str
+    cluster_uuid: str
+    checkpoint_ms: int | None = Field(
+        description="Everything committed before it is in the backup."
+    )
+    total_partitions: int
+    partitions: int = Field(description="The partitions that this request has finished.")
+    bytes: int = Field(description="The size of the records that this request has read.")
+    problems: list[str] = Field(description="The damage that this request has found.")
+    cursor: str | None = Field(description="Null once all partitions are finished.")
+
+
+class RestoreRequest(BackupChoice):
+    """What to restore, and from where."""
+
     topic: TopicChoice | None = Field(default=None, description="Default: the whole cluster.")
+    selection: TopicSelection = Field(default=TopicSelection(), description="Only without `topic`.")
     configs: dict[str, str] = Field(
         default={}, description="Overrides that replace the saved ones in every restored topic."
     )

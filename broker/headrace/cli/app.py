@@ -18,6 +18,7 @@ from headrace.cli.runner import root_command, run_app
 from headrace.cli.security import acl, quota, role, user
 from headrace.cli.security import commands as security
 from headrace.cli.storage import commands as storage
+from headrace.cli.storage import points
 from headrace.cli.topic import commands as topic
 from headrace.cli.transform import commands as transform
 
@@ -39,6 +40,8 @@ app.add_typer(role.app, name="role")
 app.add_typer(quota.app, name="quota")
 app.add_typer(security.app, name="security")
 app.add_typer(cluster.app, name="cluster")
+storage.app.command("history")(points.history)
+storage.app.command("verify")(points.verify)
 app.add_typer(storage.app, name="storage")
 app.add_typer(migrate.app, name="migrate")
 app.add_typer(link.app, name="link")

@@ -17,6 +17,8 @@ if TYPE_CHECKING:
 PROBE_TIMEOUT_S = 300.0
 # A restore reads the manifest of every partition and all committed offsets before it responds.
 PLANNING_TIMEOUT_S = 3600.0
+# The engine retries each request for a minute while the store throttles it.
+STEP_TIMEOUT_S = 300.0
 # How the engine's messages name a partition.
 PARTITION = re.compile(r"([\w.-]+)/\d+")
 
@@ -57,16 +59,34 @@ class Storage:
         *,
         skip_damaged: bool,
         dry_run: bool,
+        at_ms: int | None = None,
+        selection: models.TopicSelection | None = None,
     ) -> models.RestoreReport:
         """Plan and start the restore of a topic or, without one, of a whole cluster."""
         return await self._engine.storage_restore(
             url=url,
             cluster_uuid=cluster_uuid,
+            at_ms=at_ms,
             topic=topic,
+            selection=selection or {"only": [], "exclude": [], "first": []},
             configs=configs,
             skip_damaged=skip_damaged,
             dry_run=dry_run,
             timeout_s=PLANNING_TIMEOUT_S,
+        )
+
+    async def history(self, url: str | None, cluster_uuid: str | None) -> models.History:
+        """Return the restore points of this cluster, or of the one that wrote to `url`."""
+        return await self._engine.storage_history(
+            url=url, cluster_uuid=cluster_uuid, timeout_s=STEP_TIMEOUT_S
+        )
+
+    async def verify(
+        self, backup: models.BackupChoice, at_ms: int | None, topics: list[str], cursor: str | None
+    ) -> models.VerifyProgress:
+        """Download and check a part of a backup. The result's cursor selects the next part."""
+        return await self._engine.storage_verify(
+            backup=backup, at_ms=at_ms, topics=topics, cursor=cursor, timeout_s=STEP_TIMEOUT_S
         )
 
     async def _hidden(self, viewer: User | None, topics: list[str]) -> set[str]:

@@ -108,6 +108,23 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             f"Note the loss, then run: headrace partition acknowledge-loss {loss['partition']}",
             f"/nodes/{loss['node_id']}",
         )
+    if any(problem["is_loss"] for problem in health["backup_problems"]):
+        yield Problem(
+            "bucket-damaged",
+            "The bucket has lost records",
+            "They are no longer on the disks, so their consumers are stuck.",
+            "Put the objects back from the store's versions, or trim the partitions.",
+            "/storage",
+        )
+    elif health["backup_problems"]:
+        yield Problem(
+            "backup-failing",
+            "The backup needs attention",
+            "A sweep has failed, or an object must be uploaded again.",
+            "Check the cause, and the nodes' permissions in the store.",
+            "/storage",
+            is_critical=False,
+        )
     yield from _warnings(health)
 
 

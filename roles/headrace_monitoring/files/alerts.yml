@@ -252,6 +252,16 @@ groups:
           description: >-
             They are no longer on the disks. `headrace storage status` names the offsets. Put the
             objects back from the store's versions, and check its lifecycle rules.
+      - alert: HeadraceSweepsFailing
+        expr: sum by (cluster, namespace, kafka_cluster) (headrace_storage_failed_sweeps) > 0
+        for: 3h
+        labels:
+          severity: warning
+        annotations:
+          summary: "{{ $value }} sweeps of the bucket keep failing"
+          description: >-
+            Expired objects stay in the bucket, and missing ones may go unnoticed. Run `headrace
+            storage status` for the error, and check that the nodes may list and delete objects.
       - alert: HeadraceBucketContested
         expr: max by (cluster, namespace, kafka_cluster) (headrace_storage_contested) > 0
         labels:

@@ -10,11 +10,16 @@ from headrace.admin.errors import CONFLICT, NOT_FOUND
 from headrace.admin.storage_models import (
     FlushProgress,
     FlushStep,
+    History,
     RestoreReport,
     RestoreRequest,
     StorageChange,
     StorageCheck,
     StorageStatus,
+    Url,
+    Uuid,
+    VerifyProgress,
+    VerifyStep,
 )
 from headrace.bridge import audit
 
@@ -76,6 +81,30 @@ async def flush_storage(
     return FlushProgress.model_validate(progress)
 
 
+@router.get("/history", responses=NOT_FOUND | CONFLICT, dependencies=SUPERUSER)
+async def storage_history(
+    state: State, url: Url | None = None, cluster_uuid: Uuid | None = None
+) -> History:
+    """List the restore points of this cluster, or of the one that wrote to `url`.
+
+    Requires a superuser.
+    """
+    return History.model_validate(await state.cluster.storage.history(url, cluster_uuid))
+
+
+@router.post("/verify", responses=NOT_FOUND | CONFLICT, dependencies=SUPERUSER)
+async def verify_storage(body: VerifyStep, state: State) -> VerifyProgress:
+    """Download and check the records of a backup, for about five seconds.
+
+    Requires a superuser. Until `cursor` is null, repeat the request with that of the response.
+    """
+    if body.cursor:
+        audit.discard()
+    backup: models.BackupChoice = {"url": body.url, "cluster_uuid": body.cluster_uuid}
+    progress = await state.cluster.storage.verify(backup, body.at_ms, body.topics, body.cursor)
+    return VerifyProgress.model_validate(progress)
+
+
 @router.post("/restore", responses=NOT_FOUND | CONFLICT, dependencies=SUPERUSER)
 async def restore_from_storage(body: RestoreRequest, state: State) -> RestoreReport:
     """Start restoring a topic or a whole cluster from a bucket.
@@ -94,8 +123,10 @@ async def restore_from_storage(body: RestoreRequest, state: State) -> RestoreRep
         body.configs,
         skip_damaged=body.skip_damaged,
         dry_run=body.dry_run,
+        at_ms=body.at_ms,
+        selection=cast("models.TopicSelection", body.selection.model_dump()),
     )
     details = {"url": report["url"], "configs": body.configs, "topics": len(report["topics"])}
-    details["skip_damaged"] = body.skip_damaged
+    details |= {"skip_damaged": body.skip_damaged, "at_ms": body.at_ms}
     audit.add_resource("backup", report["cluster_uuid"], details)
     return RestoreReport.model_validate(report)

@@ -41,6 +41,17 @@ class AuditResource(TypedDict):
     type: str
 
 
+class BackupChoice(TypedDict):
+    cluster_uuid: NotRequired[str | None]
+    url: NotRequired[str | None]
+
+
+class BackupProblem(TypedDict):
+    is_loss: bool
+    partition: str | None
+    problem: str
+
+
 @final
 class BalanceGoal1(TypedDict):
     drain: int
@@ -134,6 +145,12 @@ class GroupSyncReport(TypedDict):
 
 
 HealingState: TypeAlias = Literal["disabled", "waiting", "paused", "rebuilding", "finished"]
+
+
+class History(TypedDict):
+    cluster_uuid: str
+    points_ms: list[int]
+    url: str
 
 
 class HostPort(TypedDict):
@@ -492,6 +509,12 @@ class TopicRow(TypedDict):
     under_replicated: int
 
 
+class TopicSelection(TypedDict):
+    exclude: list[str]
+    first: list[str]
+    only: list[str]
+
+
 TopicSort: TypeAlias = Literal["name", "partitions", "trouble", "size", "written"]
 
 
@@ -591,6 +614,19 @@ class UserSummary(TypedDict):
 
 
 VerificationStatus: TypeAlias = Literal["equal", "different", "not_compared", "deleted"]
+
+
+class VerifyProgress(TypedDict):
+    bytes: int
+    checkpoint_ms: int | None
+    cluster_uuid: str
+    cursor: str | None
+    partitions: int
+    problems: list[str]
+    total_partitions: int
+    url: str
+
+
 Server: TypeAlias = int
 ResultItem: TypeAlias = int
 
@@ -660,6 +696,7 @@ class GroupActivity(TypedDict):
 
 class HealthOverview(TypedDict):
     all_nodes: list[int]
+    backup_problems: list[BackupProblem]
     controller_id: int | None
     healing: list[NodeHealing]
     internal_topics_below_target: list[TopicBelowTarget]
@@ -790,9 +827,11 @@ class SchemaLookup(TypedDict):
 
 
 class StorageStatus(TypedDict):
+    backup_retention_ms: int
     checkpoint_age_ms: int | None
     cluster_uuid: str | None
     error: str | None
+    oldest_point_ms: int | None
     topics: list[TopicStorage]
     url: str | None
     waiting_for: str | None

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
         Actor,
         Assignment,
         AuditResource,
+        BackupChoice,
         BalanceGoal,
         Broker,
         Caller,
@@ -31,6 +32,7 @@ if TYPE_CHECKING:
         GroupActivity,
         GroupSyncReport,
         HealthOverview,
+        History,
         HostPort,
         LinkMode,
         LinkPartitionStatus,
@@ -68,6 +70,7 @@ if TYPE_CHECKING:
         TopicChoice,
         TopicDetail,
         TopicQuery,
+        TopicSelection,
         TopicsPage,
         TopicSummary,
         TransformDefinition,
@@ -78,6 +81,7 @@ if TYPE_CHECKING:
         UserIdentity,
         UserSummary,
         VerificationStep,
+        VerifyProgress,
     )
 TIMEOUT_S = 30.0
 
@@ -800,12 +804,26 @@ class Operations(ABC):
         result: FlushProgress = await self.call("storage_flush", _given(ticket=ticket), timeout_s)
         return result
 
-    async def storage_restore(
+    async def storage_history(
         self,
         *,
         cluster_uuid: str | None = None,
+        url: str | None = None,
+        timeout_s: float = TIMEOUT_S,
+    ) -> History:
+        result: History = await self.call(
+            "storage_history", _given(cluster_uuid=cluster_uuid, url=url), timeout_s
+        )
+        return result
+
+    async def storage_restore(
+        self,
+        *,
+        at_ms: int | None = None,
+        cluster_uuid: str | None = None,
         configs: dict[str, str],
         dry_run: bool,
+        selection: TopicSelection | None = None,
         skip_damaged: bool | None = None,
         topic: TopicChoice | None = None,
         url: str | None = None,
@@ -814,7 +832,14 @@ class Operations(ABC):
         result: RestoreReport = await self.call(
             "storage_restore",
             {"configs": configs, "dry_run": dry_run}
-            | _given(cluster_uuid=cluster_uuid, skip_damaged=skip_damaged, topic=topic, url=url),
+            | _given(
+                at_ms=at_ms,
+                cluster_uuid=cluster_uuid,
+                selection=selection,
+                skip_damaged=skip_damaged,
+                topic=topic,
+                url=url,
+            ),
             timeout_s,
         )
         return result
@@ -829,6 +854,22 @@ class Operations(ABC):
 
     async def storage_status(self, *, timeout_s: float = TIMEOUT_S) -> StorageStatus:
         result: StorageStatus = await self.call("storage_status", {}, timeout_s)
+        return result
+
+    async def storage_verify(
+        self,
+        *,
+        at_ms: int | None = None,
+        backup: BackupChoice,
+        cursor: str | None = None,
+        topics: list[str],
+        timeout_s: float = TIMEOUT_S,
+    ) -> VerifyProgress:
+        result: VerifyProgress = await self.call(
+            "storage_verify",
+            {"backup": backup, "topics": topics} | _given(at_ms=at_ms, cursor=cursor),
+            timeout_s,
+        )
         return result
 
     async def topic(self, *, name: str, timeout_s: float = TIMEOUT_S) -> TopicDetail:

@@ -206,6 +206,10 @@ def restore(
         ),
     ] = None,
     fmt: FormatOption = Format.TEXT,
+    at: from_bucket.AtOption = None,
+    only: from_bucket.OnlyOption = None,
+    exclude: from_bucket.ExcludeOption = None,
+    first: from_bucket.FirstOption = None,
 ) -> None:
     """Restore a cluster from a bucket, or only its metadata from a file.
 
@@ -218,7 +222,8 @@ def restore(
     """
     if file is None and url is not None:
         request = from_bucket.build_request(url, cluster_id, configs, dry_run=dry_run)
-        request["skip_damaged"] = skip_damaged
+        request |= {"skip_damaged": skip_damaged, **from_bucket.at_field(at)}
+        request |= from_bucket.selection_field(only=only, exclude=exclude, first=first)
         timeout = timeout or from_bucket.PLANNING_TIMEOUT_S
         from_bucket.run(request, admin, timeout, fmt, wait=not no_wait)
     elif file is None or url is not None:
@@ -228,6 +233,8 @@ def restore(
     elif cluster_id or configs or skip_damaged or dry_run or no_wait:
         options = "--cluster-id, --config, --skip-damaged, --dry-run and --no-wait"
         raise CliError(f"{options} need --from URL", USAGE)
+    elif at or only or exclude or first:
+        raise CliError("--at, --topic, --exclude and --first need --from URL", USAGE)
     else:
         _restore_file(file, admin, brokers, registry, timeout or 30, fmt)
 
@@ -307,6 +314,7 @@ def _format_health(overview: dict[str, Any]) -> str:
                 for risk in overview.get("quorum_risks", [])
             ),
             *_loss_lines(overview.get("lost_offsets", [])),
+            *_backup_lines(overview.get("backup_problems", [])),
             *_missing_topic_lines(overview.get("missing_topics", [])),
             *(("security", alert) for alert in overview.get("security_alerts", [])),
         ]
@@ -327,6 +335,17 @@ def _offline_lines(offline: list[dict[str, Any]]) -> list[tuple[str, str]]:
     ]
     down = sorted({node for p in offline for node in p["nodes_down"]})
     return [*lines, ("next step", offline_remedy(down, "headrace partition recover --all"))]
+
+
+def _backup_lines(problems: list[dict[str, Any]]) -> list[tuple[str, str]]:
+    lines = [
+        ("backup", ": ".join(filter(None, [problem["partition"], problem["problem"]])))
+        for problem in problems[:MAX_REMEDIES]
+    ]
+    has_more = len(problems) > len(lines)
+    return (
+        [*lines, ("backup", "for the others, run: headrace storage status")] if has_more else lines
+    )
 
 
 def _missing_topic_lines(missing: list[dict[str, Any]]) -> list[tuple[str, str]]:

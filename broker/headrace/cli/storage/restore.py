@@ -47,6 +47,36 @@ ConfigsOption = Annotated[
         help="Replace a saved topic configuration, such as retention.ms=-1. Can be repeated.",
     ),
 ]
+AtOption = Annotated[
+    str | None,
+    typer.Option(
+        "--at",
+        metavar="TIME",
+        help="Use the last restore point up to this time, with the records and settings that it "
+        "had. Examples: '2026-01-31 14:00' (UTC unless it has an offset), '2h ago'.",
+    ),
+]
+OnlyOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--topic", metavar="NAME", help="Restore only this topic, or 'PREFIX*'. Can be repeated."
+    ),
+]
+ExcludeOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--exclude", metavar="NAME", help="Leave out this topic, or 'PREFIX*'. Can be repeated."
+    ),
+]
+FirstOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--first",
+        metavar="NAME",
+        help="Copy this topic, or 'PREFIX*', before the others, which follow from the smallest to "
+        "the largest. Can be repeated.",
+    ),
+]
 PlanOption = Annotated[
     bool, typer.Option("--dry-run", help="Show what would be restored, and change nothing.")
 ]
@@ -94,6 +124,7 @@ def restore_topic(
         float, seconds_option("--timeout", "How long to wait for the plan.", 1, PLANNING_TIMEOUT_S)
     ] = PLANNING_TIMEOUT_S,
     fmt: FormatOption = Format.TEXT,
+    at: AtOption = None,
 ) -> None:
     """Restore a topic from a bucket, at its original offsets.
 
@@ -104,10 +135,10 @@ def restore_topic(
         "name": topic,
         "new_name": new_name,
         "id": parse_id("--topic-id", topic_id),
-        "until_ms": _parse_until(until),
+        "until_ms": _parse_time("--until", until),
     }
     request = build_request(url, cluster_id, configs, dry_run=dry_run)
-    request |= {"topic": choice, "skip_damaged": skip_damaged}
+    request |= {"topic": choice, "skip_damaged": skip_damaged, **at_field(at)}
     run(request, admin, timeout, fmt, wait=not no_wait)
 
 
@@ -138,11 +169,26 @@ def parse_id(option: str, text: str | None) -> str | None:
         raise CliError(f"{option} {text}: {expected}", USAGE) from None
 
 
-def _parse_until(text: str | None) -> int | None:
+def at_field(text: str | None) -> dict[str, int | None]:
+    """Return nothing without --at, because older nodes refuse the field."""
+    return {} if text is None else {"at_ms": _parse_time("--at", text)}
+
+
+def selection_field(**options: list[str] | None) -> dict[str, dict[str, list[str]]]:
+    """Return the topics of each option, which may also be separated by commas."""
+    selection = {key: split_names(values) for key, values in options.items() if values}
+    return {"selection": selection} if selection else {}
+
+
+def split_names(values: list[str] | None) -> list[str]:
+    return [name.strip() for value in values or () for name in value.split(",")]
+
+
+def _parse_time(option: str, text: str | None) -> int | None:
     try:
         return None if text is None else parse_time_ms(text.strip().removeprefix("@"))
     except InvalidValueError as error:
-        raise CliError(f"--until: {error}", USAGE) from None
+        raise CliError(f"{option}: {error}", USAGE) from None
 
 
 def run(

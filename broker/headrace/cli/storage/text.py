@@ -1,5 +1,6 @@
 """The text output of the storage and restore commands."""
 
+import itertools
 import time
 from typing import Any
 
@@ -68,9 +69,49 @@ def _summary(status: dict[str, Any]) -> list[tuple[str, str]]:
         "oldest record not uploaded": oldest,
         "last checkpoint": "none yet" if age_ms is None else f"{_duration(age_ms)} ago",
         "next checkpoint": status["waiting_for"],
+        "restore points": _restore_points(status),
         "error": status["error"],
     }
     return [(name, value) for name, value in lines.items() if value]
+
+
+def _restore_points(status: dict[str, Any]) -> str | None:
+    retention_ms, oldest_ms = status.get("backup_retention_ms"), status.get("oldest_point_ms")
+    if not retention_ms:
+        return None if retention_ms is None else "none; set remote.backup.retention.ms to keep them"
+    kept = "kept forever" if retention_ms < 0 else f"kept for {_duration(retention_ms)}"
+    return kept if oldest_ms is None else f"since {_point(oldest_ms)}, {kept}"
+
+
+def describe_history(history: dict[str, Any], *, lists_all: bool) -> str:
+    summary = pairs([("bucket", history["url"]), ("cluster", history["cluster_uuid"])])
+    points = [_point(point_ms) for point_ms in history["points_ms"]]
+    if not points:
+        hint = "they are kept for remote.backup.retention.ms, from the next checkpoint on"
+        return f"{summary}\n\nno restore points; {hint}"
+    if lists_all:
+        return f"{summary}\n\n{table(('RESTORE POINT',), [[point] for point in points])}"
+    days = (list(day) for _, day in itertools.groupby(points, lambda point: point.split()[0]))
+    rows = [[day[0], day[-1], len(day)] for day in days]
+    hint = "restore one with --at TIME; list each with --all"
+    return "\n\n".join([summary, table(("FIRST", "LAST", "RESTORE POINTS"), rows), hint])
+
+
+def verified_so_far(total: dict[str, Any]) -> str:
+    return f"read {format_size(total['bytes'])} in {counted(total['partitions'], 'partition')}"
+
+
+def describe_verification(total: dict[str, Any]) -> str:
+    summary = [
+        ("bucket", total["url"]),
+        ("cluster", total["cluster_uuid"]),
+        ("complete up to", _checkpoint(total["checkpoint_ms"])),
+    ]
+    lines, count = [escape(problem) for problem in total["problems"]], total["problem_count"]
+    verdict = f"found {counted(count, 'problem')}" if count else "nothing is missing or corrupt"
+    return "\n\n".join(
+        [pairs(summary), "\n".join([*lines, f"{verified_so_far(total)}; {verdict}"])]
+    )
 
 
 def _status_row(topic: dict[str, Any]) -> list[Any]:
@@ -127,7 +168,7 @@ def describe_restore(
         ("bucket", report["url"]),
         ("source cluster", report["cluster_uuid"]),
         ("metadata saved", _time(report["backup_ms"])),
-        ("complete up to", _time(checkpoint_ms) if checkpoint_ms else "unknown: no checkpoint"),
+        ("complete up to", _checkpoint(checkpoint_ms)),
     ]
     summary.append(("transactions", _transactions(topics)))
     if choice and choice["until_ms"] is not None:
@@ -181,6 +222,15 @@ def _records(count: int) -> str:
 
 def _duration(duration_ms: float) -> str:
     return format_duration(duration_ms / 1000)
+
+
+def _checkpoint(unix_ms: int | None) -> str:
+    return _time(unix_ms) if unix_ms else "unknown: no checkpoint"
+
+
+def _point(unix_ms: int) -> str:
+    """Round up, so that --at selects this restore point with the printed time."""
+    return _clock(unix_ms + 999)
 
 
 def _time(unix_ms: int) -> str:

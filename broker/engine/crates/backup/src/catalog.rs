@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_cluster::clocks::ClusterTime;
 use headrace_cluster::controller::storage::{SavedSettings, StorageCommand};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::remote::{RemoteError, Store};
@@ -12,8 +13,8 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 use crate::error::{unavailable, Result};
-use crate::fence;
 use crate::service::{millis, Service};
+use crate::{fence, points};
 
 /// How long a change of the metadata may wait for its backup.
 pub(crate) const SAVE_INTERVAL: Duration = Duration::from_secs(10);
@@ -26,12 +27,27 @@ const UNLISTED_BACKUPS: usize = 4_096;
 const DAMAGED_READS_BEFORE_STARTING_OVER: u32 = 6;
 pub(crate) const VANISHED: &str = "the bucket has lost a backup; checking all partitions";
 
-async fn read(store: &Store, cluster: Uuid, id: ObjectId) -> Result<Backup, RemoteError> {
+pub(crate) async fn read(
+    store: &Store,
+    cluster: Uuid,
+    id: ObjectId,
+) -> Result<Backup, RemoteError> {
     let parse = |data: Bytes| match frame::decode::<Backup>(&data)?.0 {
         backup if backup.id == id => Ok(backup),
         _ => Err(FormatError::Corrupt("it has the content of another object")),
     };
     store.get_checked(&format!("{}/{id}", keys::backups(cluster)), None, parse).await
+}
+
+pub(crate) async fn read_if_intact(
+    store: &Store,
+    cluster: Uuid,
+    id: ObjectId,
+) -> Result<Option<Backup>, RemoteError> {
+    match read(store, cluster, id).await {
+        Err(error) if error.is_damage() => Ok(None),
+        read => read.map(Some),
+    }
 }
 
 /// Returns the newest backup that `image` has recorded, if it is about this bucket and cluster.
@@ -105,6 +121,8 @@ pub(crate) struct Catalog {
     unused_since: BTreeMap<Uuid, Instant>,
     /// The topics that were already deleted when this controller took over.
     inherited: BTreeSet<Uuid>,
+    /// The topics that were already deleted at the oldest restore point.
+    expired: BTreeSet<Uuid>,
     /// Set if no earlier backup was readable, so that the deleted topics are unknown.
     pub lost_at: Option<Instant>,
     /// A backup that has vanished, perhaps with other objects. The next checkpoint checks them.
@@ -141,6 +159,7 @@ impl Catalog {
             foreign_ms,
             unused_since,
             inherited,
+            expired: BTreeSet::new(),
             lost_at,
             vanished,
         })
@@ -172,6 +191,9 @@ impl Catalog {
                 contested_ms = Some(now_ms);
             }
         }
+        let oldest_ms =
+            points::since(&listed, self.saved.oldest_point).first().map(|point| point.1);
+        service.checkpoints.send_modify(|state| state.oldest_point_ms = oldest_ms);
         let limit = listed.len() + UNLISTED_BACKUPS;
         self.known.extend(listed);
         while self.known.len() > limit {
@@ -180,19 +202,28 @@ impl Catalog {
         Ok(contested_ms)
     }
 
-    /// Writes a backup of the current metadata as `amend` changes it, unless nothing is new.
-    pub async fn save(&mut self, service: &Service, amend: impl FnOnce(&mut Backup)) -> Result<()> {
-        let (image, time) = (service.node().image(), service.node().cluster_time());
-        let mut backup = self.saved.clone();
-        backup.settings =
-            serde_json::to_value(SavedSettings::of(&image)).expect("string keys only");
+    /// Saves the current metadata, and gives up the restore points before `oldest`.
+    pub async fn expire_points_before(
+        &mut self,
+        service: &Service,
+        oldest: Option<&Backup>,
+    ) -> Result<()> {
+        let id = oldest.map(|point| point.id);
+        self.save(service, |backup| backup.oldest_point = backup.oldest_point.max(id)).await?;
+        self.expired = oldest.map(deleted_topics).unwrap_or_default();
+        Ok(())
+    }
+
+    /// Lists the current topics in `backup`, and the deleted ones that can still be restored.
+    fn list_topics(&mut self, image: &Image, time: ClusterTime, backup: &mut Backup) {
+        let is_in_point = |id: &Uuid| image.backup_retention_ms() > 0 && !self.expired.contains(id);
         let keep_ms = image.cluster().deleted_topic_retention_ms;
         let expired_before_ms = match time.is_confirmed {
             true => time.now_ms.saturating_sub(keep_ms),
             false => i64::MIN,
         };
-        let sources = restore_sources(&image);
-        let deleted = deleted_topics(&backup);
+        let sources = restore_sources(image);
+        let deleted = deleted_topics(backup);
         self.unused_since.retain(|id, _| deleted.contains(id) && !sources.contains(id));
         backup.topics.retain_mut(|topic| {
             let Some(deleted_ms) = &mut topic.deleted_ms else { return true };
@@ -211,6 +242,22 @@ impl Catalog {
         let deleted_ms = time.now_ms.max(self.saved.written_ms);
         let topics = image.topics().map(|topic| describe(topic)).collect();
         backup.set_topics(topics, deleted_ms, expired_before_ms);
+        backup.topics.retain(|topic| topic.deleted_ms.is_none() || !is_in_point(&topic.id));
+        let is_kept = |t: &&TopicBackup| image.topic_by_id(t.id).is_none() && is_in_point(&t.id);
+        backup.topics.extend(self.saved.topics.iter().filter(is_kept).map(|topic| TopicBackup {
+            deleted_ms: topic.deleted_ms.or(Some(deleted_ms)),
+            ..topic.clone()
+        }));
+    }
+
+    /// Writes a backup of the current metadata as `amend` changes it, unless nothing is new. One
+    /// with a new checkpoint is a restore point.
+    pub async fn save(&mut self, service: &Service, amend: impl FnOnce(&mut Backup)) -> Result<()> {
+        let (image, time) = (service.node().image(), service.node().cluster_time());
+        let mut backup = self.saved.clone();
+        backup.settings =
+            serde_json::to_value(SavedSettings::of(&image)).expect("string keys only");
+        self.list_topics(&image, time, &mut backup);
         backup.restored_from = image.storage().imported_cluster;
         amend(&mut backup);
         if backup != self.saved {
@@ -252,7 +299,10 @@ impl Catalog {
 
     async fn write(&mut self, service: &Service, mut backup: Backup, now_ms: i64) -> Result<()> {
         self.name.1 += 1;
+        let is_point = backup.checkpoint_ms != self.saved.checkpoint_ms
+            && service.node().image().backup_retention_ms() > 0;
         let id = service.new_id(self.name);
+        let id = if is_point { id.dated(now_ms) } else { id };
         self.known.insert(id);
         (backup.id, backup.written_ms) = (id, now_ms);
         let key = format!("{}/{id}", keys::backups(self.cluster));

@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_cluster::controller::names::{CONSUMER_OFFSETS, TRANSACTION_STATE};
+use headrace_cluster::controller::properties::TopicConfig;
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::{NodeId, ReplicaGroupId};
 use headrace_tier::{Backup, Coverage, ObjectId};
@@ -20,24 +21,29 @@ use uuid::Uuid;
 
 use crate::catalog::{Catalog, SAVE_INTERVAL, VANISHED};
 use crate::error::{unavailable, BackupError, Result};
-use crate::messages::{
-    CoordinatorHorizon, FlushProgress, FlushTicket, Flushed, Positions, Request,
-};
+use crate::messages::{CoordinatorHorizon, Flushed, Positions, Request};
 use crate::service::{backoff, millis, Checkpoints, Service};
 use crate::sweep;
 use crate::tracking::is_uploaded;
 
-const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
-const FLUSH_WAIT: Duration = Duration::from_secs(3);
+pub(crate) const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const COORDINATOR_CHANGED: &str = "a transaction coordinator has changed";
 const UNSETTLED: &str =
     "committed transactions are still writing their markers, or the nodes' clocks disagree";
+const PAUSED: &str = "uploads are paused, because the cluster has remote.log.copy.disable=true";
 /// How far apart the coordinators' clocks and the unsettled decisions may be. A coordinator keeps
 /// its clock until that is up to 40 s from the cluster's median, in either direction.
 const MAX_SPREAD_MS: i64 = 90_000;
 
 type Horizons = BTreeMap<ReplicaGroupId, CoordinatorHorizon>;
 type Ends = BTreeMap<ReplicaGroupId, i64>;
+
+struct Watermarks {
+    ends: Ends,
+    epochs: BTreeMap<ReplicaGroupId, i32>,
+    /// The manifests of the partitions whose uploads are paused.
+    paused: BTreeMap<ReplicaGroupId, ObjectId>,
+}
 
 pub(crate) async fn run(service: Arc<Service>) {
     loop {
@@ -102,15 +108,17 @@ async fn take_checkpoints(service: &Service, catalog: &Mutex<Catalog>) {
     loop {
         let Checkpoints { requested, completed, .. } = *changes.borrow_and_update();
         let interval = millis(service.node().image().cluster().upload_interval_ms);
+        let started = Instant::now();
         match checkpoint(service, catalog, requested > completed).await {
             Ok(checkpoint_ms) => {
                 failures = 0;
                 service.checkpoints.send_modify(|state| {
-                    (state.completed, state.checkpoint_ms) = (requested, Some(checkpoint_ms));
-                    state.waiting_for = None;
+                    (state.completed, state.checkpoint_ms) = (requested, checkpoint_ms);
+                    state.waiting_for = is_paused(&service.node().image()).then(|| PAUSED.into());
                 });
                 let is_requested = |state: &Checkpoints| state.requested > requested;
-                let _ = timeout(interval, changes.wait_for(is_requested)).await.is_ok();
+                let pause = interval.saturating_sub(started.elapsed()).max(interval / 2);
+                let _ = timeout(pause, changes.wait_for(is_requested)).await.is_ok();
             }
             Err(error) => {
                 wait_for(service, error.to_string());
@@ -119,6 +127,12 @@ async fn take_checkpoints(service: &Service, catalog: &Mutex<Catalog>) {
             }
         }
     }
+}
+
+/// Returns whether the cluster has paused all uploads. Its checkpoints then cover nothing.
+fn is_paused(image: &Image) -> bool {
+    TopicConfig::effective(&BTreeMap::new(), &image.cluster().overrides).pauses_uploads
+        && !image.topics().any(|topic| is_uploaded(topic))
 }
 
 fn wait_for(service: &Service, obstacle: String) {
@@ -133,7 +147,11 @@ fn name(image: &Image, group: ReplicaGroupId) -> String {
 
 /// Returns the time before which everything is saved. A flush also covers every transaction that
 /// was decided before it.
-async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool) -> Result<i64> {
+async fn checkpoint(
+    service: &Service,
+    catalog: &Mutex<Catalog>,
+    is_flush: bool,
+) -> Result<Option<i64>> {
     let started_ms = service.now_ms();
     let mut before = horizons(service).await?;
     let decided_ms = before.values().map(|horizon| horizon.now_ms).max().filter(|_| is_flush);
@@ -146,8 +164,8 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     let reading = Instant::now();
     let image = service.current_image().await?;
     // Offsets are read first. A group then never skips input whose output the checkpoint lacks.
-    let (first, _) = high_watermarks(service, &image).await?;
-    let (mut ends, epochs) = high_watermarks(service, &image).await?;
+    let first = high_watermarks(service, &image).await?.ends;
+    let Watermarks { mut ends, epochs, paused } = high_watermarks(service, &image).await?;
     let offsets = image.topic(CONSUMER_OFFSETS).into_iter().flat_map(|topic| &topic.partitions);
     ends.extend(offsets.filter_map(|p| Some((p.group, *first.get(&p.group)?))));
     let after = later_horizons(service, &before).await?;
@@ -166,7 +184,8 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     }
     let coverage = |topic: &Arc<Topic>| {
         let ends = topic.partitions.iter().map(|partition| ends[&partition.group]).collect();
-        (topic.id, Coverage { ends, unsettled_ms })
+        let (checkpoint_ms, manifests) = (Some(started_ms), Vec::new());
+        (topic.id, Coverage { ends, unsettled_ms, checkpoint_ms, manifests })
     };
     let mut coverages = image.topics().filter(|t| is_uploaded(t)).map(coverage).collect();
     let vanished = catalog.lock().await.vanished;
@@ -178,16 +197,23 @@ async fn checkpoint(service: &Service, catalog: &Mutex<Catalog>, is_flush: bool)
     let contested_ms = catalog.find_copy(service).await?;
     service.checkpoints.send_modify(|state| state.is_contested = contested_ms.is_some());
     let amend = |backup: &mut Backup| {
-        (backup.checkpoint_ms, backup.contested_ms) = (Some(started_ms), contested_ms);
+        backup.checkpoint_ms = (!is_paused(&image)).then_some(started_ms).or(backup.checkpoint_ms);
+        backup.contested_ms = contested_ms;
         for topic in &mut backup.topics {
             if let Some(coverage) = coverages.remove(&topic.id) {
                 topic.coverage = coverage;
+            } else if let Some(current) = image.topic_by_id(topic.id) {
+                // Retention continues in a paused topic, and sweeps must be able to follow it.
+                let ids = (0..)
+                    .zip(&current.partitions)
+                    .filter_map(|(i, p)| Some((i, *paused.get(&p.group)?)));
+                ids.for_each(|(index, id)| topic.coverage.set_manifest(index, id));
             }
         }
     };
     catalog.save(service, amend).await?;
     catalog.vanished = None;
-    Ok(started_ms)
+    Ok(catalog.saved.checkpoint_ms)
 }
 
 /// A restore aborts every commit in the range, even one that an earlier checkpoint covered. So the
@@ -236,17 +262,15 @@ async fn later_horizons(service: &Service, earlier: &Horizons) -> Result<Horizon
 
 /// Returns each partition's high watermark and leader epoch. A majority in the leader's term proves
 /// that no later leader had committed anything at the time of the call.
-async fn high_watermarks(
-    service: &Service,
-    image: &Image,
-) -> Result<(Ends, BTreeMap<ReplicaGroupId, i32>)> {
+async fn high_watermarks(service: &Service, image: &Image) -> Result<Watermarks> {
     let responses = service.ask_all::<Positions>(|_| Request::Positions).await;
     let mut terms: BTreeMap<(ReplicaGroupId, NodeId), i32> = BTreeMap::new();
-    let mut led = Vec::new();
+    let (mut led, mut paused) = (Vec::new(), BTreeMap::new());
     for (node, positions) in responses {
         let positions = positions.unwrap_or_default();
         terms.extend(positions.epochs.into_iter().map(|(group, term)| ((group, node), term)));
         led.extend(positions.led);
+        paused.extend(positions.paused);
     }
     led.sort_by_key(|&(_, epoch, ..)| epoch);
     let (mut ends, mut epochs) = (Ends::new(), BTreeMap::new());
@@ -262,7 +286,7 @@ async fn high_watermarks(
         Some(partition) => {
             Err(unavailable(format!("{} has no leader", name(image, partition.group))))
         }
-        None => Ok((ends, epochs)),
+        None => Ok(Watermarks { ends, epochs, paused }),
     }
 }
 
@@ -286,14 +310,13 @@ async fn await_uploads(
         let responses = service.ask_all::<Vec<Flushed>>(|_| request.clone()).await;
         let mut obstacle =
             format!("{} is uploading (partitions left: {})", name(&image, first), waiting.len());
-        for Flushed { group, is_done, compacted, error } in
+        for Flushed { group, is_done, compacted, manifest, error, .. } in
             responses.into_values().flatten().flatten()
         {
             let Some((topic, index, _)) = image.group(group) else { continue };
-            if is_done {
-                let coverage = coverages.get(&topic.id).zip(compacted);
-                is_overtaken |=
-                    coverage.is_some_and(|(coverage, head)| !coverage.accepts(index, &head));
+            if let Some(coverage) = coverages.get_mut(&topic.id).filter(|_| is_done) {
+                is_overtaken |= compacted.is_some_and(|head| !coverage.accepts(index, &head));
+                manifest.inspect(|&id| coverage.set_manifest(index, id));
                 waiting.remove(&group);
             } else if let Some(error) = error {
                 obstacle = format!("{}: {error}", name(&image, group));
@@ -308,50 +331,6 @@ async fn await_uploads(
         true => Err(unavailable("compaction has overtaken the checkpoint")),
         false => Ok(()),
     }
-}
-
-/// Forwards a flush to the controller.
-pub(crate) async fn flush(service: &Service, ticket: Option<FlushTicket>) -> Result<FlushProgress> {
-    service.bucket(&service.node().image())?;
-    let response = match service.node().controller() {
-        Some(controller) => service.ask(controller, &Request::Flush(ticket)).await,
-        None => Err(unavailable("the cluster has no controller")),
-    };
-    if response.is_err() {
-        sleep(LEADERSHIP_POLL).await;
-    }
-    let pending = |error: BackupError| FlushProgress {
-        is_done: false,
-        ticket,
-        waiting_for: Some(error.to_string()),
-    };
-    Ok(response.unwrap_or_else(pending))
-}
-
-/// Runs on the controller.
-pub(crate) async fn await_flush(
-    service: &Service,
-    ticket: Option<FlushTicket>,
-) -> Result<FlushProgress> {
-    let epoch =
-        service.controller_epoch().filter(|&epoch| epoch == service.checkpoints.borrow().epoch);
-    let epoch = epoch.ok_or_else(|| unavailable("the controller is changing"))?;
-    let mut number =
-        ticket.filter(|ticket| ticket.epoch == epoch).map_or(0, |ticket| ticket.number);
-    service.checkpoints.send_modify(|state| {
-        if !(1..=state.requested).contains(&number) {
-            state.requested += 1;
-            number = state.requested;
-        }
-    });
-    let is_done = |state: &Checkpoints| state.epoch == epoch && state.completed >= number;
-    let mut changes = service.checkpoints.subscribe();
-    let _ = timeout(FLUSH_WAIT, changes.wait_for(is_done)).await.is_ok();
-    let state = changes.borrow().clone();
-    let ticket = Some(FlushTicket { epoch, number });
-    let waiting_for =
-        state.waiting_for.clone().or(state.error.clone()).filter(|_| !is_done(&state));
-    Ok(FlushProgress { is_done: is_done(&state), ticket, waiting_for })
 }
 
 #[cfg(test)]

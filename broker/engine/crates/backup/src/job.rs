@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::error::{unavailable, Result};
 use crate::service::{backoff, lock, Service};
 use crate::tracking::{is_uploaded, Replica, Tracked};
-use crate::{audit, fence, history, upload};
+use crate::{audit, faults, fence, history, upload};
 
 /// A manifest is replaced only once it has been missing or corrupt this many times.
 const DAMAGED_READS_BEFORE_REPLACING: u32 = 3;
@@ -62,7 +62,9 @@ async fn step(service: &Service, replica: &Replica, epoch: i32) -> Result<()> {
     let (group, archive) = (replica.handle.group(), service.archive(replica)?);
     // Decided first: records of an unknown age are uploaded at once.
     let time = service.node().cluster_time();
-    let is_due = track(service, group, |tracked| tracked.is_revision_due(replica, time))?;
+    let (is_due, needs_records) = track(service, group, |tracked| {
+        (tracked.is_revision_due(replica, time), tracked.needs_records(replica, time.now_ms))
+    })?;
     date_unsaved_records(service, replica).await?;
     if track(service, group, |tracked| tracked.checked_epoch != Some(epoch))? {
         leave_fork(service, replica, &archive, epoch).await?;
@@ -71,7 +73,7 @@ async fn step(service: &Service, replica: &Replica, epoch: i32) -> Result<()> {
     // Until the bucket has a name from this history, it does not fence the earlier one.
     let is_unclaimed = replica.uploaded().is_some_and(|u| fence::overrules(epoch, u.manifest.id));
     if is_due || is_unclaimed {
-        revise(service, replica, &archive, epoch).await?;
+        revise(service, replica, &archive, epoch, needs_records || is_unclaimed).await?;
     }
     audit::evict(service, replica, &archive, epoch).await
 }
@@ -82,7 +84,13 @@ fn after(id: ObjectId, epoch: i32) -> (u32, u64) {
     (id.term.max(epoch.unsigned_abs()), id.revision + 1)
 }
 
-async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: i32) -> Result<()> {
+async fn revise(
+    service: &Service,
+    replica: &Replica,
+    archive: &Archive,
+    epoch: i32,
+    needs_records: bool,
+) -> Result<()> {
     let (group, started_ms, end) =
         (replica.handle.group(), service.now_ms(), replica.handle.applied_end());
     let again_from = track(service, group, |tracked| tracked.repair_due(replica))?;
@@ -104,12 +112,21 @@ async fn revise(service: &Service, replica: &Replica, archive: &Archive, epoch: 
         history::truncate(replica, archive, &mut manifest, offset).await?;
     }
     let name = after(ObjectId { revision, ..known }, epoch);
-    let start = upload::Start { manifest, name, forked_ms, epoch, keeps_start: false };
+    let is_intact = manifest.id == known && again_from.is_none();
+    let adds_records =
+        needs_records || !is_intact || replica.is_rebase_due(&manifest.head, started_ms);
+    let start =
+        upload::Start { manifest, name, forked_ms, epoch, adds_records, keeps_start: false };
     upload::revise(service, replica, archive, start).await?;
+    if again_from.is_some() {
+        faults::update(service, replica, |fault| {
+            fault.upload_again_from.take_if(|offset| Some(*offset) == again_from);
+        });
+    }
     track(service, group, |tracked| {
-        tracked.upload_again_from.take_if(|offset| Some(*offset) == again_from);
-        (tracked.needs_revision, tracked.revised_at) = (false, Some(Instant::now()));
-        if is_uploaded(&replica.topic) {
+        tracked.needs_revision &= !adds_records;
+        tracked.revised_at = Some(Instant::now());
+        if adds_records && is_uploaded(&replica.topic) {
             tracked.is_since_known = replica.is_saved_to(end);
             if tracked.is_since_known {
                 tracked.unsaved_since_ms = replica.has_unsaved().then_some(started_ms);
@@ -139,7 +156,7 @@ async fn leave_fork(
     let name = after(ObjectId { revision: newest.revision.max(known), ..newest }, epoch);
     let manifest = history::adopt(replica, archive, other).await?;
     let (forked_ms, keeps_start) = (service.now_ms(), replica.topic.is_tiered());
-    let start = upload::Start { manifest, name, forked_ms, epoch, keeps_start };
+    let start = upload::Start { manifest, name, forked_ms, epoch, adds_records: true, keeps_start };
     upload::revise(service, replica, archive, start).await
 }
 

@@ -5,12 +5,15 @@ mod audit;
 mod catalog;
 mod checkpoint;
 mod error;
+mod faults;
 mod fence;
+mod flush;
 mod history;
 mod job;
 mod messages;
 mod metrics;
 mod peers;
+mod points;
 mod probe;
 mod restore;
 mod scheduler;
@@ -20,15 +23,20 @@ mod sweep;
 mod tracking;
 mod upload;
 
+use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_coordinators::{Coordinators, ServiceDeps};
+use uuid::Uuid;
 
 pub use error::BackupError;
 pub use messages::{FlushProgress, FlushTicket};
 pub use probe::StorageCheck;
-pub use restore::{RestoreReport, RestoreRequest, RestoredTopicReport, TopicChoice};
+pub use restore::{
+    BackupChoice, History, RestoreReport, RestoreRequest, RestoredTopicReport, TopicChoice,
+    TopicSelection, VerifyProgress, VerifyRequest,
+};
 use service::Service;
 pub use status::{StorageStatus, TopicStorage};
 
@@ -42,6 +50,7 @@ impl Backups {
         let service = Arc::new(Service::new(deps.clone(), coordinators));
         service.spawn_when_ready(scheduler::run(service.clone()));
         service.spawn_when_ready(checkpoint::run(service.clone()));
+        service.spawn_when_ready(faults::run(service.clone()));
         service.spawn_when_ready(restore::run(service.clone()));
         Backups(service)
     }
@@ -85,7 +94,29 @@ impl Backups {
     /// # Errors
     /// The cluster has no bucket.
     pub async fn flush(&self, ticket: Option<FlushTicket>) -> Result<FlushProgress, BackupError> {
-        checkpoint::flush(&self.0, ticket).await
+        flush::flush(&self.0, ticket).await
+    }
+
+    /// Uploads the last records of topics that are about to be deleted. It has no deadline.
+    pub fn save_tails(&self, topics: Vec<Uuid>) -> impl Future<Output = ()> + Send + 'static {
+        let service = self.0.clone();
+        async move { flush::save_tails(&service, &topics).await }
+    }
+
+    /// Lists the restore points of this or another cluster.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn history(&self, backup: BackupChoice) -> Result<History, BackupError> {
+        restore::history(&self.0, backup).await
+    }
+
+    /// Reads the records that a restore would copy, for a few seconds at most.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub async fn verify(&self, request: VerifyRequest) -> Result<VerifyProgress, BackupError> {
+        restore::verify(&self.0, request).await
     }
 
     /// Plans a restore and, unless this is a dry run, starts it. Repeating a request is safe.

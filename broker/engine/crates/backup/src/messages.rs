@@ -27,6 +27,8 @@ pub(crate) enum Request {
     /// Reads the objects that all nodes wrote, and deletes one of its own. Response: whether the
     /// bucket has the manifests of the partitions that the node leads.
     ProbeRead { url: String, keys: Vec<String>, own: String },
+    /// To a partition's leader: a read of this offset has met a missing or corrupt object.
+    Unreadable { group: ReplicaGroupId, offset: i64 },
     /// To the group's coordinator.
     ImportOffsets { group: String, offsets: Vec<GroupOffset> },
 }
@@ -46,6 +48,9 @@ pub(crate) struct Positions {
     pub epochs: Vec<(ReplicaGroupId, i32)>,
     /// The epoch, high watermark and voters of each partition that it leads.
     pub led: Vec<(ReplicaGroupId, i32, i64, Vec<NodeId>)>,
+    /// The manifest of each of those whose uploads are paused.
+    #[serde(default)]
+    pub paused: Vec<(ReplicaGroupId, ObjectId)>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -54,6 +59,9 @@ pub(crate) struct Flushed {
     pub is_done: bool,
     /// Set if the upload relies on the commits that compaction has seen.
     pub compacted: Option<Head>,
+    pub manifest: Option<ObjectId>,
+    #[serde(default)]
+    pub has_commits: bool,
     pub error: Option<String>,
 }
 

@@ -37,6 +37,7 @@ pub(crate) fn text(service: &Service) -> String {
     gauge("cache_bytes", "Memory used for downloaded records", remote.trim_cache() as f64);
     let damaged = topics().map(|topic| topic.damaged_partitions).sum::<usize>();
     gauge("damaged_partitions", "Led partitions whose evicted records are missing", damaged as f64);
+    gauge("failed_sweeps", "This node's sweeps whose last run failed", status.failed_sweeps as f64);
     if let Some((age_ms, ..)) = status.checkpoint {
         let age_ms = age_ms.unwrap_or(service.now_ms() - service.checkpoints.borrow().since_ms);
         gauge(

@@ -1,5 +1,7 @@
 //! Responds to the requests of other nodes' backup services.
 
+use std::sync::Arc;
+
 use bytes::Bytes;
 use headrace_cluster::controller::names::TRANSACTION_STATE;
 use headrace_cluster::ReplicaGroupId;
@@ -9,20 +11,24 @@ use serde::Serialize;
 use crate::error::Result;
 use crate::messages::{CoordinatorHorizon, Flushed, Positions, Request, FRAME_KEY};
 use crate::service::{lock, Service};
-use crate::tracking::Replica;
-use crate::{checkpoint, probe, restore, status};
+use crate::tracking::{is_uploaded, Replica};
+use crate::{faults, flush, probe, restore, status};
 
-pub(crate) async fn handle(service: &Service, frame: &[u8]) -> Result<Bytes, String> {
+pub(crate) async fn handle(service: &Arc<Service>, frame: &[u8]) -> Result<Bytes, String> {
     let body = frame.get(FRAME_KEY.len()..).unwrap_or_default();
     match serde_json::from_slice(body).map_err(|error| error.to_string())? {
         Request::Horizons => encode(Ok(horizons(service).await)),
         Request::Positions => encode(Ok(positions(service))),
         Request::Upload { targets, vanished } => encode(Ok(upload(service, targets, vanished))),
         Request::Status => encode(Ok(status::local(service))),
-        Request::Flush(ticket) => encode(checkpoint::await_flush(service, ticket).await),
+        Request::Flush(ticket) => encode(flush::await_flush(service, ticket).await),
         Request::ProbeWrite { url, key } => encode(probe::write(service, &url, &key).await),
         Request::ProbeRead { url, keys, own } => {
             encode(probe::read(service, &url, &keys, own).await)
+        }
+        Request::Unreadable { group, offset } => {
+            faults::check(service, group, offset);
+            encode(Ok(()))
         }
         Request::ImportOffsets { group, offsets } => {
             encode(restore::import_offsets(service, group, offsets).await)
@@ -52,12 +58,14 @@ async fn horizons(service: &Service) -> Vec<CoordinatorHorizon> {
 }
 
 fn positions(service: &Service) -> Positions {
-    let mut positions = Positions::default();
+    let (image, mut positions) = (service.node().image(), Positions::default());
     for handle in service.node().partitions() {
         let (group, offsets) = (handle.group(), handle.offsets());
         positions.epochs.push((group, offsets.epoch));
         if offsets.is_leader {
             positions.led.push((group, offsets.epoch, offsets.high_watermark, handle.voters()));
+            let paused = Replica::of(&image, handle).filter(|replica| !is_uploaded(&replica.topic));
+            positions.paused.extend(paused.and_then(|r| Some((group, r.uploaded()?.manifest.id))));
         }
     }
     positions
@@ -81,12 +89,14 @@ fn upload(
             tracked.needs_revision = true;
         }
         let is_checked = vanished.is_none() || !tracked.needs_revision;
-        let head = replica.uploaded().map(|uploaded| uploaded.head.clone());
-        let compacted = head.filter(|head| head.base.commit_ms >= 0);
+        let uploaded = replica.uploaded();
+        let head = uploaded.as_ref().map(|uploaded| &uploaded.head);
         Some(Flushed {
             group,
-            is_done: is_checked && replica.is_saved_to(end),
-            compacted,
+            is_done: is_checked && head.map_or(0, |head| head.all.end) >= end,
+            compacted: head.filter(|head| head.base.commit_ms >= 0).cloned(),
+            manifest: uploaded.as_ref().map(|uploaded| uploaded.manifest.id),
+            has_commits: head.is_some_and(|head| head.all.commits_ms.is_some()),
             error: tracked.error.clone(),
         })
     };

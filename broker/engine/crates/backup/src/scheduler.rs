@@ -14,8 +14,6 @@ use crate::{job, sweep};
 
 const TICK: Duration = Duration::from_secs(1);
 const PARTITIONS_PER_STEP: usize = 128;
-/// An unchanged partition is swept once in this many delays, for writes that landed late.
-const IDLE_SWEEP_DELAYS: u32 = 24;
 /// Producers are stopped only after this many failures in a row.
 const BACKLOG_FAILURES: u32 = 3;
 
@@ -113,9 +111,6 @@ fn schedule_sweep(
         let sweep = sweep::partition(service.clone(), replica.clone(), base);
         tracked.sweep = Some(tasks.spawn(sweep));
     } else if let Some(uploaded) = replica.uploaded().filter(|_| tracked.sweep_base.is_none()) {
-        let is_swept = tracked.swept.is_some_and(|(id, at)| {
-            id == uploaded.manifest.id && at.elapsed() < delay * IDLE_SWEEP_DELAYS
-        });
-        tracked.sweep_base = (!is_swept).then(|| (uploaded, Instant::now()));
+        tracked.sweep_base = Some((uploaded, Instant::now()));
     }
 }

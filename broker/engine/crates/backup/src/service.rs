@@ -6,13 +6,14 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use headrace_cluster::controller::storage::{StorageCommand, SINCE_LEVEL};
 use headrace_cluster::image::{Image, CONTROLLER_GROUP};
 use headrace_cluster::remote::{Archive, Store};
 use headrace_cluster::{ControllerCommand, ControllerReply, Node, NodeId, ReplicaGroupId};
 use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_tier::keys::PartitionKeys;
-use headrace_tier::{Backup, ObjectId};
+use headrace_tier::ObjectId;
 use serde::de::DeserializeOwned;
 use tokio::sync::{watch, Notify, Semaphore};
 use tokio::task::JoinSet;
@@ -21,6 +22,7 @@ use uuid::Uuid;
 
 use crate::error::{unavailable, BackupError, Result};
 use crate::messages::{Request, FRAME_KEY};
+use crate::sweep::KeptBackups;
 use crate::tracking::{Replica, Tracked};
 
 /// The largest object, unless a single batch is larger. It takes one request.
@@ -57,6 +59,8 @@ pub(crate) struct Checkpoints {
     pub waiting_for: Option<String>,
     /// Why the metadata cannot be saved.
     pub error: Option<String>,
+    /// The time of the oldest restore point.
+    pub oldest_point_ms: Option<i64>,
     /// Whether another running cluster has this one's ID and bucket.
     pub is_contested: bool,
 }
@@ -78,8 +82,8 @@ pub(crate) struct Service {
     pub swept_objects: AtomicU64,
     /// Counts up from a random number, so that a retry sorts after the attempt that it replaces.
     next_nonce: AtomicU64,
-    /// The newest backup as sweeps last read it.
-    pub swept_backup: tokio::sync::Mutex<Option<(Instant, Arc<Backup>)>>,
+    /// The backups as sweeps last read them.
+    pub swept_backups: tokio::sync::Mutex<Option<(Instant, Arc<KeptBackups>)>>,
     pub checkpoints: watch::Sender<Checkpoints>,
     /// Why a partition that this node restores makes no progress.
     pub restore_errors: Mutex<BTreeMap<ReplicaGroupId, String>>,
@@ -100,7 +104,7 @@ impl Service {
             last_upload: (Instant::now(), 0).into(),
             sweeps: Semaphore::new(MAX_SWEEPS),
             swept_objects: AtomicU64::new(0),
-            swept_backup: Default::default(),
+            swept_backups: Default::default(),
             checkpoints: watch::Sender::default(),
             restore_errors: Mutex::default(),
         }
@@ -166,6 +170,11 @@ impl Service {
         Ok(self.node().remote().archive(store.url(), keys))
     }
 
+    /// Changes what is known about a replica, unless it is gone.
+    pub fn track<T>(&self, replica: &Replica, change: impl FnOnce(&mut Tracked) -> T) -> Option<T> {
+        lock(&self.tracked).get_mut(&replica.handle.group()).map(change)
+    }
+
     pub fn new_id(&self, (term, revision): (u32, u64)) -> ObjectId {
         ObjectId { term, revision, nonce: self.next_nonce.fetch_add(1, Ordering::Relaxed) }
     }
@@ -225,20 +234,19 @@ impl Service {
 }
 
 /// Runs up to `limit` tasks at a time, and returns their results in order or the first error.
-pub(crate) async fn try_all<T: Send + 'static>(
+pub(crate) async fn try_all<T>(
     limit: usize,
-    tasks: Vec<impl Future<Output = Result<T>> + Send + 'static>,
+    tasks: Vec<impl Future<Output = Result<T>>>,
 ) -> Result<Vec<T>> {
-    let (mut waiting, mut running) = (tasks.into_iter().enumerate(), JoinSet::new());
+    let (mut waiting, mut running) = (tasks.into_iter().enumerate(), FuturesUnordered::new());
     let mut results = BTreeMap::new();
     loop {
         for (index, task) in waiting.by_ref().take(limit - running.len()) {
-            running.spawn(async move { (index, task.await) });
+            running.push(async move { (index, task.await) });
         }
-        let Some(joined) = running.join_next().await else {
+        let Some((index, result)) = running.next().await else {
             return Ok(results.into_values().collect());
         };
-        let (index, result) = joined.map_err(unavailable)?;
         results.insert(index, result?);
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use headrace_cluster::controller::bucket_faults::CLUSTER;
 use headrace_cluster::controller::names::TRANSACTION_STATE;
 use headrace_cluster::controller::storage::SINCE_LEVEL;
 use headrace_cluster::image::Topic;
@@ -35,7 +36,7 @@ pub struct TopicStorage {
     /// The age of the oldest record that is not uploaded, and its partition.
     pub unsaved_age_ms: Option<i64>,
     pub unsaved_partition: Option<i32>,
-    /// Why an upload or the restore is failing.
+    /// Why an upload, a sweep or the restore is failing.
     pub error: Option<String>,
     /// Partitions that have lost objects whose records were only in the bucket.
     pub damaged_partitions: usize,
@@ -54,6 +55,10 @@ pub struct StorageStatus {
     pub cluster_uuid: Option<Uuid>,
     /// The age of the last checkpoint. A restore aborts transactions that were committed later.
     pub checkpoint_age_ms: Option<i64>,
+    /// How long restore points are kept: 0 if there are none, and -1 for no limit.
+    pub backup_retention_ms: i64,
+    /// The earliest time that a restore can return to.
+    pub oldest_point_ms: Option<i64>,
     /// What the running checkpoint is waiting for.
     pub waiting_for: Option<String>,
     /// Why the metadata cannot be saved, or a conflict with another cluster.
@@ -69,6 +74,10 @@ pub(crate) struct NodeStatus {
     pub topics: BTreeMap<Uuid, TopicStorage>,
     /// On the controller: the checkpoint's age, its obstacle, and the metadata's error.
     pub checkpoint: Option<(Option<i64>, Option<String>, Option<String>)>,
+    /// On the controller.
+    pub oldest_point_ms: Option<i64>,
+    #[serde(default)]
+    pub failed_sweeps: usize,
 }
 
 impl TopicStorage {
@@ -103,21 +112,13 @@ pub(crate) fn local(service: &Service) -> NodeStatus {
         let cut = restore.and_then(|restore| restore.cuts.get(replica.index as usize));
         let error = restore.and(restore_errors.get(&group));
         let error = error.or(tracked.get(&group).and_then(|tracked| tracked.error.as_ref()));
-        let lost =
-            tracked.get(&group).and_then(|t| t.lost).filter(|(_, end)| *end > offsets.log_start);
-        let loss = lost.map(|(start, end)| {
-            format!(
-                "objects between offsets {start} and {end} are missing from the bucket; put them \
-                 back, or delete the records below offset {end}"
-            )
-        });
-        let repair = tracked.get(&group).and_then(|t| t.upload_again_from).map(|offset| {
-            format!("the bucket lacks offset {offset}, until the partition is uploaded again")
-        });
-        let error = loss.as_ref().or(error).or(repair.as_ref());
+        let mut fault = tracked.get(&group).map(|t| t.fault(&replica)).unwrap_or_default();
+        fault.lost.take_if(|(_, end)| *end <= offsets.log_start);
+        let error = fault.loss().or(error.cloned()).or(fault.describe());
+        status.failed_sweeps += usize::from(fault.sweep_error.is_some());
         status.topics.entry(replica.topic.id).or_default().add(TopicStorage {
             partitions: 1,
-            damaged_partitions: lost.is_some().into(),
+            damaged_partitions: fault.lost.is_some().into(),
             uploaded_bytes: replica.uploaded().map_or(0, |uploaded| uploaded.head.all.bytes),
             local_bytes: replica.handle.size_bytes(),
             remote_only_records: offsets.local_start - offsets.log_start,
@@ -134,7 +135,10 @@ pub(crate) fn local(service: &Service) -> NodeStatus {
         let state = service.checkpoints.borrow().clone();
         let age_ms = state.checkpoint_ms.map(|checkpoint_ms| (now_ms - checkpoint_ms).max(0));
         let error = state.error.or(state.is_contested.then(|| CONTESTED.to_owned()));
-        status.checkpoint = Some((age_ms, state.waiting_for, error));
+        let sweep_error = image.storage().faults.get(CLUSTER).describe();
+        status.failed_sweeps += usize::from(sweep_error.is_some());
+        status.checkpoint = Some((age_ms, state.waiting_for, error.or(sweep_error)));
+        status.oldest_point_ms = state.oldest_point_ms;
     }
     status
 }
@@ -148,7 +152,9 @@ pub(crate) async fn collect(service: &Service) -> StorageStatus {
         true => service.ask_all::<NodeStatus>(|_| Request::Status).await,
         false => BTreeMap::new(),
     };
+    let mut oldest_point_ms = None;
     for node in nodes.into_values().flatten() {
+        oldest_point_ms = oldest_point_ms.or(node.oldest_point_ms);
         node.topics.into_iter().for_each(|(id, part)| sums.entry(id).or_default().add(part));
         checkpoint = checkpoint.or(node.checkpoint);
     }
@@ -176,5 +182,15 @@ pub(crate) async fn collect(service: &Service) -> StorageStatus {
     topics.sort_by_key(|topic| std::cmp::Reverse(topic.unsaved_age_ms));
     let (checkpoint_age_ms, waiting_for, error) = checkpoint.unwrap_or_default();
     let (url, cluster_uuid) = (image.storage().url.clone(), image.cluster_uuid());
-    StorageStatus { url, cluster_uuid, checkpoint_age_ms, waiting_for, error, topics }
+    let backup_retention_ms = Some(image.backup_retention_ms()).filter(|&ms| ms < i64::MAX);
+    StorageStatus {
+        url,
+        cluster_uuid,
+        checkpoint_age_ms,
+        backup_retention_ms: backup_retention_ms.unwrap_or(-1),
+        oldest_point_ms: oldest_point_ms.filter(|_| backup_retention_ms != Some(0)),
+        waiting_for,
+        error,
+        topics,
+    }
 }

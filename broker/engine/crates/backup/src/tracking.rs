@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_cluster::clocks::ClusterTime;
+use headrace_cluster::controller::bucket_faults::{BucketFault, Subject};
 use headrace_cluster::controller::names::{SCHEMAS, TRANSACTION_STATE, TRANSFORMS};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::PartitionHandle;
@@ -36,10 +37,10 @@ pub(crate) struct Tracked {
     pub other_revision: u64,
     /// The epoch in which the bucket was compared with this log.
     pub checked_epoch: Option<i32>,
-    /// The objects from this offset on are missing, and their records are still local.
-    pub upload_again_from: Option<i64>,
-    /// The bounds of the missing objects whose records are not.
-    pub lost: Option<(i64, i64)>,
+    /// What this leader has found, until the metadata has it too.
+    pub unreported: Option<BucketFault>,
+    /// The check of an offset that a consumer could not read.
+    pub check: Option<AbortHandle>,
     pub revised_at: Option<Instant>,
     pub failures: u32,
     /// How many of those failures found the manifest missing or corrupt.
@@ -49,12 +50,22 @@ pub(crate) struct Tracked {
     /// The revision that the next sweep starts from, and since when it is committed.
     pub sweep_base: Option<(Arc<Uploaded>, Instant)>,
     pub sweep: Option<AbortHandle>,
-    pub swept: Option<(ObjectId, Instant)>,
+    pub swept: Option<Swept>,
+}
+
+/// A sweep that found nothing wrong.
+#[derive(Clone, Copy)]
+pub(crate) struct Swept {
+    /// The revision that it checked, and the oldest one that it kept.
+    pub revisions: (ObjectId, Option<ObjectId>),
+    pub directories: u32,
+    pub at: Instant,
 }
 
 impl Drop for Tracked {
     fn drop(&mut self) {
-        self.job.iter().map(|(_, job)| job).chain(&self.sweep).for_each(AbortHandle::abort);
+        let job = self.job.iter().map(|(_, job)| job);
+        job.chain(&self.sweep).chain(&self.check).for_each(AbortHandle::abort);
     }
 }
 
@@ -78,6 +89,10 @@ impl Replica {
     pub fn of(image: &Arc<Image>, handle: PartitionHandle) -> Option<Replica> {
         let (topic, index, _) = image.group(handle.group())?;
         Some(Replica { image: image.clone(), topic: topic.clone(), index, handle })
+    }
+
+    pub fn subject(&self) -> Subject {
+        (self.topic.id, self.index)
     }
 
     /// Returns the latest revision, if it is in the current bucket.
@@ -149,6 +164,11 @@ impl Replica {
 }
 
 impl Tracked {
+    pub fn fault(&self, replica: &Replica) -> BucketFault {
+        let stored = || replica.image.storage().faults.get(replica.subject());
+        self.unreported.clone().unwrap_or_else(stored)
+    }
+
     /// Notes when records begin to wait. Followers do so too, for the day that they lead.
     pub fn observe(&mut self, replica: &Replica, now_ms: i64) {
         if replica.has_unsaved() {
@@ -172,7 +192,7 @@ impl Tracked {
 
     /// A paused partition would drop the later objects, and not replace them.
     pub fn repair_due(&self, replica: &Replica) -> Option<i64> {
-        self.upload_again_from.filter(|_| is_uploaded(&replica.topic))
+        self.fault(replica).upload_again_from.filter(|_| is_uploaded(&replica.topic))
     }
 
     pub fn is_revision_due(&self, replica: &Replica, time: ClusterTime) -> bool {
@@ -186,10 +206,15 @@ impl Tracked {
             (head.all.start < head.all.end && limits.is_some_and(is_expired))
                 || (is_stale && self.revised_at.is_none_or(|at| at.elapsed() >= interval))
         };
+        self.needs_records(replica, time.now_ms) || replica.uploaded().is_some_and(is_outdated)
+    }
+
+    /// Returns whether the next revision must add the new records. One that only drops expired
+    /// objects does not, because each new object would start a further revision when it expires.
+    pub fn needs_records(&self, replica: &Replica, now_ms: i64) -> bool {
         self.needs_revision
             || self.repair_due(replica).is_some()
-            || replica.uploaded().is_some_and(is_outdated)
-            || self.is_upload_due(replica, time.now_ms)
+            || self.is_upload_due(replica, now_ms)
     }
 
     pub fn is_upload_due(&self, replica: &Replica, now_ms: i64) -> bool {
@@ -197,9 +222,9 @@ impl Tracked {
             // Records in other topics must not be restored without their schemas.
             let is_urgent =
                 matches!(&*replica.topic.name, SCHEMAS | TRANSFORMS) || !self.is_since_known;
-            is_urgent
-                || now_ms.abs_diff(since_ms)
-                    >= replica.image.cluster().upload_interval_ms.unsigned_abs()
+            // Otherwise a checkpoint starts the upload, unless checkpoints have stalled.
+            let interval_ms = replica.image.cluster().upload_interval_ms.unsigned_abs();
+            is_urgent || now_ms.abs_diff(since_ms) >= interval_ms + interval_ms / 2
         };
         let is_large = || {
             // An upload of a compacted partition may start over, so each must double its size.

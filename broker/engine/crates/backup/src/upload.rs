@@ -1,25 +1,32 @@
 //! Writes one revision of a partition: its new objects, then its manifest, then the Raft entry.
 
+use std::collections::BTreeSet;
 use std::net::Ipv4Addr;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::remote::{Archive, RemoteError};
+use headrace_cluster::remote::{Archive, Located, RemoteError};
 use headrace_cluster::{Isolation, PartitionError};
-use headrace_tier::{frame, Base, Manifest, ObjectBuilder, ObjectId, Pointer, Span, Uploaded};
+use headrace_tier::{
+    frame, Base, Index, Link, Manifest, ObjectBuilder, ObjectId, Pointer, Span, Uploaded,
+};
 use headrace_wire::records::batches;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use crate::audit;
 use crate::error::{unavailable, Result};
 use crate::history::committed;
-use crate::service::{Service, OBJECT_BYTES};
+use crate::service::{try_all, Service, OBJECT_BYTES};
 use crate::tracking::{is_uploaded, Replica};
 
 const BLOCKS_PER_OBJECT: usize = 8;
 /// A revision of a partition that is not compacted ends after this many objects.
 const OBJECTS_PER_REVISION: usize = 16;
+const MERGED_BYTES_MAX: u64 = 4 << 20;
+const CONCURRENT_DOWNLOADS: usize = 8;
 /// How soon a waiting upload notices a new rate limit.
 const PACE_STEP: Duration = Duration::from_secs(1);
 
@@ -30,6 +37,8 @@ pub(crate) struct Start {
     pub name: (u32, u64),
     pub forked_ms: i64,
     pub epoch: i32,
+    /// Otherwise it only applies retention.
+    pub adds_records: bool,
     /// Keeps the records below the log start offset, which for a replica that has lost its state is
     /// that of its local log. The next revision drops those that were really deleted.
     pub keeps_start: bool,
@@ -52,11 +61,12 @@ pub(crate) async fn revise(
     archive: &Archive,
     start: Start,
 ) -> Result<()> {
-    let Start { manifest, name, forked_ms, epoch, keeps_start } = start;
+    let Start { manifest, name, forked_ms, epoch, adds_records, keeps_start } = start;
     let writes = JoinSet::new();
     let mut revision = Revision { service, replica, archive, name, manifest, keeps_start, writes };
     revision.apply_retention().await?;
-    if is_uploaded(&replica.topic) {
+    if adds_records && is_uploaded(&replica.topic) {
+        revision.merge_small_objects().await?;
         revision.add_records().await?;
     }
     revision.manifest.head.forked_ms = forked_ms;
@@ -109,6 +119,56 @@ impl Revision<'_> {
             committed(handle.delete_records(start)).await?;
         }
         Ok(())
+    }
+
+    /// Rewrites a run of small objects as one. It reads the bucket, because the local log may have
+    /// lost records since, and it never holds up an upload.
+    async fn merge_small_objects(&mut self) -> Result<()> {
+        let config = &self.replica.topic.config;
+        let has_retention = config.cleanup_policy.delete && config.retention_ms >= 0;
+        // An object expires only with its newest record.
+        let max_ms = if has_retention { config.retention_ms / 4 } else { i64::MAX };
+        let max_bytes = MERGED_BYTES_MAX.min(config.segment_bytes);
+        let links = self.manifest.mergeable(max_bytes, max_ms.min(config.segment_ms));
+        let Some(first) = links.first() else { return Ok(()) };
+        let span = links[1..].iter().fold(first.span, |span, link| span.join(&link.span));
+        let memory = self.service.upload_memory.clone();
+        // The parts and the result are in memory together.
+        let permit = memory.acquire_many_owned((span.bytes >> 9) as u32 + 1).await;
+        let reads = links.iter().map(|link| self.download(*link)).collect();
+        let Ok(parts) = try_all(CONCURRENT_DOWNLOADS, reads).await else { return Ok(()) };
+        let block_bytes = OBJECT_BYTES / BLOCKS_PER_OBJECT;
+        let mut object = ObjectBuilder::new(span.start, block_bytes, span.dated_ms);
+        let mut aborted = BTreeSet::new();
+        for (index, blocks) in parts {
+            aborted.extend(&index.aborted);
+            for (header, batch) in blocks.into_iter().flat_map(batches).flatten() {
+                object.push(&header, &batch);
+            }
+        }
+        let (link, parts) = object.finish(self.new_id(), aborted.into_iter().collect());
+        if (link.span.end, link.span.bytes) == (span.end, span.bytes) {
+            self.pace(link.span.bytes).await;
+            self.write(link.id, parts, permit.ok())?;
+            self.manifest.merge(link);
+        }
+        Ok(())
+    }
+
+    async fn download(&self, link: Link) -> Result<(Arc<Index>, Vec<Bytes>)> {
+        let download = async {
+            let (index, mut blocks) = (self.archive.index(&link).await?, Vec::new());
+            for block in 0..index.blocks.len() {
+                let located = Located { link, index: index.clone(), block };
+                blocks.push(self.archive.clone().download(located).await?);
+            }
+            Ok::<_, RemoteError>((index, blocks))
+        };
+        let downloaded = download.await;
+        if downloaded.as_ref().is_err_and(RemoteError::is_damage) {
+            audit::check_offset(self.service, self.replica, link.span.start).await?;
+        }
+        Ok(downloaded?)
     }
 
     async fn add_records(&mut self) -> Result<()> {

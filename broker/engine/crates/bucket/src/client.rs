@@ -1,47 +1,48 @@
 //! Builds the `object_store` client of a URL, and words its errors.
 
-use std::collections::BTreeMap;
 use std::error::Error as _;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use headrace_env::BucketError;
-use object_store::aws::AmazonS3Builder;
-use object_store::azure::MicrosoftAzureBuilder;
-use object_store::gcp::GoogleCloudStorageBuilder;
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::{ClientConfigKey, Error, ObjectStore, RetryConfig};
+use object_store::{Error, ObjectStore, PutOptions, PutPayload};
 
 use crate::credentials::{self, Credentials};
-use crate::location::{Location, Provider};
+use crate::location::Location;
+use crate::settings::Settings;
 
 /// How long the credentials file may go unread.
 const REFRESH_INTERVAL: Duration = Duration::from_secs(2);
-/// Callers have deadlines and retry, so these retries only hide brief failures.
-const RETRIES: usize = 3;
-const RETRY_TIMEOUT: Duration = Duration::from_secs(10);
 const MAX_MESSAGE_CHARS: usize = 300;
 /// Shorter values, such as `true`, would make redacted messages unreadable.
 const MIN_SECRET_BYTES: usize = 6;
+/// How a bucket with Object Lock refuses a write without a checksum.
+const NEEDS_CHECKSUM: [&str; 2] = ["<Code>InvalidRequest<", "<Code>MissingContentMD5<"];
+const BUSY_STATUSES: [&str; 5] =
+    ["429 Too Many", "500 Internal", "502 Bad", "503 Service", "504 Gateway"];
 
 pub(crate) struct Client {
     pub store: Arc<dyn ObjectStore>,
+    /// Set once the store has demanded checksums. Some other stores reject them.
+    writer: Arc<OnceLock<Arc<dyn ObjectStore>>>,
     prefix: String,
     directory: Option<std::path::PathBuf>,
-    credentials: Credentials,
+    /// `None` for a directory.
+    settings: Option<Settings>,
     read_at: Instant,
 }
 
 impl Client {
-    /// Reuses the connections of `previous` if the credentials have not changed. Blocks.
+    /// Reuses the connections of `previous` if the settings have not changed. Blocks.
     pub fn open(
         url: &str,
         credentials_file: Option<&std::path::Path>,
         previous: Option<&Client>,
     ) -> Result<Client, String> {
         let read_at = Instant::now();
-        let (provider, bucket, prefix, options) = match Location::parse(url)? {
+        let (location, prefix) = match Location::parse(url)? {
             Location::Directory(path) => {
                 // It is never created here: a missing mount must not become a local directory.
                 if !path.is_dir() {
@@ -49,32 +50,48 @@ impl Client {
                 }
                 let store = LocalFileSystem::new_with_prefix(&path).map_err(|e| e.to_string())?;
                 let store = Arc::new(store.with_fsync(true).with_automatic_cleanup(true));
-                let (prefix, credentials) = Default::default();
-                return Ok(Client { store, prefix, directory: Some(path), credentials, read_at });
+                let (writer, prefix, settings) = Default::default();
+                let directory = Some(path);
+                return Ok(Client { store, writer, prefix, directory, settings, read_at });
             }
             Location::Cloud { provider, bucket, prefix, options } => {
-                (provider, bucket, prefix, options)
+                ((provider, bucket, options), prefix)
             }
         };
         let variables = std::env::vars_os().filter_map(|(name, value)| {
             Some((name.to_str()?.to_ascii_lowercase(), value.into_string().ok()?))
         });
-        let mut credentials = credentials_file.map_or(Ok(Credentials::new()), credentials::read)?;
-        let has_prefix = |name: &String| name.starts_with(provider.variable_prefix());
-        credentials.retain(|name, _| has_prefix(name));
-        // Keys from two sources must not be mixed, as with a stale session token.
-        if credentials.is_empty() {
-            credentials.extend(variables.filter(|(name, _)| has_prefix(name)));
-        }
-        let store = match previous.filter(|previous| previous.credentials == credentials) {
-            Some(previous) => previous.store.clone(),
+        let file = credentials_file.map_or(Ok(Credentials::new()), credentials::read)?;
+        let settings = Settings::new(location, file, variables);
+        let (store, writer) = match previous.filter(|p| p.settings.as_ref() == Some(&settings)) {
+            Some(previous) => (previous.store.clone(), previous.writer.clone()),
             None => {
-                check_keys(provider, &options, &credentials, credentials_file)?;
-                let built = build(provider, &bucket, &options, &credentials);
-                built.map_err(|error| redact(error.to_string(), &credentials))?
+                let failure = |message| annotate(message, &settings);
+                settings.check_keys(credentials_file).map_err(failure)?;
+                let store = settings.build().map_err(|error| failure(error.to_string()))?;
+                for name in &settings.unknown {
+                    tracing::warn!(name, "ignoring an unknown setting in the storage credentials");
+                }
+                (store, Arc::default())
             }
         };
-        Ok(Client { store, prefix, directory: None, credentials, read_at })
+        Ok(Client { store, writer, prefix, directory: None, settings: Some(settings), read_at })
+    }
+
+    pub async fn put(&self, key: &str, payload: PutPayload) -> Result<(), Error> {
+        self.check_mounted(key).await?;
+        let (path, store) = (self.path(key), self.writer.get().unwrap_or(&self.store));
+        let Err(error) = store.put_opts(&path, payload.clone(), PutOptions::default()).await else {
+            return Ok(());
+        };
+        let text = error.to_string();
+        let is_demanded = NEEDS_CHECKSUM.iter().any(|code| text.contains(code));
+        let settings = self.settings.as_ref().filter(|_| is_demanded);
+        let settings = settings.and_then(Settings::with_checksums).ok_or(error)?;
+        let writer = tokio::task::spawn_blocking(move || settings.build()).await??;
+        writer.put_opts(&path, payload, PutOptions::default()).await?;
+        self.writer.get_or_init(|| writer);
+        Ok(())
     }
 
     pub fn is_fresh(&self) -> bool {
@@ -126,107 +143,31 @@ impl Client {
             Some(code) => format!("{code}: {}", element("Message").unwrap_or_default()),
             None => cause.map_or_else(|| text.clone(), ToString::to_string),
         };
-        let mut message: String =
-            redact(message, &self.credentials).chars().take(MAX_MESSAGE_CHARS).collect();
+        let message = match &self.settings {
+            Some(settings) => annotate(message, settings),
+            None => message,
+        };
+        let mut message: String = message.chars().take(MAX_MESSAGE_CHARS).collect();
         if self.directory.is_some() && message.contains("Read-only file system") {
             message += "; add the directory to ReadWritePaths of headrace.service";
         } else if code.is_none() && (text.contains("api/token") || text.contains("token request")) {
             message = format!("no credentials are set, and the host has no identity: {message}");
         }
-        BucketError::Failed(message.split_whitespace().collect::<Vec<_>>().join(" "))
-    }
-}
-
-impl Provider {
-    fn variable_prefix(self) -> &'static str {
-        match self {
-            Provider::Aws => "aws_",
-            Provider::Google => "google_",
-            Provider::Azure => "azure_",
+        let message = message.split_whitespace().collect::<Vec<_>>().join(" ");
+        match BUSY_STATUSES.iter().any(|status| text.contains(status)) {
+            true => BucketError::Busy(message),
+            false => BucketError::Failed(message),
         }
     }
 }
 
-/// Without keys, a client would query the host's metadata service and send its identity to the
-/// endpoint. That is meant only for the provider's own service.
-fn check_keys(
-    provider: Provider,
-    options: &BTreeMap<String, String>,
-    credentials: &Credentials,
-    file: Option<&std::path::Path>,
-) -> Result<(), String> {
-    let (names, expected): (&[&str], _) = match provider {
-        Provider::Aws => (
-            &["aws_access_key_id", "aws_web_identity_token_file"],
-            "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
-        ),
-        Provider::Google => (
-            &["google_service_account_key", "google_service_account"],
-            "the JSON key of a service account",
-        ),
-        Provider::Azure => (
-            &["azure_storage_account_key", "azure_storage_sas_key", "azure_client_secret"],
-            "AZURE_STORAGE_ACCOUNT_KEY",
-        ),
-    };
-    let has_keys = names.iter().any(|name| credentials.contains_key(*name));
-    let is_provider = |endpoint: &String| {
-        let url = url::Url::parse(endpoint).ok().filter(|url| url.scheme() == "https");
-        url.is_some_and(|url| url.domain().is_some_and(|host| host.ends_with(".amazonaws.com")))
-    };
-    if has_keys || options.get("endpoint").is_none_or(is_provider) {
-        return Ok(());
+/// Removes the secrets from an error message, and adds the settings that may be misspelled.
+fn annotate(message: String, settings: &Settings) -> String {
+    let message = redact(message, &settings.variables);
+    match settings.unknown.join(", ").to_ascii_uppercase() {
+        names if names.is_empty() => message,
+        names => format!("{message} (unknown settings in the credentials file: {names})"),
     }
-    let file = file.map_or("the credentials file".into(), |path| path.display().to_string());
-    Err(format!("a custom endpoint needs credentials: put {expected} in {file}"))
-}
-
-fn build(
-    provider: Provider,
-    bucket: &str,
-    options: &BTreeMap<String, String>,
-    credentials: &Credentials,
-) -> Result<Arc<dyn ObjectStore>, Error> {
-    let retry =
-        RetryConfig { max_retries: RETRIES, retry_timeout: RETRY_TIMEOUT, ..Default::default() };
-    let mut settings = credentials.clone();
-    let is_plaintext = options.get("endpoint").is_some_and(|url| url.starts_with("http://"));
-    let client = [
-        (ClientConfigKey::AllowHttp, is_plaintext.to_string()),
-        // Longer than any caller's deadline.
-        (ClientConfigKey::Timeout, "300s".to_owned()),
-    ];
-    settings.extend(client.map(|(key, value)| (key.as_ref().to_owned(), value)));
-    macro_rules! configured {
-        ($builder:ty) => {{
-            let known = settings.iter().filter_map(|(key, value)| Some((key.parse().ok()?, value)));
-            let builder = <$builder>::new().with_retry(retry);
-            known.fold(builder, |builder, (key, value)| builder.with_config(key, value))
-        }};
-    }
-    Ok(match provider {
-        Provider::Aws => {
-            let builder = configured!(AmazonS3Builder).with_bucket_name(bucket);
-            let builder = options.iter().fold(builder, |builder, (key, value)| match &**key {
-                "endpoint" => builder.with_endpoint(value),
-                "region" => builder.with_region(value),
-                _ => builder.with_virtual_hosted_style_request(value == "virtual"),
-            });
-            Arc::new(builder.build()?)
-        }
-        Provider::Google => {
-            let builder = configured!(GoogleCloudStorageBuilder).with_bucket_name(bucket);
-            Arc::new(options.values().fold(builder, |b, url| b.with_base_url(url)).build()?)
-        }
-        Provider::Azure => {
-            let builder = configured!(MicrosoftAzureBuilder).with_container_name(bucket);
-            let builder = options.iter().fold(builder, |builder, (key, value)| match &**key {
-                "endpoint" => builder.with_endpoint(value.clone()),
-                _ => builder.with_account(value),
-            });
-            Arc::new(builder.build()?)
-        }
-    })
 }
 
 fn redact(message: String, credentials: &Credentials) -> String {

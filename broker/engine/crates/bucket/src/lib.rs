@@ -6,6 +6,7 @@
 mod client;
 mod credentials;
 mod location;
+mod settings;
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -22,7 +23,7 @@ use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
 use client::Client;
-pub use location::normalize_url;
+pub use location::{check_new_url, normalize_url};
 
 const CORES_PER_THREAD: usize = 8;
 const BLOCKING_THREADS: usize = 16;
@@ -105,11 +106,10 @@ impl Drop for RealBuckets {
 impl Buckets for RealBuckets {
     fn put(&self, url: &str, key: &str, parts: Vec<Bytes>) -> BucketRequest<()> {
         let key = key.to_owned();
-        self.request(url, |client| async move {
-            client.check_mounted(&key).await?;
-            let (path, payload) = (client.path(&key), PutPayload::from_iter(parts));
-            client.store.put_opts(&path, payload, Default::default()).await.map(drop)
-        })
+        self.request(
+            url,
+            |client| async move { client.put(&key, PutPayload::from_iter(parts)).await },
+        )
     }
 
     fn get(&self, url: &str, key: &str, range: Option<Range<u64>>) -> BucketRequest<Bytes> {

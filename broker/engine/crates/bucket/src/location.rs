@@ -44,6 +44,27 @@ pub fn normalize_url(text: &str) -> Result<String, String> {
     })
 }
 
+/// Refuses a URL whose requests would not name its bucket. Only new buckets are checked, because a
+/// cluster that has written to such a URL must still find its objects.
+///
+/// # Errors
+/// A message for the operator.
+pub fn check_new_url(text: &str) -> Result<(), String> {
+    let Location::Cloud { bucket, options, .. } = Location::parse(text)? else { return Ok(()) };
+    let is_virtual = options.get("url_style").is_some_and(|style| style == "virtual");
+    let names_bucket = |endpoint: &String| {
+        let host = Url::parse(endpoint).ok().and_then(|url| url.domain().map(str::to_owned));
+        host.is_some_and(|host| format!("{host}.").starts_with(&format!("{bucket}.")))
+            || endpoint.ends_with(&format!("/{bucket}"))
+    };
+    match is_virtual && !options.get("endpoint").is_none_or(names_bucket) {
+        true => Err(format!(
+            "with url_style=virtual, the endpoint must name the bucket, as in https://{bucket}.HOST"
+        )),
+        false => Ok(()),
+    }
+}
+
 fn is_plain(name: &str) -> bool {
     name.chars().all(|c| c.is_ascii_alphanumeric() || "._-=".contains(c))
 }
@@ -135,6 +156,15 @@ mod tests {
                 assert_eq!(normalize_url(spelling).as_deref(), Ok(canonical));
             }
         }
+    }
+
+    #[test]
+    fn a_virtual_host_must_name_the_bucket() {
+        let check = |option| check_new_url(&format!("s3://acme/prod?url_style=virtual&{option}"));
+        assert!(check("region=eu-central-1").is_ok());
+        assert!(check("endpoint=https://acme.store.example:9000").is_ok());
+        assert!(check("endpoint=https://acme-store.example").is_err());
+        assert!(check("endpoint=http://127.0.0.1:9000").is_err());
     }
 
     #[test]

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use super::access::{AccessCommand, AccessReply, Acl, QuotaEntity, Rate, Roles, ScramCredential};
+use super::bucket_faults::{BucketFault, Subject};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::{LinkSettings, Report, Takeover, Transition};
 use super::properties::{ConfigEntry, Overrides};
@@ -487,6 +488,8 @@ pub enum StorageCommand {
     FinishImport,
     /// Never fails. Without partitions, it only brings the proposer's image up to date.
     PartitionsRestored(Vec<(Uuid, i32)>),
+    /// Replaces the faults of these subjects. Ignored unless `url` is still the cluster's bucket.
+    ReportFaults { url: String, faults: Vec<(Subject, BucketFault)> },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -6,6 +6,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::bucket_faults::{self, BucketFault, Subject};
 use super::healing::NodeHealing;
 use super::internal_topics::{self, BelowTarget};
 use super::quorum_risks::{self, QuorumRisk};
@@ -64,6 +65,31 @@ pub struct LostOffsets {
 pub struct MissingTopic {
     pub topic: String,
     pub client_id: String,
+}
+
+/// Something that is wrong with the cluster's bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, JsonSchema)]
+pub struct BackupProblem {
+    /// `None` if it concerns the cluster's metadata or deleted topics.
+    pub partition: Option<String>,
+    pub problem: String,
+    /// Whether records that were only in the bucket cannot be read.
+    pub is_loss: bool,
+}
+
+/// Returns the losses first.
+fn backup_problems(image: &Image, limit: usize) -> Vec<BackupProblem> {
+    let describe = |(subject, fault): &(Subject, BucketFault)| {
+        let partition = match *subject {
+            bucket_faults::CLUSTER => None,
+            (topic, index) => Some(name(image.topic_by_id(topic)?, index)),
+        };
+        Some(BackupProblem { partition, problem: fault.describe()?, is_loss: fault.lost.is_some() })
+    };
+    let mut problems: Vec<_> = image.storage().faults.iter().filter_map(describe).collect();
+    problems.sort_by_key(|problem| !problem.is_loss);
+    problems.truncate(limit);
+    problems
 }
 
 /// A partition or the controller without a leader.
@@ -215,6 +241,8 @@ pub struct HealthOverview {
     pub lost_offsets: Vec<LostOffsets>,
     /// Those of the last 15 minutes. Does not affect `is_healthy`.
     pub missing_topics: Vec<MissingTopic>,
+    /// Truncated to the requested limit. Does not affect `is_healthy`.
+    pub backup_problems: Vec<BackupProblem>,
     /// Total partition count.
     pub partitions: usize,
 }
@@ -282,6 +310,7 @@ pub fn overview(view: &impl ClusterView, limit: usize) -> HealthOverview {
         healing: Vec::new(),
         lost_offsets: Vec::new(),
         missing_topics: Vec::new(),
+        backup_problems: backup_problems(image, limit),
         partitions: image.groups().len(),
     }
 }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
 use crate::access::{Acl, Credentials, DelegationTokens, Quotas, Roles, Secret, SessionKey};
+use crate::bucket_faults::BucketFaults;
 use crate::command::ConfigResource;
 use crate::links::{Link, Mirror};
 pub use crate::properties::{
@@ -242,6 +243,12 @@ pub struct RestoreSource {
     pub topic: Uuid,
     /// Whether missing and corrupt objects are left out.
     pub skips_damage: bool,
+    /// The restore point, unless the newest records are restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub point: Option<ObjectId>,
+    /// Topics are copied in this order.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub rank: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -266,6 +273,11 @@ pub struct Storage {
     /// The cluster that this one was restored from.
     pub imported_cluster: Option<Uuid>,
     pub is_import_finished: bool,
+    /// Whether the bucket was set at a feature level that keeps restore points by default.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_history: bool,
+    #[serde(default, skip_serializing_if = "BucketFaults::is_empty")]
+    pub faults: BucketFaults,
 }
 
 impl Topic {

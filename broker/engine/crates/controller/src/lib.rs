@@ -5,6 +5,7 @@
 
 pub mod access;
 pub mod balance;
+pub mod bucket_faults;
 pub mod command;
 mod configs;
 pub mod error;

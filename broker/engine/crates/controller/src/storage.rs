@@ -6,6 +6,7 @@ use std::sync::Arc;
 use uuid::Uuid;
 
 use super::access::Roles;
+use super::bucket_faults::BucketFaults;
 use super::command::{ControllerReply, TopicResult};
 pub use super::command::{RestoredTopic, SavedSettings, StorageCommand};
 use super::error::{reject, ControllerError, ErrorCode};
@@ -15,7 +16,23 @@ use super::State;
 use crate::image::{Image, NodeId, Restore, Storage, Topic};
 
 pub const SINCE_LEVEL: i32 = 4;
+/// The level of restore points and stored faults.
+pub const HISTORY_SINCE_LEVEL: i32 = 5;
+const DEFAULT_HISTORY_MS: i64 = 7 * 86_400_000;
 const SUPER_USERS: &str = "super.users";
+
+impl Image {
+    /// Returns how long restore points are kept, or 0 if there are none.
+    pub fn backup_retention_ms(&self) -> i64 {
+        let value = self.cluster().overrides.get("remote.backup.retention.ms");
+        match value.and_then(|text| text.parse().ok()) {
+            Some(retention_ms @ 0..) => retention_ms,
+            Some(-1) => i64::MAX,
+            _ if self.storage().keeps_history => DEFAULT_HISTORY_MS,
+            _ => 0,
+        }
+    }
+}
 
 impl SavedSettings {
     pub fn of(image: &Image) -> SavedSettings {
@@ -109,6 +126,15 @@ impl State {
             StorageCommand::PartitionsRestored(partitions) => {
                 partitions.into_iter().for_each(|(topic, index)| self.finish_restore(topic, index));
             }
+            StorageCommand::ReportFaults { url, faults } => {
+                self.check_level(HISTORY_SINCE_LEVEL)?;
+                let mut storage = self.image.storage().clone();
+                storage.faults.retain_topics(|id| self.image.topic_by_id(id).is_some());
+                if storage.url == Some(url) {
+                    faults.into_iter().for_each(|(of, fault)| storage.faults.set(of, fault));
+                }
+                self.image.storage = Arc::new(storage);
+            }
         }
         Ok(ControllerReply::Done)
     }
@@ -128,8 +154,12 @@ impl State {
         }
         let generation = storage.generation + u32::from(starts_over);
         let newest_backup = storage.newest_backup.filter(|_| url == storage.url);
-        self.image.storage =
-            Arc::new(Storage { url, generation, newest_backup, ..Storage::clone(storage) });
+        let mut storage = Storage { url, generation, newest_backup, ..Storage::clone(storage) };
+        if starts_over {
+            storage.keeps_history = self.image.feature_level >= HISTORY_SINCE_LEVEL;
+            storage.faults = BucketFaults::default();
+        }
+        self.image.storage = Arc::new(storage);
         Ok(())
     }
 

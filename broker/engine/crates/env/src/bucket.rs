@@ -12,6 +12,8 @@ pub enum BucketError {
     NotFound,
     /// A write or deletion may still take effect later.
     Failed(String),
+    /// The same, but the store has asked for a retry.
+    Busy(String),
 }
 
 /// It has no deadline of its own.

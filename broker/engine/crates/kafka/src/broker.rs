@@ -1,9 +1,9 @@
 //! The state that request handlers share.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use headrace_access::{Access, Audit, Authenticator, PrincipalMapper, QuotaManager};
-use headrace_cluster::Node;
+use headrace_cluster::{BoxFuture, Node};
 use headrace_coordinators::share::ShareService;
 use headrace_coordinators::{
     Coordinators, DiskReads, GroupCoordinators, Peers, ProducerIds, ServiceDeps,
@@ -11,6 +11,7 @@ use headrace_coordinators::{
 };
 use headrace_env::Env;
 use headrace_links::Links;
+use uuid::Uuid;
 
 use crate::activity::Activity;
 use crate::config::ServerConfig;
@@ -20,6 +21,9 @@ use crate::net::{Listeners, ResponseMemory};
 use crate::schema_checks::SchemaChecks;
 use crate::telemetry::Telemetry;
 
+/// Saves the topics with these IDs. Their deletion waits for it, but only for a while.
+pub type BeforeDeletion = Box<dyn Fn(Vec<Uuid>) -> BoxFuture<()> + Send + Sync>;
+
 /// State shared by all Kafka connections of a node.
 pub struct Broker {
     pub config: ServerConfig,
@@ -28,6 +32,7 @@ pub struct Broker {
     pub schema_checks: Arc<SchemaChecks>,
     pub activity: Arc<Activity>,
     pub links: Links,
+    pub before_deletion: OnceLock<BeforeDeletion>,
     /// Memory for fetched records waiting to be sent.
     pub(crate) response_memory: ResponseMemory,
     pub(crate) node: Node,
@@ -68,6 +73,7 @@ impl Broker {
             authenticator: Arc::new(authenticator),
             schema_checks: Arc::default(),
             activity: Arc::default(),
+            before_deletion: OnceLock::new(),
             response_memory: ResponseMemory::new(config.queued_max_response_bytes),
             producer_ids: ProducerIds::start(&node, &runtime),
             telemetry: Telemetry::default(),

@@ -90,6 +90,8 @@ impl Server {
         }
         let kafka = Arc::new(KafkaService::new(Arc::clone(&broker)));
         let backups = Backups::start(&deps, coordinators.clone());
+        let saver = backups.clone();
+        broker.before_deletion.get_or_init(|| Box::new(move |ids| Box::pin(saver.save_tails(ids))));
         let router = PeerRouter {
             kafka: Arc::clone(&kafka),
             control_plane: Arc::clone(&peer_requests),

@@ -49,6 +49,7 @@ const CLUSTER_PROPERTIES: &[(&str, &str)] = &[
     ("log.roll.ms", "4000"),
     ("offsets.retention.check.interval.ms", "1000"),
     ("offsets.topic.num.partitions", "2"),
+    ("remote.backup.retention.ms", "0"),
     ("share.coordinator.state.topic.num.partitions", "1"),
     ("transaction.state.log.num.partitions", "2"),
 ];

@@ -22,6 +22,9 @@ pub struct Backup {
     /// The cluster that this one was restored from.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored_from: Option<Uuid>,
+    /// The restore points before this one have expired.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub oldest_point: Option<ObjectId>,
     /// Cluster properties, users, ACLs and quotas, as the controller encodes them.
     pub settings: serde_json::Value,
     pub topics: Vec<TopicBackup>,
@@ -57,9 +60,25 @@ pub struct Coverage {
     pub ends: Vec<i64>,
     /// The inclusive range of decision times whose markers may have been partly written then.
     pub unsettled_ms: Option<(i64, i64)>,
+    /// Everything that was committed to the topic before this time is uploaded.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub checkpoint_ms: Option<i64>,
+    /// Each partition's manifest at the checkpoint. Release 0.4.0 names none.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub manifests: Vec<Option<ObjectId>>,
 }
 
 impl Coverage {
+    pub fn manifest(&self, partition: i32) -> Option<ObjectId> {
+        *self.manifests.get(usize::try_from(partition).ok()?)?
+    }
+
+    pub fn set_manifest(&mut self, partition: i32, id: ObjectId) {
+        let index = partition.unsigned_abs() as usize;
+        self.manifests.resize(self.manifests.len().max(index + 1), None);
+        self.manifests[index] = Some(id);
+    }
+
     pub fn end(&self, partition: i32) -> i64 {
         usize::try_from(partition).ok().and_then(|index| self.ends.get(index)).map_or(0, |&end| end)
     }

@@ -8,6 +8,9 @@ use uuid::Uuid;
 
 /// Objects are grouped into directories by revision, which bounds the size of one listing.
 const REVISIONS_PER_DIRECTORY: u64 = 256;
+/// Marks a nonce that holds a time, above its lowest [`UNIQUE_BITS`].
+const DATED: u64 = 1 << 63;
+const UNIQUE_BITS: u32 = 20;
 
 /// Names an object. No name is written twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -21,6 +24,18 @@ pub struct ObjectId {
 }
 
 impl ObjectId {
+    /// Returns the name of a restore point. It holds its time, so one listing shows the history.
+    #[must_use]
+    pub fn dated(self, time_ms: i64) -> ObjectId {
+        let unique = self.nonce % (1 << UNIQUE_BITS);
+        ObjectId { nonce: DATED | time_ms.max(0).unsigned_abs() << UNIQUE_BITS | unique, ..self }
+    }
+
+    /// Returns the time of a backup that is a restore point.
+    pub fn point_ms(self) -> Option<i64> {
+        (self.nonce >= DATED).then(|| ((self.nonce - DATED) >> UNIQUE_BITS) as i64)
+    }
+
     /// Returns whether the object was written for `committed` or an earlier revision. If that
     /// manifest does not reach it, no later one will.
     pub fn is_decided_by(self, committed: ObjectId) -> bool {
@@ -106,7 +121,11 @@ impl PartitionKeys {
         format!("{}/{}/{}/objects", topics(self.cluster), self.topic, self.partition)
     }
 
+    pub fn directory(&self, id: ObjectId) -> String {
+        format!("{}/{}", self.objects(), id.revision / REVISIONS_PER_DIRECTORY)
+    }
+
     pub fn object(&self, id: ObjectId) -> String {
-        format!("{}/{}/{id}", self.objects(), id.revision / REVISIONS_PER_DIRECTORY)
+        format!("{}/{id}", self.directory(id))
     }
 }

@@ -11,6 +11,8 @@ use crate::keys::{ObjectId, PartitionKeys};
 use crate::span::{Aborted, Span};
 
 const LINKS_PER_PAGE: usize = 64;
+/// Fewer objects are not worth the requests of a merge.
+const MERGED_OBJECTS_MIN: usize = 8;
 /// Bounds the replicated state. Older epochs end where the oldest known one starts.
 const MAX_EPOCHS: usize = 32;
 
@@ -147,6 +149,42 @@ impl Manifest {
             pages.push((id, content));
         }
         pages
+    }
+
+    /// Returns the newest objects if they should become one of at most `max_bytes`, with records
+    /// that are at most `max_ms` apart. None is larger than the later ones together, so a record is
+    /// rewritten only when its object doubles.
+    pub fn mergeable(&self, max_bytes: u64, max_ms: i64) -> Vec<Link> {
+        let (mut from, mut bytes) = (self.links.len(), 0);
+        let last_ms = self.links.back().map_or(0, |link| link.span.dated_ms);
+        // An object's records are dated by its predecessor too, so the first one is never merged.
+        for index in (1..self.links.len()).rev() {
+            let (Link { level, span, .. }, previous) = (self.links[index], self.links[index - 1]);
+            let is_near = |ms: i64| ms.abs_diff(last_ms) <= max_ms.unsigned_abs();
+            let fits = bytes + span.bytes <= max_bytes && is_near(previous.span.dated_ms);
+            // A shortened object has lost its size.
+            if level > 0 || span.bytes == 0 || !fits {
+                break;
+            }
+            if span.bytes <= bytes {
+                from = index;
+            }
+            bytes += span.bytes;
+        }
+        let is_worthwhile = self.links.len() - from >= MERGED_OBJECTS_MIN;
+        self.links.range(from..).copied().filter(|_| is_worthwhile).collect()
+    }
+
+    /// Replaces the newest objects with one that has their records.
+    ///
+    /// # Panics
+    /// If `merged` has other offsets than they do.
+    pub fn merge(&mut self, merged: Link) {
+        let from = self.links.partition_point(|link| link.span.start < merged.span.start);
+        let replaced = (self.links[from].span.start, self.head.all.end);
+        assert_eq!(replaced, (merged.span.start, merged.span.end), "a merge keeps all offsets");
+        self.links.truncate(from);
+        self.links.push_back(merged);
     }
 
     /// Drops links from the front while `is_removed` accepts their span and the remaining size.

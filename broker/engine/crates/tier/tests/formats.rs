@@ -66,12 +66,17 @@ fn backup() -> Backup {
         configs: [("retention.ms".into(), "-1".into())].into(),
         deleted_ms: Some(4_000),
         is_restoring: false,
-        coverage: Coverage { ends: vec![2, 0], unsettled_ms: Some((3_000, 3_010)) },
+        coverage: Coverage {
+            ends: vec![2, 0],
+            unsettled_ms: Some((3_000, 3_010)),
+            ..Default::default()
+        },
     };
     Backup {
         id: id(9),
         written_ms: 5_000,
         checkpoint_ms: Some(3_000),
+        oldest_point: None,
         topics: vec![topic],
         ..Backup::default()
     }

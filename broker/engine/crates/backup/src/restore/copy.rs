@@ -19,12 +19,12 @@ use headrace_tier::keys::PartitionKeys;
 use headrace_tier::Cut;
 use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::marker::Marker;
-use tokio::sync::Semaphore;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
 use super::reader::{Reader, Step};
+use super::slots::Slots;
 use crate::error::{refusal, unavailable, Result};
 use crate::service::{backoff, lock, Service};
 use crate::tracking::{is_uploaded, Replica};
@@ -37,7 +37,9 @@ const MAX_PENDING_BYTES: usize = 2 << 20;
 const MAX_UNSAVED_BYTES: u64 = 512 << 20;
 
 pub(crate) async fn run(service: Arc<Service>) {
-    let permits = Arc::new(Semaphore::new(service.deps.env.threads.cores().max(4)));
+    let (slots, count) = (Arc::new(Slots::default()), service.deps.env.threads.cores().max(4));
+    let assigned = slots.clone();
+    service.spawn(async move { assigned.assign(count).await });
     let mut running: BTreeMap<ReplicaGroupId, (i32, AbortHandle)> = BTreeMap::new();
     let (mut tasks, mut finished) = (JoinSet::new(), Vec::new());
     let has_restore = |image: &Image| image.topics().any(|topic| topic.active_restore().is_some());
@@ -60,7 +62,7 @@ pub(crate) async fn run(service: Arc<Service>) {
                     Copy { service: service.clone(), replica, source, cut, epoch: offsets.epoch };
                 running.insert(
                     group,
-                    task.unwrap_or_else(|| (offsets.epoch, tasks.spawn(copy.run(permits.clone())))),
+                    task.unwrap_or_else(|| (offsets.epoch, tasks.spawn(copy.run(slots.clone())))),
                 );
             }
         }
@@ -92,16 +94,26 @@ struct Copy {
     epoch: i32,
 }
 
+enum Attempt {
+    Finished,
+    /// A more urgent partition needs the slot.
+    Yielded,
+}
+
 impl Copy {
     /// Retries until the partition is restored, and returns its topic ID and index.
-    async fn run(self, permits: Arc<Semaphore>) -> (Uuid, i32) {
+    async fn run(self, slots: Arc<Slots>) -> (Uuid, i32) {
         let (handle, mut failures) = (&self.replica.handle, 0);
+        let rank = self.source.rank.unwrap_or_default();
         loop {
-            let (permit, end) = (permits.acquire().await, handle.offsets().log_end);
-            let Err(error) = Box::pin(self.attempt()).await else {
-                return (self.replica.topic.id, self.replica.index);
+            let slot = slots.acquire(rank, handle.group()).await;
+            let end = handle.offsets().log_end;
+            let error = match Box::pin(self.attempt(|| slots.is_outranked(rank))).await {
+                Ok(Attempt::Finished) => return (self.replica.topic.id, self.replica.index),
+                Ok(Attempt::Yielded) => continue,
+                Err(error) => error,
             };
-            drop(permit);
+            drop(slot);
             failures = if handle.offsets().log_end > end { 1 } else { failures + 1 };
             if u32::is_power_of_two(failures) {
                 tracing::warn!(partition = %handle.name(), %error, "a restore failed; retrying");
@@ -111,7 +123,7 @@ impl Copy {
         }
     }
 
-    async fn attempt(&self) -> Result<()> {
+    async fn attempt(&self, must_yield: impl Fn() -> bool) -> Result<Attempt> {
         let (handle, cut) = (&self.replica.handle, self.cut);
         let mut offsets = handle.offsets_changed();
         let committed = offsets.wait_for(|offsets| offsets.high_watermark >= offsets.log_end);
@@ -122,12 +134,13 @@ impl Copy {
             .log_end;
         let mut log =
             Appender { handle, epoch: self.epoch, end, pending: VecDeque::new(), bytes: 0 };
-        let RestoreSource { url, cluster, topic, .. } = &self.source;
+        let RestoreSource { url, cluster, topic, point, .. } = &self.source;
         let keys =
             PartitionKeys { cluster: *cluster, topic: *topic, partition: self.replica.index };
         let mut start = cut.start;
         if let Some(mut reader) =
-            Reader::open(self.service.node().remote().archive(url, keys), cut, end).await?
+            Reader::open(self.service.node().remote().archive(url, keys), cut, end, point.is_some())
+                .await?
         {
             start = reader.start();
             while let Some(step) = reader.next().await? {
@@ -141,6 +154,9 @@ impl Copy {
                 }
                 lock(&self.service.restore_errors).remove(&handle.group());
                 self.await_uploads().await?;
+                if must_yield() && reader.position() < cut.end {
+                    return log.drain(0).await.map(|()| Attempt::Yielded);
+                }
             }
         }
         log.skip_to(cut.end).await?;
@@ -156,7 +172,7 @@ impl Copy {
                 sleep(TICK).await;
             }
         };
-        timeout(APPEND_TIMEOUT, durable).await.map_err(unavailable)
+        timeout(APPEND_TIMEOUT, durable).await.map(|()| Attempt::Finished).map_err(unavailable)
     }
 
     /// Leaves the offsets of a damaged object empty, if the operator has allowed that.

@@ -118,7 +118,7 @@ async fn replay_topic<S: Default>(
         }
         warnings.extend(plan.warnings);
         let archive = source.archive(service, saved.id, index);
-        if let Some(mut reader) = Reader::open(archive, cut, 0).await? {
+        if let Some(mut reader) = Reader::open(archive, cut, 0, source.point.is_some()).await? {
             while let Some(step) = reader.next().await? {
                 match step {
                     Step::Batches(batches) => {

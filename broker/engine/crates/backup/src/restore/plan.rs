@@ -1,7 +1,6 @@
 //! Decides which manifest and offsets each partition is restored from.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use headrace_cluster::controller::command::NewTopic;
 use headrace_cluster::controller::names;
@@ -20,7 +19,7 @@ use crate::audit;
 use crate::error::{refusal, unavailable, BackupError, Result};
 use crate::service::{try_all, Service};
 
-const CONCURRENT_PARTITIONS: usize = 32;
+const CONCURRENT_PARTITIONS: usize = 64;
 const MAX_PARTITION_WARNINGS: usize = 10;
 
 #[derive(Clone)]
@@ -28,6 +27,10 @@ pub(super) struct TopicPlan {
     pub restored: RestoredTopic,
     pub report: RestoredTopicReport,
     pub warnings: Vec<String>,
+    /// Whether compaction has removed values that were current at the time to restore.
+    pub is_compacted_since: bool,
+    /// Everything that was committed to the topic before this time is restored.
+    pub checkpoint_ms: Option<i64>,
 }
 
 pub(super) struct PartitionPlan {
@@ -77,19 +80,7 @@ pub(super) async fn topic(
         let hint = "to keep them, add --config retention.ms=-1";
         warnings.push(format!("retention.ms will delete its oldest records; {hint}"));
     }
-    if replication_factor < saved.replication_factor {
-        warnings.push(format!(
-            "it gets {replication_factor} of its {} replicas, one per node",
-            saved.replication_factor
-        ));
-    }
-    if saved.is_restoring {
-        warnings
-            .push("it was still being restored in that cluster, so it may be incomplete".into());
-    }
-    if config.pauses_uploads {
-        warnings.push("its uploads were paused, so records may be missing".to_owned());
-    }
+    warnings.extend(topic_warnings(saved, &config, replication_factor));
     // Derived, so that a repeated cluster restore gives the topic the ID that its offsets have.
     let topic_id = Uuid::from_u128(
         saved.id.as_u128().wrapping_add(image.cluster_uuid().unwrap_or_default().as_u128()),
@@ -100,17 +91,44 @@ pub(super) async fn topic(
         configs: configs.into_iter().map(|(key, value)| (key, Some(value))).collect(),
         ..NewTopic::with_defaults(name, topic_id)
     };
+    let checkpoint_ms = checkpoint_ms(source, saved, &config);
     let source = RestoreSource {
         url: source.url.clone(),
         cluster: source.cluster,
         topic: saved.id,
         skips_damage: source.skips_damage,
+        point: source.point,
+        rank: Some(request.selection.rank(name, report.bytes)),
     };
     let restored =
         RestoredTopic { topic, source, cuts: parts.iter().map(|part| part.cut).collect() };
     let warnings =
         warnings.into_iter().map(|warning| format!("topic '{name}': {warning}")).collect();
-    Ok(TopicPlan { restored, report, warnings })
+    let is_compacted_since =
+        heads().any(|head| until_ms.is_some_and(|ms| ms < head.base.newest_ms));
+    Ok(TopicPlan { restored, report, warnings, is_compacted_since, checkpoint_ms })
+}
+
+/// Release 0.4.0 dated only the cluster's checkpoint, which covers no deleted or paused topic.
+fn checkpoint_ms(source: &Source, saved: &TopicBackup, config: &TopicConfig) -> Option<i64> {
+    let is_covered = saved.deleted_ms.is_none() && !config.pauses_uploads;
+    saved.coverage.checkpoint_ms.or(source.backup.checkpoint_ms.filter(|_| is_covered))
+}
+
+fn topic_warnings(saved: &TopicBackup, config: &TopicConfig, replicas: i16) -> Vec<String> {
+    let mut warnings = Vec::new();
+    if replicas < saved.replication_factor {
+        let saved = saved.replication_factor;
+        warnings.push(format!("it gets {replicas} of its {saved} replicas, one per node"));
+    }
+    if saved.is_restoring {
+        warnings
+            .push("it was still being restored in that cluster, so it may be incomplete".into());
+    }
+    if config.pauses_uploads {
+        warnings.push("its uploads were paused, so records may be missing".to_owned());
+    }
+    warnings
 }
 
 /// Returns the first few distinct warnings, and counts the rest.
@@ -131,24 +149,17 @@ pub(super) async fn partitions(
     saved: &TopicBackup,
     until_ms: Option<i64>,
 ) -> Result<Vec<PartitionPlan>> {
-    let config = TopicConfig::effective(&saved.configs, &source.settings.cluster);
-    let rules = Arc::new(Rules {
-        coverage: saved.coverage.clone(),
-        until_ms,
-        is_complete: !config.pauses_uploads,
-        skips_damage: source.skips_damage,
-        has_group_offsets: saved.name == names::CONSUMER_OFFSETS,
-    });
+    let rules = &Rules::new(source, saved, until_ms);
     let plan = |index| {
-        let (archive, rules) = (source.archive(service, saved.id, index), rules.clone());
-        let name = saved.name.clone();
+        let (archive, name) = (source.archive(service, saved.id, index), &saved.name);
         async move {
-            match partition(&archive, &rules).await {
+            let _permit = source.partition_permits.acquire().await;
+            match Box::pin(partition(&archive, rules)).await {
                 Err(BackupError::Conflict(why)) => {
                     Err(BackupError::Conflict(format!("{name}/{index}: {why}")))
                 }
                 // Groups are better off with most of their offsets than with none.
-                Ok(plan) if !rules.skips_damage && !names::is_internal(&name) => {
+                Ok(plan) if !rules.skips_damage && !names::is_internal(name) => {
                     Ok(plan.or_empty(&rules.coverage, index))
                 }
                 plan => plan.map_err(|error| unavailable(format!("{name}/{index}: {error}"))),
@@ -222,13 +233,32 @@ async fn choose_last(
 }
 
 /// What decides how a topic's partitions are restored.
-struct Rules {
+pub(super) struct Rules {
     coverage: Coverage,
     until_ms: Option<i64>,
     /// Whether the bucket must have everything that the checkpoint covers.
     is_complete: bool,
     skips_damage: bool,
     has_group_offsets: bool,
+    /// Whether only the manifests that the checkpoint names are used.
+    is_point: bool,
+    /// Whether the plan checks that every object exists.
+    pub checks_objects: bool,
+}
+
+impl Rules {
+    pub fn new(source: &Source, saved: &TopicBackup, until_ms: Option<i64>) -> Rules {
+        let config = TopicConfig::effective(&saved.configs, &source.settings.cluster);
+        Rules {
+            coverage: saved.coverage.clone(),
+            until_ms,
+            is_complete: !config.pauses_uploads,
+            skips_damage: source.skips_damage,
+            has_group_offsets: saved.name == names::CONSUMER_OFFSETS,
+            is_point: source.point.is_some(),
+            checks_objects: true,
+        }
+    }
 }
 
 /// Returns a manifest and a warning. Changes the cut if the checkpoint is of another history.
@@ -238,6 +268,11 @@ async fn choose(
     cut: &mut Cut,
 ) -> Result<Option<(Manifest, Option<String>)>, RemoteError> {
     let (index, covered_end) = (archive.keys.partition, cut.covered_end);
+    let named = rules.coverage.manifest(index);
+    if rules.is_point {
+        let Some(id) = named else { return Ok(None) };
+        return Ok(Some((archive.read_manifest(id).await?.0, None)));
+    }
     let is_accepted = |head: &Head| rules.coverage.accepts(index, head);
     let Some((manifest, is_amiss)) = choose_manifest(archive, is_accepted).await? else {
         return Ok(None);
@@ -268,6 +303,16 @@ async fn choose(
         }
         return Ok(Some((earlier, Some(warning))));
     }
+    // A repair uploads everything after a missing object again, in several revisions.
+    if let Some(id) = named.filter(|_| head.all.end < covered_end) {
+        match archive.read_manifest(id).await {
+            Ok((named, _)) if named.head.forked_ms == head.forked_ms => {
+                return Ok(Some((named, None)));
+            }
+            Err(error) if !error.is_damage() => return Err(error),
+            _ => {}
+        }
+    }
     // Compaction has removed the offsets that were current at the checkpoint.
     if rules.has_group_offsets && head.base.end > covered_end {
         let is_exact = |head: &Head| {
@@ -295,7 +340,7 @@ async fn has_record_until(
     }
 }
 
-async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
+pub(super) async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
     let (index, Rules { coverage, until_ms, .. }) = (archive.keys.partition, rules);
     let (covered_end, unsettled_ms) = (coverage.end(index), coverage.unsettled_ms);
     let mut cut = Cut { covered_end, unsettled_ms, until_ms: *until_ms, ..Cut::default() };
@@ -337,9 +382,12 @@ async fn partition(archive: &Archive, rules: &Rules) -> Result<PartitionPlan> {
             result => result?,
         }
     }
-    let links = audit::links(archive, &manifest, cut.start..cut.end).await?;
-    if let Some(link) = audit::unlisted(archive, links).await?.first() {
-        warnings.push(tolerate(RemoteError::NotFound(archive.keys.object(link.id)).to_string())?);
+    if rules.checks_objects {
+        let links = audit::links(archive, &manifest, cut.start..cut.end).await?;
+        if let Some(link) = audit::unlisted(archive, links).await?.first() {
+            let error = RemoteError::NotFound(archive.keys.object(link.id));
+            warnings.push(tolerate(error.to_string())?);
+        }
     }
     Ok(PartitionPlan { cut, head: Some(manifest.head), warnings })
 }

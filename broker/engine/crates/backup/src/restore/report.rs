@@ -15,8 +15,13 @@ pub struct RestoreRequest {
     pub url: Option<String>,
     /// Needed if several clusters have backups there.
     pub cluster_uuid: Option<Uuid>,
+    /// Restores the last restore point up to this time, instead of the newest records.
+    pub at_ms: Option<i64>,
     /// Without a topic, the whole cluster is restored.
     pub topic: Option<TopicChoice>,
+    /// Which topics a cluster restore creates, and in which order.
+    #[serde(default)]
+    pub selection: TopicSelection,
     /// Replace the saved configuration of every restored topic.
     pub configs: BTreeMap<String, String>,
     /// Leaves out the records of missing and corrupt objects, instead of waiting for them.
@@ -34,6 +39,56 @@ pub struct TopicChoice {
     pub id: Option<Uuid>,
     /// The last timestamp to restore.
     pub until_ms: Option<i64>,
+}
+
+/// Each entry is a topic's name, or a prefix that ends in `*`.
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TopicSelection {
+    /// The default is all topics.
+    pub only: Vec<String>,
+    pub exclude: Vec<String>,
+    /// Copied in this order, before the others. Those follow from the smallest to the largest.
+    pub first: Vec<String>,
+}
+
+fn matches(pattern: &str, name: &str) -> bool {
+    pattern.strip_suffix('*').map_or(pattern == name, |prefix| name.starts_with(prefix))
+}
+
+impl TopicSelection {
+    /// Returns a pattern that matches none of `names`.
+    pub(super) fn unmatched(&self, names: &[&str]) -> Option<&String> {
+        let mut patterns = self.only.iter().chain(&self.exclude).chain(&self.first);
+        patterns.find(|pattern| !names.iter().any(|name| matches(pattern, name)))
+    }
+
+    pub(super) fn includes(&self, name: &str) -> bool {
+        let is_in = |patterns: &[String]| patterns.iter().any(|pattern| matches(pattern, name));
+        (self.only.is_empty() || is_in(&self.only)) && !is_in(&self.exclude)
+    }
+
+    pub(super) fn rank(&self, name: &str, bytes: u64) -> u64 {
+        let position = self.first.iter().position(|pattern| matches(pattern, name));
+        position.map_or(self.first.len() as u64 + bytes, |position| position as u64)
+    }
+}
+
+#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BackupChoice {
+    /// The default is this cluster's own backup.
+    pub url: Option<String>,
+    /// Needed if several clusters have backups there.
+    pub cluster_uuid: Option<Uuid>,
+}
+
+#[derive(Clone, Debug, Serialize, JsonSchema)]
+pub struct History {
+    pub url: String,
+    pub cluster_uuid: Uuid,
+    /// The times of the restore points, oldest first.
+    pub points_ms: Vec<i64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]

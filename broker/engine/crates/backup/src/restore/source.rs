@@ -1,25 +1,51 @@
 //! Finds the backup to restore from.
 
+use std::sync::Arc;
+
 use headrace_cluster::controller::storage::SavedSettings;
 use headrace_cluster::image::Image;
 use headrace_cluster::remote::{Archive, Store};
-use headrace_tier::keys::PartitionKeys;
-use headrace_tier::{Backup, TopicBackup};
+use headrace_tier::keys::{self, PartitionKeys};
+use headrace_tier::{Backup, ObjectId, TopicBackup};
+use tokio::sync::Semaphore;
 use uuid::Uuid;
 
-use super::report::{RestoreReport, RestoreRequest, TopicChoice};
-use crate::catalog;
+use super::report::{BackupChoice, RestoreReport, TopicChoice};
 use crate::error::{refusal, BackupError, Result};
 use crate::service::Service;
+use crate::{catalog, points};
 
+/// The requests that one plan sends at once.
+const CONCURRENT_REQUESTS: usize = 128;
+/// The partitions that one plan works on at once. Each holds the links to all of its objects.
+const CONCURRENT_PARTITIONS: usize = 64;
+
+#[derive(Clone)]
 pub(super) struct Source {
+    store: Store,
     pub url: String,
     pub cluster: Uuid,
     pub backup: Backup,
+    /// Set if `backup` is a chosen restore point, which limits each partition to its manifest.
+    pub point: Option<ObjectId>,
     pub settings: SavedSettings,
     pub skips_damage: bool,
+    pub partition_permits: Arc<Semaphore>,
     /// The number of newer backups that are corrupt or missing.
     skipped: usize,
+}
+
+/// Decides among the clusters that have a backup at a URL.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Purpose<'a> {
+    Cluster,
+    Topic(&'a str),
+    Inspection,
+}
+
+fn settings(backup: &Backup) -> Result<SavedSettings> {
+    let newer = |_| BackupError::Invalid("the backup needs a newer release of Headrace".into());
+    serde_json::from_value(backup.settings.clone()).map_err(newer)
 }
 
 fn age(now_ms: i64, then_ms: i64) -> String {
@@ -44,42 +70,37 @@ fn ambiguous(url: &str, found: &[(Uuid, (Backup, usize))], now_ms: i64) -> Backu
 }
 
 impl Source {
+    /// Opens the newest backup.
     pub async fn open(
         service: &Service,
         image: &Image,
-        request: &RestoreRequest,
+        choice: &BackupChoice,
+        purpose: Purpose<'_>,
+        skips_damage: bool,
     ) -> Result<Source> {
-        let own_url = image.storage().url.as_ref();
         let missing =
             || BackupError::Invalid("the cluster has no bucket; name one with --from".into());
-        let url = request.url.as_ref().or(own_url).ok_or_else(missing)?.clone();
-        let store = service.node().remote().store(&url);
-        let own = image.cluster_uuid();
-        let named = match request
-            .cluster_uuid
-            .or(own.filter(|_| request.url.is_none() && request.topic.is_some()))
+        let url = choice.url.as_ref().or(image.storage().url.as_ref()).ok_or_else(missing)?.clone();
+        let store = service.node().remote().store(&url).patient(CONCURRENT_REQUESTS);
+        let (own, is_import) = (image.cluster_uuid(), purpose == Purpose::Cluster);
+        let named = match choice.cluster_uuid.or(own.filter(|_| choice.url.is_none() && !is_import))
         {
             Some(cluster) => vec![cluster],
             None => clusters(&store).await?,
         };
         let mut found = Vec::new();
         for cluster in named {
-            found.extend(
-                catalog::newest(image, &store, cluster, true)
-                    .await?
-                    .map(|newest| (cluster, newest)),
-            );
+            let newest = catalog::newest(image, &store, cluster, true).await?;
+            found.extend(newest.map(|newest| (cluster, newest)));
         }
-        if request.topic.is_none() && found.len() > 1 {
-            found.retain(|(cluster, _)| Some(*cluster) != own);
-        }
-        if let Some(choice) = request.topic.as_ref().filter(|_| found.len() > 1) {
-            found.retain(|(_, (backup, _))| {
-                backup.topics.iter().any(|topic| topic.name == choice.name)
+        if found.len() > 1 {
+            found.retain(|(cluster, (backup, _))| match purpose {
+                Purpose::Topic(name) => backup.topics.iter().any(|topic| topic.name == name),
+                Purpose::Cluster | Purpose::Inspection => Some(*cluster) != own,
             });
         }
         // A repeated cluster restore continues with the same source.
-        let imported = image.storage().imported_cluster.filter(|_| request.topic.is_none());
+        let imported = image.storage().imported_cluster.filter(|_| is_import);
         if found.iter().any(|(cluster, _)| Some(*cluster) == imported) {
             found.retain(|(cluster, _)| Some(*cluster) == imported);
         }
@@ -91,33 +112,82 @@ impl Source {
                 "{url} has no matching backup; use the URL that `headrace storage set` was given"
             ))
         })?;
-        if request.topic.is_none() && Some(cluster) == own {
+        if is_import && Some(cluster) == own {
             return Err(BackupError::Invalid(format!(
                 "a cluster cannot be restored from itself; --from must be the URL that the other \
                  cluster's `headrace storage set` was given, and {url} has only this one's backup"
             )));
         }
-        if skipped > 0 && !request.skip_damaged {
-            if Some(cluster) == own && Some(&url) == own_url {
-                return Err(BackupError::Conflict(String::from(
-                    "the newest backup is corrupt or missing; write a new one with `headrace \
-                     storage flush`, or use an older one with --skip-damaged",
-                )));
-            }
-            return Err(refusal(format!(
-                "the newest backup of cluster {cluster} is corrupt or missing"
-            )));
-        }
-        let settings = serde_json::from_value(backup.settings.clone());
-        let newer = |_| BackupError::Invalid("the backup needs a newer release of Headrace".into());
         Ok(Source {
+            store,
             url,
             cluster,
-            settings: settings.map_err(newer)?,
+            settings: settings(&backup)?,
             backup,
-            skips_damage: request.skip_damaged,
+            point: None,
+            skips_damage,
+            partition_permits: Arc::new(Semaphore::new(CONCURRENT_PARTITIONS)),
             skipped,
         })
+    }
+
+    pub fn is_own(&self, image: &Image) -> bool {
+        (Some(self.cluster), Some(&self.url))
+            == (image.cluster_uuid(), image.storage().url.as_ref())
+    }
+
+    /// Fails if a newer backup than this one is damaged, unless damage may be skipped.
+    pub fn check_newest(&self, image: &Image) -> Result<()> {
+        match self.skipped > 0 && !self.skips_damage {
+            false => Ok(()),
+            true if self.is_own(image) => Err(BackupError::Conflict(String::from(
+                "the newest backup is corrupt or missing; write a new one with `headrace storage \
+                 flush`, or use an older one with --skip-damaged",
+            ))),
+            true => Err(refusal(format!(
+                "the newest backup of cluster {} is corrupt or missing",
+                self.cluster
+            ))),
+        }
+    }
+
+    /// Returns the restore points with their times, in the order in which they were written.
+    pub async fn points(&self) -> Result<Vec<(ObjectId, i64)>> {
+        let ids = self.store.list_ids(&keys::backups(self.cluster)).await?;
+        Ok(points::since(&ids, self.backup.oldest_point))
+    }
+
+    pub async fn at_point(&self, id: ObjectId) -> Result<Source> {
+        let backup =
+            catalog::read(&self.store, self.cluster, id).await.map_err(|error| {
+                match error.is_damage() {
+                    true => {
+                        BackupError::Conflict(format!("{error}; choose an earlier time with --at"))
+                    }
+                    false => error.into(),
+                }
+            })?;
+        let settings = settings(&backup)?;
+        Ok(Source { backup, settings, point: Some(id), skipped: 0, ..self.clone() })
+    }
+
+    /// Returns the last restore point up to `at_ms`, or the newest backup without a time.
+    pub async fn at(self, at_ms: Option<i64>, now_ms: i64) -> Result<Source> {
+        let Some(at_ms) = at_ms else { return Ok(self) };
+        let points = self.points().await?;
+        if let Some(&(id, _)) = points.iter().rfind(|(_, time_ms)| *time_ms <= at_ms) {
+            return self.at_point(id).await;
+        }
+        Err(BackupError::NotFound(match points.first() {
+            Some(&(_, first_ms)) => format!(
+                "no restore point is that old; the oldest is from {}; list them with: headrace \
+                 storage history",
+                age(now_ms, first_ms)
+            ),
+            None => "the backup has no restore points; they are kept for \
+                     remote.backup.retention.ms"
+                .to_owned(),
+        }))
     }
 
     pub fn report(&self, dry_run: bool) -> RestoreReport {
@@ -139,11 +209,18 @@ impl Source {
     pub fn topic(&self, choice: &TopicChoice, now_ms: i64) -> Result<&TopicBackup> {
         let name = &choice.name;
         let matches = |t: &&TopicBackup| t.name == *name && choice.id.is_none_or(|id| id == t.id);
-        match self.backup.topics.iter().filter(matches).collect::<Vec<_>>()[..] {
+        let mut topics: Vec<_> = self.backup.topics.iter().filter(matches).collect();
+        topics.retain(|topic| self.point.is_none() || topic.deleted_ms.is_none());
+        match topics[..] {
             [topic] => Ok(topic),
+            [] if self.point.is_some() => Err(BackupError::NotFound(format!(
+                "topic '{name}' did not exist at the restore point from {}",
+                age(now_ms, self.backup.written_ms)
+            ))),
             [] => Err(BackupError::NotFound(format!(
                 "the backup of cluster {} has no topic '{name}'; a deleted topic is kept for \
-                 remote.deleted.topic.retention.ms",
+                 remote.backup.retention.ms or remote.deleted.topic.retention.ms, whichever is \
+                 longer",
                 self.cluster
             ))),
             ref topics => {
@@ -164,7 +241,9 @@ impl Source {
 
     pub fn archive(&self, service: &Service, topic: Uuid, partition: i32) -> Archive {
         let keys = PartitionKeys { cluster: self.cluster, topic, partition };
-        service.node().remote().archive(&self.url, keys)
+        let mut archive = service.node().remote().archive(&self.url, keys);
+        archive.store = self.store.clone();
+        archive
     }
 }
 

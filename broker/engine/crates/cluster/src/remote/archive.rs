@@ -83,6 +83,12 @@ impl Archive {
         Ok(Page { links })
     }
 
+    /// Reads the index of a records object.
+    pub async fn index(&self, link: &Link) -> Result<Arc<Index>, RemoteError> {
+        let Link { id, size, crc, .. } = *link;
+        self.cached(self.keys.object(id), Pointer { id, size, crc }).await
+    }
+
     /// Returns the first block whose span `matches`. If a block matches, so must every span that
     /// contains it.
     pub async fn find(
@@ -123,8 +129,7 @@ impl Archive {
                 push(&mut stack, &mut page.links.iter());
                 continue;
             }
-            let pointer = Pointer { id: link.id, size: link.size, crc: link.crc };
-            let index: Arc<Index> = self.cached(self.keys.object(link.id), pointer).await?;
+            let index = self.index(&link).await?;
             let locate = |block| Located { link, index: index.clone(), block };
             let is_match = |span: Span| span.start < span.end && matches(&span);
             let mut blocks = (0..index.blocks.len()).map(locate).filter(|b| is_match(b.span()));

@@ -16,6 +16,7 @@ use tokio::sync::{watch, Notify, Semaphore};
 use tokio::time::Instant;
 
 use super::store::RemoteError;
+use crate::controller::bucket_faults::Subject;
 
 const PIN_TIME: Duration = Duration::from_secs(2);
 /// A failure is remembered for this long, which limits the rate of retries.
@@ -58,12 +59,19 @@ pub(super) struct Cache {
     entries: Mutex<BTreeMap<Key, Entry>>,
     unpinned: Notify,
     downloads: Semaphore,
+    /// An offset for each partition in which a consumer's read has met damage.
+    unreadable: Mutex<BTreeMap<Subject, i64>>,
 }
 
 impl Cache {
     pub fn new(capacity: usize) -> Cache {
         let downloads = Semaphore::new((capacity / BYTES_PER_DOWNLOAD).max(MIN_DOWNLOADS));
-        Cache { capacity, entries: Mutex::default(), unpinned: Notify::new(), downloads }
+        let (entries, unpinned, unreadable) = Default::default();
+        Cache { capacity, entries, unpinned, downloads, unreadable }
+    }
+
+    pub fn unreadable(&self) -> MutexGuard<'_, BTreeMap<Subject, i64>> {
+        self.unreadable.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn entries(&self) -> MutexGuard<'_, BTreeMap<Key, Entry>> {

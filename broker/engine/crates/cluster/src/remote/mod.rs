@@ -6,12 +6,14 @@ mod cache;
 mod reads;
 mod store;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use headrace_env::Env;
 use headrace_tier::keys::PartitionKeys;
 use uuid::Uuid;
 
+use crate::controller::bucket_faults::Subject;
 use crate::image::Image;
 pub use archive::{Archive, Located};
 use cache::Cache;
@@ -52,6 +54,11 @@ impl Remote {
             .zip(image.cluster_uuid())
             .ok_or_else(|| RemoteError::Unavailable("the cluster has no bucket".to_owned()))?;
         Ok(self.archive(url, PartitionKeys { cluster, topic, partition }))
+    }
+
+    /// Returns where consumers have met missing or corrupt objects since the last call.
+    pub fn take_unreadable(&self) -> BTreeMap<Subject, i64> {
+        std::mem::take(&mut self.cache.unreadable())
     }
 
     /// Frees the cached data that has not been used for a minute, and returns the size of the rest.

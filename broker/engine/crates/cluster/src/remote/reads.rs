@@ -34,11 +34,18 @@ impl Archive {
         manifest: &Manifest,
         offset: i64,
     ) -> Result<(Located, Arc<Bytes>), RemoteError> {
-        let located = self.find(manifest, |span| span.end > offset).await?;
-        let located =
-            located.ok_or_else(|| RemoteError::NotFound(format!("for offset {offset}")))?;
-        let block = self.block(&located).await?;
-        Ok((located, block))
+        let load = async {
+            let located = self.find(manifest, |span| span.end > offset).await?;
+            let located =
+                located.ok_or_else(|| RemoteError::NotFound(format!("for offset {offset}")))?;
+            let block = self.block(&located).await?;
+            Ok((located, block))
+        };
+        load.await.inspect_err(|error: &RemoteError| {
+            if error.is_damage() {
+                self.cache.unreadable().insert((self.keys.topic, self.keys.partition), offset);
+            }
+        })
     }
 
     /// Returns up to `max_bytes` of the batches that end within `offsets`, and at least one. Reads

@@ -9,6 +9,7 @@ use bytes::Bytes;
 use headrace_env::{BucketError, BucketRequest, Buckets};
 use headrace_tier::frame::{self, Document};
 use headrace_tier::{FormatError, ObjectId};
+use tokio::sync::Semaphore;
 
 const READ_TIMEOUT: Duration = Duration::from_secs(20);
 const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
@@ -17,6 +18,8 @@ const MIN_BYTES_PER_SECOND: u64 = 128 << 10;
 const KEYS_PER_DELETE: usize = 256;
 /// A document that is corrupt this many times in a row is corrupt in the bucket.
 const READ_ATTEMPTS: usize = 3;
+/// The pauses between them double from 250 ms, and add up to a minute.
+const BUSY_RETRIES: u32 = 8;
 
 pub const REQUEST_KINDS: [&str; 4] = ["put", "get", "list", "delete"];
 
@@ -61,11 +64,20 @@ pub struct Store {
     buckets: Arc<dyn Buckets>,
     url: Arc<str>,
     counts: Arc<RequestCounts>,
+    /// See [`Self::patient`].
+    permits: Option<Arc<Semaphore>>,
 }
 
 impl Store {
     pub(super) fn new(buckets: Arc<dyn Buckets>, url: &str, counts: Arc<RequestCounts>) -> Store {
-        Store { buckets, url: url.into(), counts }
+        Store { buckets, url: url.into(), counts, permits: None }
+    }
+
+    /// Returns a store for a job that cannot simply be repeated. Its clones send at most
+    /// `concurrency` requests at once, and wait while the bucket throttles them.
+    #[must_use]
+    pub fn patient(self, concurrency: usize) -> Store {
+        Store { permits: Some(Arc::new(Semaphore::new(concurrency))), ..self }
     }
 
     pub fn url(&self) -> &str {
@@ -76,36 +88,48 @@ impl Store {
         &self,
         kind: Kind,
         (key, bytes): (&str, u64),
-        request: BucketRequest<T>,
+        request: impl Fn() -> BucketRequest<T>,
     ) -> Result<T, RemoteError> {
         let limit = if matches!(kind, Kind::Get) { READ_TIMEOUT } else { WRITE_TIMEOUT };
         let limit = limit + Duration::from_secs(bytes / MIN_BYTES_PER_SECOND);
-        self.counts.requests[kind as usize].fetch_add(1, Ordering::Relaxed);
-        let reason = match tokio::time::timeout(limit, request).await {
-            Ok(Ok(response)) => return Ok(response),
-            Ok(Err(BucketError::NotFound)) if matches!(kind, Kind::Get) => {
-                return Err(RemoteError::NotFound(key.to_owned()));
-            }
-            Ok(Err(BucketError::NotFound)) => "the bucket does not exist".to_owned(),
-            Ok(Err(BucketError::Failed(reason))) => reason,
-            Err(_) => format!("no response within {} seconds", limit.as_secs()),
+        let (permit, mut retries) = match &self.permits {
+            Some(permits) => (permits.acquire().await.ok(), 0..BUSY_RETRIES),
+            None => (None, 0..0),
         };
-        self.counts.failures[kind as usize].fetch_add(1, Ordering::Relaxed);
+        let reason = loop {
+            self.counts.requests[kind as usize].fetch_add(1, Ordering::Relaxed);
+            let (reason, retry) = match tokio::time::timeout(limit, request()).await {
+                Ok(Ok(response)) => return Ok(response),
+                Ok(Err(BucketError::NotFound)) if matches!(kind, Kind::Get) => {
+                    return Err(RemoteError::NotFound(key.to_owned()));
+                }
+                Ok(Err(BucketError::NotFound)) => ("the bucket does not exist".to_owned(), None),
+                Ok(Err(BucketError::Failed(reason))) => (reason, None),
+                Ok(Err(BucketError::Busy(reason))) => (reason, retries.next()),
+                Err(_) => (format!("no response within {} seconds", limit.as_secs()), None),
+            };
+            self.counts.failures[kind as usize].fetch_add(1, Ordering::Relaxed);
+            let Some(retry) = retry else { break reason };
+            tokio::time::sleep(Duration::from_millis(250 << retry)).await;
+        };
+        drop(permit);
         let action = ["write to", "read from", "list", "delete from"][kind as usize];
         Err(RemoteError::Unavailable(format!("cannot {action} the bucket: {reason}")))
     }
 
     pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), RemoteError> {
         let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        self.send(Kind::Put, (key, bytes), self.buckets.put(&self.url, key, parts)).await?;
+        self.send(Kind::Put, (key, bytes), || self.buckets.put(&self.url, key, parts.clone()))
+            .await?;
         self.counts.uploaded_bytes.fetch_add(bytes, Ordering::Relaxed);
         Ok(())
     }
 
     pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, RemoteError> {
         let bytes = range.as_ref().map_or(0, |range| range.end - range.start);
-        let data =
-            self.send(Kind::Get, (key, bytes), self.buckets.get(&self.url, key, range)).await?;
+        let data = self
+            .send(Kind::Get, (key, bytes), || self.buckets.get(&self.url, key, range.clone()))
+            .await?;
         self.counts.downloaded_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
         Ok(data)
     }
@@ -144,7 +168,7 @@ impl Store {
 
     /// Returns the sorted names in a directory. Those of subdirectories end in a slash.
     pub async fn list(&self, directory: &str) -> Result<Vec<String>, RemoteError> {
-        let request = self.buckets.list(&self.url, directory);
+        let request = || self.buckets.list(&self.url, directory);
         let mut names = self.send(Kind::List, (directory, 0), request).await?;
         names.sort_unstable();
         names.dedup();
@@ -158,7 +182,7 @@ impl Store {
 
     pub async fn delete(&self, keys: &[String]) -> Result<(), RemoteError> {
         for chunk in keys.chunks(KEYS_PER_DELETE) {
-            self.send(Kind::Delete, ("", 0), self.buckets.delete(&self.url, chunk.to_vec()))
+            self.send(Kind::Delete, ("", 0), || self.buckets.delete(&self.url, chunk.to_vec()))
                 .await?;
         }
         Ok(())

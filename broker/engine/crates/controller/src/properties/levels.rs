@@ -90,6 +90,9 @@ const NEW_IN_4: &[&str] = &[
     "remote.upload.interval.ms",
 ];
 
+/// Keys introduced at level 5.
+const NEW_IN_5: &[&str] = &["remote.backup.retention.ms"];
+
 /// Keys restricted to their default at level 1, in addition to all keys that have no effect.
 const SETTABLE_SINCE_2: &[&str] = &[
     "auto.leader.rebalance.enable",
@@ -103,7 +106,7 @@ const SETTABLE_SINCE_2: &[&str] = &[
 
 /// Checks that the key exists at this level.
 pub(super) fn check_key(level: i32, key: &str) -> Result<(), String> {
-    let introduced = [(2, NEW_IN_2), (3, NEW_IN_3), (4, NEW_IN_4)];
+    let introduced = [(2, NEW_IN_2), (3, NEW_IN_3), (4, NEW_IN_4), (5, NEW_IN_5)];
     match introduced.iter().any(|(since, keys)| level < *since && keys.contains(&key)) {
         true => Err(upgrade_required(key)),
         false => Ok(()),

@@ -395,6 +395,10 @@ pub const CLUSTER: &[Property] = &[
     cluster("producer.state.max.entries", COUNT, "1000000", Support::Full,
         "Maximum producers that a node remembers, counted once for each replica. Beyond it, the \
          partitions with the most producers forget those that were inactive the longest."),
+    cluster("remote.backup.retention.ms", ValueKind::Long { min: -2, max: i64::MAX }, "-2",
+        Support::Full,
+        "How long restore points are kept in the bucket; 0 keeps none, and -1 all. -2 means seven \
+         days, or none in a bucket that release 0.4.0 has set."),
     cluster("remote.delete.delay.ms", ValueKind::Long { min: 1_000, max: MAX_I32 }, "3600000",
         Support::Full,
         "How long an object stays in the bucket after it was last needed, so that reads and \
@@ -496,6 +500,7 @@ pub const CLUSTER_WIDE: &[&str] = &[
     "partition.healing.delay.ms",
     "partition.healing.enable",
     "partition.healing.max.down.percent",
+    "remote.backup.retention.ms",
     "remote.delete.delay.ms",
     "remote.deleted.topic.retention.ms",
     "remote.upload.interval.ms",

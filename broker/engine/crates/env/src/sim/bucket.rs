@@ -106,7 +106,7 @@ impl SimBuckets {
             sleep(latency / 2).await;
             let result = match fault {
                 Some(BucketFault::Hang) => std::future::pending().await,
-                Some(BucketFault::Reject) => Err(BucketError::Failed("SlowDown".to_owned())),
+                Some(BucketFault::Reject) => Err(BucketError::Busy("SlowDown".to_owned())),
                 _ => execute(&mut buckets.state(), fault),
             };
             sleep(latency / 2).await;

@@ -132,6 +132,21 @@ pub(super) async fn create_missing(cx: &RequestContext, topics: &[CreatableTopic
     failed.collect()
 }
 
+/// Lets the backup upload the last records of `topics`. Returns what is left of `timeout`.
+async fn save_tails(cx: &RequestContext, topics: &[TopicRef], timeout: Duration) -> Duration {
+    const WAIT_MAX: Duration = Duration::from_secs(10);
+    let (image, start) = (cx.image(), tokio::time::Instant::now());
+    let id = |topic: &TopicRef| match topic {
+        TopicRef::Name(name) => image.topic(name).map(|topic| topic.id),
+        TopicRef::Id(id) => Some(*id),
+    };
+    if let Some(save) = cx.broker.before_deletion.get() {
+        let saved = save(topics.iter().filter_map(id).collect());
+        let _ = tokio::time::timeout(WAIT_MAX.min(timeout / 2), saved).await;
+    }
+    timeout.saturating_sub(start.elapsed())
+}
+
 pub(crate) async fn delete_topics(
     cx: RequestContext,
     request: DeleteTopicsRequest,
@@ -170,9 +185,9 @@ pub(crate) async fn delete_topics(
         Ok(reference)
     };
     let checked: Vec<_> = requested.iter().map(check).collect();
-    let topics = checked.iter().filter_map(|topic| topic.as_ref().ok()).cloned().collect();
-    let command = ControllerCommand::DeleteTopics { topics };
-    let applied = submit(&cx, request_timeout(request.timeout_ms), command).await;
+    let topics: Vec<_> = checked.iter().filter_map(|topic| topic.as_ref().ok()).cloned().collect();
+    let timeout = save_tails(&cx, &topics, request_timeout(request.timeout_ms)).await;
+    let applied = submit(&cx, timeout, ControllerCommand::DeleteTopics { topics }).await;
     let topic_response =
         |((name, id), result): ((Option<Str>, Uuid), Result<TopicResult, ApiError>)| match result {
             Ok(result) => DeletableTopicResult {

@@ -186,6 +186,8 @@ operations! {
     "storage_status" => storage::status,
     "storage_flush" => storage::flush,
     "storage_restore" => storage::restore,
+    "storage_history" => storage::history,
+    "storage_verify" => storage::verify,
     "kafka_request" => client::call,
     "produce" => client::produce,
     "fetch" => client::fetch,

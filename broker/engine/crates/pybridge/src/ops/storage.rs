@@ -1,9 +1,9 @@
 //! The cluster's bucket: set-up, status, flushes and restores.
 
-use headrace_bucket::normalize_url;
+use headrace_bucket::{check_new_url, normalize_url};
 use headrace_server::backup::{
-    BackupError, FlushProgress, FlushTicket, RestoreReport, RestoreRequest, StorageCheck,
-    StorageStatus,
+    BackupChoice, BackupError, FlushProgress, FlushTicket, History, RestoreReport, RestoreRequest,
+    StorageCheck, StorageStatus, VerifyProgress, VerifyRequest,
 };
 use schemars::JsonSchema;
 use serde::Deserialize;
@@ -36,6 +36,9 @@ pub struct SetStorage {
 
 pub async fn set(context: &Context, args: SetStorage) -> Outcome<StorageCheck> {
     let url = normalized(args.url)?;
+    if let Some(new) = url.as_ref().filter(|_| url != context.node.image().storage().url) {
+        check_new_url(new).map_err(|message| Failure::new(Code::InvalidArgument, message))?;
+    }
     to_json(&context.backups.set_bucket(url, args.dry_run).await.map_err(failure)?)
 }
 
@@ -62,4 +65,15 @@ pub async fn flush(context: &Context, args: Flush) -> Outcome<FlushProgress> {
 pub async fn restore(context: &Context, args: RestoreRequest) -> Outcome<RestoreReport> {
     let request = RestoreRequest { url: normalized(args.url.clone())?, ..args };
     to_json(&context.backups.restore(request).await.map_err(failure)?)
+}
+
+pub async fn history(context: &Context, args: BackupChoice) -> Outcome<History> {
+    let backup = BackupChoice { url: normalized(args.url)?, ..args };
+    to_json(&context.backups.history(backup).await.map_err(failure)?)
+}
+
+/// Works for a few seconds, and returns a cursor for the next call.
+pub async fn verify(context: &Context, mut args: VerifyRequest) -> Outcome<VerifyProgress> {
+    args.backup.url = normalized(args.backup.url.take())?;
+    to_json(&context.backups.verify(args).await.map_err(failure)?)
 }

@@ -18,7 +18,7 @@ use crate::storage::*;
 const DAY_MS: i64 = 86_400_000;
 
 /// Returns the key of the object that has a topic's record 20.
-fn object_key(site: &Site, topic: &str) -> String {
+pub fn object_key(site: &Site, topic: &str) -> String {
     let (keys, value) = (site.keys_of(topic), value(20));
     let has_value = |data: &[u8]| data.windows(value.len()).any(|part| part == value.as_bytes());
     site.buckets.with_objects(|all| keys.into_iter().find(|key| has_value(&all[key]))).unwrap()
@@ -60,7 +60,7 @@ async fn evict_last_upload_entry(site: &mut Site, numbers: std::ops::Range<i64>)
     assert_eq!(site.handle("t").uploaded().unwrap().head.all.end, numbers.start);
 }
 
-async fn status(site: &Site, topic: &str) -> TopicStorage {
+pub async fn status(site: &Site, topic: &str) -> TopicStorage {
     let topics = site.broker.server.backups().status().await.topics;
     topics.into_iter().find(|status| status.name == topic).unwrap()
 }

@@ -20,6 +20,7 @@ mod ports;
 mod producers;
 mod quotas;
 mod records;
+mod restore_points;
 mod restores;
 mod schema_validation;
 mod sessions;

@@ -27,7 +27,7 @@ pub fn topic(name: &str, new_name: &str, until_ms: Option<i64>) -> RestoreReques
     RestoreRequest { topic: Some(choice), ..Default::default() }
 }
 
-fn cluster() -> RestoreRequest {
+pub fn cluster() -> RestoreRequest {
     RestoreRequest { url: Some(URL.into()), ..Default::default() }
 }
 

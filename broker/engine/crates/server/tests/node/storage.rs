@@ -57,9 +57,10 @@ impl Site {
     pub async fn without_bucket(buckets: &SimBuckets) -> Site {
         let machine = Machine::with_buckets(buckets);
         let broker = TestBroker::start_on(machine, ServerConfig::default()).await;
-        eventually("the level is raised", || broker.node.image().feature_level() >= 4).await;
+        eventually("the level is raised", || broker.node.image().feature_level() >= 5).await;
         let site = Site { client: broker.client().await, broker, buckets: buckets.clone() };
         let settings = [
+            ("remote.backup.retention.ms", "0"),
             ("remote.delete.delay.ms", "2000"),
             ("offsets.topic.num.partitions", "1"),
             ("transaction.state.log.num.partitions", "1"),

@@ -229,6 +229,11 @@ fn add_bucket(plan: &mut Plan, at_ms: u64) {
         ("remote.delete.delay.ms".to_owned(), pick(&[1_000, 1_000, 2_000])),
         ("remote.deleted.topic.retention.ms".to_owned(), pick(&[0, 3_000])),
     ]);
+    // A longer history would not expire before the run's time limit.
+    let interval_ms = plan.properties["remote.upload.interval.ms"];
+    if interval_ms <= 3_000 && !one_in(4) {
+        plan.properties.insert("remote.backup.retention.ms".to_owned(), 8 * interval_ms);
+    }
     if one_in(3) {
         plan.nodes.iter_mut().for_each(|node| node.storage_cache_bytes = 256 << 10);
     }

@@ -3,7 +3,7 @@
 use std::future::Future;
 use std::time::Duration;
 
-use headrace_server::backup::{BackupError, RestoreReport, RestoreRequest};
+use headrace_server::backup::{BackupChoice, BackupError, RestoreReport, RestoreRequest};
 use headrace_server::Backups;
 use headrace_sim_runtime::system::{pick, sleep_between};
 use tokio::task::JoinSet;
@@ -55,6 +55,12 @@ impl Admin {
             tracing::info!(progress.waiting_for, "a flush is waiting");
             ticket = progress.ticket;
         }
+    }
+
+    pub async fn oldest_point_ms(&self) -> Option<i64> {
+        let backup = || BackupChoice { url: Some(URL.into()), cluster_uuid: None };
+        let history = self.call(|backups| async move { backups.history(backup()).await }).await;
+        history.points_ms.into_iter().min()
     }
 
     /// Starts a restore. Returns no report if an attempt without a response has completed it.

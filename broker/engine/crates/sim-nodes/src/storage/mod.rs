@@ -26,14 +26,17 @@ const TOPIC_RESTORE: &str = "a topic restore";
 const AFTER_DISASTER: &str = "a restore after a disaster";
 const AFTER_FLUSH: &str = "a restore after a flush";
 const ABORTED: &str = "a commit that a restore aborts";
-pub const GOALS: [&str; 5] = [EVICTED, TOPIC_RESTORE, AFTER_DISASTER, AFTER_FLUSH, ABORTED];
+const OLDEST_POINT: &str = "a restore of the oldest restore point";
+pub const GOALS: [&str; 6] =
+    [EVICTED, TOPIC_RESTORE, AFTER_DISASTER, AFTER_FLUSH, ABORTED, OLDEST_POINT];
 
 /// When the last completed flush began.
 type Flushed = Arc<AtomicU64>;
 
 pub struct Storage {
     admin: Admin,
-    /// The most backups that are written while one waits for its sweep, and two more.
+    /// The most backups that are written while one waits for its sweep, two more, and the restore
+    /// points.
     max_backups: usize,
     flushed: Flushed,
 }
@@ -57,7 +60,9 @@ impl Storage {
         let property = |key: &str| plan.properties[key].max(1);
         let waiting =
             2 * property("remote.delete.delay.ms") / property("remote.upload.interval.ms");
-        let max_backups = 4 + waiting as usize;
+        let history_ms = plan.properties.get("remote.backup.retention.ms").copied().unwrap_or(0);
+        let points = 2 * history_ms / property("remote.upload.interval.ms");
+        let max_backups = 4 + (waiting + points) as usize;
         Storage { admin: Admin::new(machines), max_backups, flushed: Flushed::default() }
     }
 

@@ -13,6 +13,7 @@ use crate::clients::{self, stored, topics, Client};
 use crate::machine::Stop;
 use crate::plan::{Node, Plan};
 use crate::recorder::Recorder;
+use crate::timeline;
 use crate::world::World;
 
 /// The name of the restored topic.
@@ -41,7 +42,7 @@ pub async fn topic(client: &mut Client, admin: &Admin, name: &str) {
 
 /// Restores `objects` into a new cluster of one node, and checks it against the source's history.
 /// Returns the number of committed transactions that the restore aborted.
-pub fn cluster(source: &World, objects: &Objects, moment: Moment) -> Result<usize, String> {
+pub fn cluster(source: &World, objects: &Objects, mut moment: Moment) -> Result<usize, String> {
     tracing::warn!("restoring the bucket into a new cluster");
     let node = Node { rack: None, disk_latency_ms: 2, ..source.plan.nodes[0].clone() };
     let (properties, operations) = Default::default();
@@ -54,6 +55,7 @@ pub fn cluster(source: &World, objects: &Objects, moment: Moment) -> Result<usiz
     let own = world.machines[0].node().and_then(|node| node.image().cluster_uuid());
     let own = format!("{URL}/{}/", own.ok_or("the new cluster has no UUID")?);
     let (admin, shares_bucket) = (Admin::new(&world.machines), one_in(2));
+    let uses_point = one_in(2);
     let group = |op: &Operation| match &op.action {
         Action::CommitOffset(commit) => Some(commit.group.clone()),
         _ => None,
@@ -63,7 +65,9 @@ pub fn cluster(source: &World, objects: &Objects, moment: Moment) -> Result<usiz
         if shares_bucket {
             admin.set_bucket().await;
         }
-        let report = admin.restore(&request(None)).await.expect("a repeated restore succeeds");
+        let at_ms = if uses_point { admin.oldest_point_ms().await } else { None };
+        let request = RestoreRequest { at_ms, ..request(None) };
+        let report = admin.restore(&request).await.expect("a repeated restore succeeds");
         let mut restored = Restored::default();
         for &(name, partitions) in topics() {
             assert!(admin.await_restore(name).await, "the bucket lacks objects of {name}");
@@ -75,14 +79,19 @@ pub fn cluster(source: &World, objects: &Objects, moment: Moment) -> Result<usiz
             }
         }
         restored.offsets = stored::group_offsets(&mut client, groups).await;
-        (restored, report.topics.iter().any(|topic| topic.aborts_transactions))
+        (restored, report.topics.iter().any(|topic| topic.aborts_transactions), at_ms)
     });
     if one_in(3) {
         world.idle(between(0, 1_200));
         tracing::warn!("interrupting the restore");
         world.machines[0].stop(pick(&[Stop::Kill, Stop::PowerLoss]));
     }
-    let (restored, reports_aborts) = world.response(task)?;
+    let (restored, reports_aborts, at_ms) = world.response(task)?;
+    if at_ms.is_some() {
+        // The point can be older than any flush.
+        moment.flushed = 0;
+        timeline::reach(super::OLDEST_POINT);
+    }
     let mut remaining = world.buckets.with_objects(|all| all.clone());
     remaining.retain(|key, _| !key.starts_with(&own));
     if remaining != *objects {
