@@ -70,11 +70,18 @@ impl Placer {
     }
 }
 
-/// Checks an explicit list of replicas.
+/// The feature level from which a new replication factor must fit on the nodes that stay.
+const GROWTH_SINCE_LEVEL: i32 = 5;
+
+/// Checks an explicit list of replicas for a topic that has `factor` of them so far.
 ///
 /// # Errors
-/// `INVALID_REPLICA_ASSIGNMENT`.
-pub fn check_replicas(image: &Image, replicas: &[NodeId]) -> Result<(), ControllerError> {
+/// `INVALID_REPLICA_ASSIGNMENT` or `INVALID_REPLICATION_FACTOR`.
+pub fn check_replicas(
+    image: &Image,
+    replicas: &[NodeId],
+    factor: usize,
+) -> Result<(), ControllerError> {
     let invalid = |reason: String| reject(ErrorCode::INVALID_REPLICA_ASSIGNMENT, reason);
     if replicas.is_empty() {
         return invalid("a partition needs at least one replica".into());
@@ -86,6 +93,13 @@ pub fn check_replicas(image: &Image, replicas: &[NodeId]) -> Result<(), Controll
         if image.node(*node).is_none() {
             return invalid(format!("node {node} not found"));
         }
+    }
+    // A decommission could never finish if a partition needed that node too.
+    let (count, nodes) = (replicas.len(), image.nodes().filter(|n| !n.decommissioning).count());
+    if image.feature_level() >= GROWTH_SINCE_LEVEL && count > factor.max(nodes) {
+        let reason =
+            format!("only {nodes} nodes remain for {count} replicas after decommissioning");
+        return reject(ErrorCode::INVALID_REPLICATION_FACTOR, reason);
     }
     Ok(())
 }

@@ -12,8 +12,6 @@ use crate::image::{NodeId, Partition, ReplicaGoal, ReplicaGroupId, Topic, HEALIN
 
 /// The feature level from which a replica whose removal is canceled is added again.
 const READD_SINCE_LEVEL: i32 = 4;
-/// The feature level from which a new replication factor must fit on the nodes that stay.
-const GROWTH_SINCE_LEVEL: i32 = 5;
 
 fn without(from: &[NodeId], excluded: &[NodeId]) -> Vec<NodeId> {
     from.iter().copied().filter(|node| !excluded.contains(node)).collect()
@@ -53,8 +51,7 @@ impl State {
         };
         let target = match change.replicas {
             Some(target) => {
-                check_replicas(&self.image, &target)?;
-                self.check_growth(current.target().len(), target.len())?;
+                check_replicas(&self.image, &target, current.target().len())?;
                 target
             }
             None if current.is_reassigning() => original.clone(),
@@ -97,20 +94,6 @@ impl State {
         };
         self.put_partition(topic, change.partition, next);
         Ok(())
-    }
-
-    /// A decommission could never finish if a partition needed that node too.
-    fn check_growth(&self, factor: usize, new_factor: usize) -> Result<(), ControllerError> {
-        let nodes = self.image.nodes().filter(|node| !node.decommissioning).count();
-        match self.image.feature_level >= GROWTH_SINCE_LEVEL && new_factor > factor.max(nodes) {
-            true => reject(
-                ErrorCode::INVALID_REPLICATION_FACTOR,
-                format!(
-                    "only {nodes} nodes remain for {new_factor} replicas after decommissioning"
-                ),
-            ),
-            false => Ok(()),
-        }
     }
 
     fn count_racks(&self, replicas: &[NodeId]) -> usize {

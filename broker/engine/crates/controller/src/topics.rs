@@ -148,7 +148,7 @@ impl State {
                     "assigned partitions must be numbered consecutively from 0",
                 );
             }
-            check_replicas(&self.image, &assignment.replicas)?;
+            check_replicas(&self.image, &assignment.replicas, 0)?;
             if assignment.replicas.len() != sorted[0].replicas.len() {
                 return reject(
                     ErrorCode::INVALID_REPLICA_ASSIGNMENT,
@@ -314,7 +314,7 @@ impl State {
             );
         }
         for replicas in &request.assignments {
-            check_replicas(&self.image, replicas)?;
+            check_replicas(&self.image, replicas, factor)?;
             if replicas.len() != factor {
                 return reject(
                     ErrorCode::INVALID_REPLICA_ASSIGNMENT,

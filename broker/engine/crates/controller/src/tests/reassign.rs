@@ -125,6 +125,11 @@ fn replication_factor_cannot_grow_to_need_a_node_that_is_leaving() {
         cluster.ok(ControllerCommand::Decommission { node_id: 2, on: true });
         assert_eq!(reassign(&mut cluster, Some(&[0, 1, 2, 3]), true), 0);
         assert_eq!(reassign(&mut cluster, Some(&[0, 1, 2, 3, 4]), true), code);
+        let mut topic = cluster.topic("wide", -1, -1);
+        let replicas = vec![0, 1, 2, 3, 4];
+        topic.assignments = vec![crate::command::Assignment { partition: 0, replicas }];
+        cluster.create(vec![topic]);
+        assert_eq!(cluster.state.image().topic("wide").is_some(), code == 0);
     }
 }
 
