@@ -14,9 +14,12 @@ use std::sync::atomic::Ordering::SeqCst;
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, Weak};
 
-/// Shared files use at most this many descriptors, or this part of the limit.
-const SHARED_MAX: u64 = 16_384;
+/// Shared files use this part of the descriptors that other files and the reserve leave.
 const SHARED_DIVISOR: u64 = 4;
+const SHARED_MIN: u64 = 8;
+const SHARED_MAX: u64 = 16_384;
+
+static OPEN_FILES: AtomicU64 = AtomicU64::new(0);
 
 static SHARED: Mutex<Shared> = Mutex::new(Shared { open: VecDeque::new(), paths: BTreeMap::new() });
 
@@ -41,12 +44,39 @@ pub(crate) fn limit() -> Option<u64> {
     }
 }
 
+/// Returns the part of `limit` that neither connections nor shared files may use.
+pub(crate) fn reserve(limit: u64) -> u64 {
+    (limit / 20).max(64)
+}
+
+/// Returns how many descriptors the shared files hold.
+pub(crate) fn shared_count() -> u64 {
+    lock(&SHARED).open.iter().filter(|slot| slot.strong_count() > 0).count() as u64
+}
+
+/// Closes shared files if they hold more than their part.
+fn trim() {
+    let shared = lock(&SHARED).open.len() as u64;
+    let others = OPEN_FILES.load(SeqCst).saturating_sub(shared);
+    let free = |limit: u64| limit.saturating_sub(reserve(limit) + others);
+    let capacity = limit().map_or(SHARED_MAX, |limit| free(limit) / SHARED_DIVISOR);
+    let capacity = capacity.clamp(SHARED_MIN, SHARED_MAX);
+    let excess = shared.saturating_sub(capacity);
+    // Files with unsynced writes must not take the descriptors that connections need.
+    let urgency = if excess > capacity / 2 { Urgency::Exhausted } else { Urgency::Routine };
+    // Closing two lets the cache shrink again.
+    for _ in 0..excess.min(2) {
+        close_one(urgency);
+    }
+}
+
 /// An open file.
 #[derive(Debug)]
 pub struct Descriptor(ManuallyDrop<File>);
 
 impl Descriptor {
     fn new(file: File) -> Arc<Descriptor> {
+        OPEN_FILES.fetch_add(1, SeqCst);
         Arc::new(Descriptor(ManuallyDrop::new(file)))
     }
 }
@@ -61,6 +91,7 @@ impl Deref for Descriptor {
 
 impl Drop for Descriptor {
     fn drop(&mut self) {
+        OPEN_FILES.fetch_sub(1, SeqCst);
         // SAFETY: the file is not used again.
         crate::closer::close(unsafe { ManuallyDrop::take(&mut self.0) });
     }
@@ -86,6 +117,7 @@ struct State {
 
 impl Slot {
     pub(crate) fn new(file: File) -> Arc<Slot> {
+        trim();
         let state = Mutex::new(State { descriptor: Some(Descriptor::new(file)), path: None });
         let (is_used, changes, synced_changes, has_failed) = Default::default();
         Arc::new(Slot { state, is_used, changes, synced_changes, has_failed })
@@ -155,17 +187,8 @@ impl Slot {
     }
 
     fn opened(self: &Arc<Self>) {
-        let capacity = limit().map_or(SHARED_MAX, |limit| SHARED_MAX.min(limit / SHARED_DIVISOR));
-        let mut shared = lock(&SHARED);
-        shared.open.push_back(Arc::downgrade(self));
-        let excess = (shared.open.len() as u64).saturating_sub(capacity);
-        drop(shared);
-        // Files with unsynced writes must not take the descriptors that connections need.
-        let urgency = if excess > capacity / 2 { Urgency::Exhausted } else { Urgency::Routine };
-        // Closing two lets the cache shrink again.
-        for _ in 0..excess.min(2) {
-            close_one(urgency);
-        }
+        lock(&SHARED).open.push_back(Arc::downgrade(self));
+        trim();
     }
 
     /// Returns whether the slot no longer holds a shared descriptor.

@@ -79,7 +79,7 @@ pub trait Disk: Send + Sync {
     /// Returns the size of the volume that contains `path`.
     fn space_bytes(&self, path: &Path) -> io::Result<Space>;
 
-    /// Returns the process's open file count and its limit, if available.
+    /// Returns the process's open files, without those that share descriptors, and its limit.
     fn open_files(&self) -> Option<(u64, u64)> {
         None
     }

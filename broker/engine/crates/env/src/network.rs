@@ -19,8 +19,6 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use crate::disk::DiskFile;
 
 const BACKLOG: u32 = 4096;
-/// Clients leave this many descriptors, or a twentieth of the limit.
-const RESERVED_MIN: u64 = 64;
 
 /// An open connection, with Nagle's algorithm disabled.
 pub type Socket = Box<dyn Connection>;
@@ -200,7 +198,8 @@ impl Connection for TcpStream {
     fn exceeded_file_limit(&self) -> Option<u64> {
         // The kernel assigns the lowest free number, so all lower ones are in use.
         let used = u64::try_from(self.as_raw_fd()).ok()?;
-        crate::descriptors::limit().filter(|limit| used + RESERVED_MIN.max(limit / 20) >= *limit)
+        crate::descriptors::limit()
+            .filter(|&limit| used + crate::descriptors::reserve(limit) >= limit)
     }
 }
 

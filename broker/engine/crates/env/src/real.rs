@@ -163,7 +163,7 @@ impl Disk for RealDisk {
 
     fn open_files(&self) -> Option<(u64, u64)> {
         let open = with_descriptor(|| fs::read_dir("/proc/self/fd")).ok()?.count();
-        Some((open as u64, descriptors::limit()?))
+        Some(((open as u64).saturating_sub(descriptors::shared_count()), descriptors::limit()?))
     }
 
     fn boot_id(&self) -> String {

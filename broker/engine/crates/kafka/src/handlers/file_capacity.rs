@@ -8,8 +8,10 @@ use headrace_wire::ErrorCode;
 use crate::context::RequestContext;
 use crate::error::ApiError;
 
-/// One tenth of the limit is reserved for connections and new segments.
-const RESERVE_DIVISOR: u64 = 10;
+/// Returns the part of `limit` that is kept for connections, closed segments and internal topics.
+fn headroom(limit: u64) -> u64 {
+    (limit / 10).max(256).min(limit / 2)
+}
 
 /// This node's file descriptor headroom. Other nodes are assumed to be similar.
 pub(super) struct FileCapacity {
@@ -32,7 +34,7 @@ impl FileCapacity {
         let Some((open, limit)) = self.files else { return Ok(()) };
         let replicas = self.replicas.get() + partitions.saturating_mul(replicas);
         let per_node = replicas.div_ceil(self.nodes) as u64;
-        if open + per_node > limit - limit / RESERVE_DIVISOR {
+        if open + per_node > limit - headroom(limit) {
             let reason = format!(
                 "the new replicas need {per_node} more open files per node, and this node uses \
                  {open} of {limit}; raise LimitNOFILE for headrace.service or create fewer \
