@@ -140,7 +140,7 @@ impl BatchHeader {
     /// Checks the CRC of the batch at the start of `data`; `self` must come from the same bytes.
     ///
     /// # Errors
-    /// `Truncated` or `Crc`.
+    /// `Truncated` or `Crc`, and `Inconsistent` for an epoch below the one that the CRC covers.
     pub fn verify_crc(&self, data: &[u8]) -> Result<(), BatchError> {
         let batch = data
             .get(..self.size_bytes)
@@ -149,7 +149,17 @@ impl BatchHeader {
         if computed != self.crc {
             return Err(BatchError::Crc { stored: self.crc, computed });
         }
-        Ok(())
+        // A salvage stamps a higher epoch, but nothing stamps a lower one.
+        match self.recorded_epochs().is_some_and(|(own, _)| self.leader_epoch < own) {
+            true => Err(BatchError::Inconsistent("unexpected leader epoch")),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns the two epochs of a batch from [`begin_epoch`].
+    fn recorded_epochs(&self) -> Option<(i32, i32)> {
+        let epochs = !self.base_timestamp_ms;
+        (self.is_raft_only() && epochs > 0).then_some(((epochs >> 32) as i32, epochs as i32))
     }
 
     /// Encodes the header with a length that excludes the records. The CRC no longer matches.
@@ -175,9 +185,7 @@ impl BatchHeader {
     /// Returns the previous batch's leader epoch, if this is a batch from [`begin_epoch`] that has
     /// not been stamped with another epoch since.
     pub fn previous_epoch(&self) -> Option<i32> {
-        let epochs = !self.base_timestamp_ms;
-        let is_recorded = self.is_raft_only() && epochs > 0;
-        (is_recorded && epochs >> 32 == self.leader_epoch.into()).then_some(epochs as i32)
+        self.recorded_epochs().filter(|(own, _)| *own == self.leader_epoch).map(|epochs| epochs.1)
     }
 
     /// Returns the base offset of the next batch.

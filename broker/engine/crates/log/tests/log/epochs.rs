@@ -42,8 +42,7 @@ fn corrupt_epoch_is_detected_without_index_file() {
 fn records_never_keep_an_epoch_between_those_of_two_terms() {
     // As in Raft, each term begins without records.
     const TERMS: [u64; 7] = [2, 2, 2, 529, 529, 529, 1_100];
-    let epoch_bits =
-        [1, 2, 4, 5].into_iter().flat_map(|batch| (0..12).map(move |bit| (batch, bit)));
+    let epoch_bits = (1..6).flat_map(|batch| (0..12).map(move |bit| (batch, bit)));
     for ((corrupt, bit), has_journal) in epoch_bits.flat_map(|at| [(at, true), (at, false)]) {
         let sim = SimEnv::new(1);
         let (mut store, _) = open(&sim);
