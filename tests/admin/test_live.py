@@ -30,6 +30,8 @@ CONNECTING = {
     "POST /v1/links",
     "POST /v1/links/{name}/failback",
     "PUT /v1/storage",
+    "GET /v1/storage/history",
+    "POST /v1/storage/verify",
     "POST /v1/storage/restore",
 }
 

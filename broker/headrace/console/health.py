@@ -108,6 +108,11 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             f"Note the loss, then run: headrace partition acknowledge-loss {loss['partition']}",
             f"/nodes/{loss['node_id']}",
         )
+    yield from _backup_problems(health)
+    yield from _warnings(health)
+
+
+def _backup_problems(health: HealthOverview) -> Iterator[Problem]:
     if any(problem["is_loss"] for problem in health["backup_problems"]):
         yield Problem(
             "bucket-damaged",
@@ -125,7 +130,6 @@ def problems(health: HealthOverview) -> Iterator[Problem]:
             "/storage",
             is_critical=False,
         )
-    yield from _warnings(health)
 
 
 def _offline_step(health: HealthOverview) -> str:

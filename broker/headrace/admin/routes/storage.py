@@ -2,7 +2,7 @@
 
 from typing import TYPE_CHECKING, Annotated, cast
 
-from fastapi import APIRouter, Body, Depends, Request
+from fastapi import APIRouter, Body, Depends, Query, Request
 
 from headrace.admin.auth import authenticated_user, require_superuser
 from headrace.admin.dependencies import State
@@ -83,7 +83,11 @@ async def flush_storage(
 
 @router.get("/history", responses=NOT_FOUND | CONFLICT, dependencies=SUPERUSER)
 async def storage_history(
-    state: State, url: Url | None = None, cluster_uuid: Uuid | None = None
+    state: State,
+    url: Annotated[Url | None, Query(description="Default: this cluster's bucket.")] = None,
+    cluster_uuid: Annotated[
+        Uuid | None, Query(description="Needed if several clusters have backups there.")
+    ] = None,
 ) -> History:
     """List the restore points of this cluster, or of the one that wrote to `url`.
 

@@ -9,9 +9,9 @@ use headrace_cluster::remote::{Archive, RemoteError};
 use headrace_tier::{Link, Manifest, ObjectId};
 
 use crate::error::{unavailable, Result};
+use crate::history;
 use crate::service::{try_all, Service};
 use crate::tracking::Replica;
-use crate::{faults, history};
 
 const CONCURRENT_CHECKS: usize = 16;
 /// Each costs a download in every sweep. Consumers find any others again.
@@ -149,7 +149,7 @@ pub(crate) async fn damage_at(
 /// Notes an offset that cannot be read, so that every sweep tries it again.
 pub(crate) async fn check_offset(service: &Service, replica: &Replica, offset: i64) -> Result<()> {
     if let Some(link) = damage_at(replica, &service.archive(replica)?, offset).await? {
-        faults::update(service, replica, |fault| {
+        service.update_fault(replica, |fault| {
             if !fault.unreadable.contains(&offset) && fault.unreadable.len() < UNREADABLE_MAX {
                 fault.unreadable.push(offset);
             }
@@ -173,7 +173,7 @@ pub(crate) async fn evict(
     let links = links(archive, &manifest, replica.handle.offsets().local_start..end).await?;
     let missing = [missing(archive, links.all).await?, links.lost_pages].concat();
     if let Some(link) = missing.first() {
-        faults::update(service, replica, |fault| note_damage(fault, replica, &missing));
+        service.update_fault(replica, |fault| note_damage(fault, replica, &missing));
         let key = archive.keys.object(link.id);
         return Err(unavailable(format!(
             "object {key} is missing from the bucket; uploading it again"

@@ -16,13 +16,6 @@ use crate::tracking::Replica;
 const INTERVAL: Duration = Duration::from_secs(1);
 const FAULTS_PER_COMMAND: usize = 100;
 
-/// Changes the fault of a partition that this node leads.
-pub(crate) fn update(service: &Service, replica: &Replica, change: impl FnOnce(&mut BucketFault)) {
-    // The replica's own metadata may be from before the last report.
-    let stored = service.node().image().storage().faults.get(replica.subject());
-    service.track(replica, |tracked| change(tracked.unreported.get_or_insert(stored)));
-}
-
 pub(crate) async fn report(service: &Service, faults: Vec<(Subject, BucketFault)>) -> Result<()> {
     let image = service.node().image();
     let is_stored = image.feature_level() >= HISTORY_SINCE_LEVEL && !faults.is_empty();
@@ -69,7 +62,9 @@ fn forget_deleted_records(service: &Service) {
         let partition = image.topic_by_id(*topic).and_then(|t| t.partitions.get(*index as usize));
         if let Some(replica) = partition.and_then(|p| led_replica(service, p.group)) {
             let log_start = replica.handle.offsets().log_start;
-            update(service, &replica, |fault| fault.lost = fault.lost.filter(|l| l.1 > log_start));
+            service.update_fault(&replica, |fault| {
+                fault.lost = fault.lost.filter(|l| l.1 > log_start)
+            });
         }
     }
 }

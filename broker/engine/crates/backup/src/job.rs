@@ -13,7 +13,7 @@ use tokio::time::Instant;
 use crate::error::{unavailable, Result};
 use crate::service::{backoff, lock, Service};
 use crate::tracking::{is_uploaded, Replica, Tracked};
-use crate::{audit, faults, fence, history, upload};
+use crate::{audit, fence, history, upload};
 
 /// A manifest is replaced only once it has been missing or corrupt this many times.
 const DAMAGED_READS_BEFORE_REPLACING: u32 = 3;
@@ -119,7 +119,7 @@ async fn revise(
         upload::Start { manifest, name, forked_ms, epoch, adds_records, keeps_start: false };
     upload::revise(service, replica, archive, start).await?;
     if again_from.is_some() {
-        faults::update(service, replica, |fault| {
+        service.update_fault(replica, |fault| {
             fault.upload_again_from.take_if(|offset| Some(*offset) == again_from);
         });
     }

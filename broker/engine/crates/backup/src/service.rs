@@ -7,13 +7,14 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
+use headrace_cluster::controller::bucket_faults::BucketFault;
 use headrace_cluster::controller::storage::{StorageCommand, SINCE_LEVEL};
 use headrace_cluster::image::{Image, CONTROLLER_GROUP};
 use headrace_cluster::remote::{Archive, Store};
 use headrace_cluster::{ControllerCommand, ControllerReply, Node, NodeId, ReplicaGroupId};
 use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_tier::keys::PartitionKeys;
-use headrace_tier::ObjectId;
+use headrace_tier::{Backup, ObjectId};
 use serde::de::DeserializeOwned;
 use tokio::sync::{watch, Notify, Semaphore};
 use tokio::task::JoinSet;
@@ -22,7 +23,6 @@ use uuid::Uuid;
 
 use crate::error::{unavailable, BackupError, Result};
 use crate::messages::{Request, FRAME_KEY};
-use crate::sweep::KeptBackups;
 use crate::tracking::{Replica, Tracked};
 
 /// The largest object, unless a single batch is larger. It takes one request.
@@ -63,6 +63,13 @@ pub(crate) struct Checkpoints {
     pub oldest_point_ms: Option<i64>,
     /// Whether another running cluster has this one's ID and bucket.
     pub is_contested: bool,
+}
+
+#[derive(Default)]
+pub(crate) struct KeptBackups {
+    pub newest: Backup,
+    /// The oldest restore point. It is empty until one has expired.
+    pub oldest: Backup,
 }
 
 pub(crate) struct Service {
@@ -173,6 +180,13 @@ impl Service {
     /// Changes what is known about a replica, unless it is gone.
     pub fn track<T>(&self, replica: &Replica, change: impl FnOnce(&mut Tracked) -> T) -> Option<T> {
         lock(&self.tracked).get_mut(&replica.handle.group()).map(change)
+    }
+
+    /// Changes the fault of a partition that this node leads.
+    pub fn update_fault(&self, replica: &Replica, change: impl FnOnce(&mut BucketFault)) {
+        // The replica's own metadata may be from before the last report.
+        let stored = self.node().image().storage().faults.get(replica.subject());
+        self.track(replica, |tracked| change(tracked.unreported.get_or_insert(stored)));
     }
 
     pub fn new_id(&self, (term, revision): (u32, u64)) -> ObjectId {

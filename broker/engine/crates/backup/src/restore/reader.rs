@@ -137,7 +137,7 @@ impl Reader {
         let Some((offsets, _, mut download)) = self.downloads.pop_front() else { return Ok(None) };
         let block = match download.join_next().await.expect("it has a task").map_err(unavailable)? {
             Err(error) if error.is_damage() => {
-                // A sweep deletes a manifest before its objects, whose records a later one can have.
+                // A sweep deletes a manifest before its objects, whose records may be in others.
                 self.archive.read_manifest(self.manifest.id).await?;
                 return Ok(Some(Step::Damaged(offsets, error)));
             }

@@ -11,7 +11,7 @@ use headrace_cluster::remote::Store;
 use crate::error::Result;
 use crate::service::Service;
 pub(crate) use cluster::run as cluster;
-pub(crate) use partition::{run as partition, KeptBackups};
+pub(crate) use partition::run as partition;
 
 async fn delete(service: &Service, store: &Store, keys: &[String]) -> Result<()> {
     store.delete(keys).await?;

@@ -1,5 +1,5 @@
-//! A leader's sweep: deletes what its partition's restore points no longer need, and checks that the
-//! bucket has the rest.
+//! A leader's sweep: deletes what its partition's restore points no longer need, and checks that
+//! the bucket has the rest.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,19 +10,12 @@ use tokio::time::Instant;
 
 use super::delete;
 use crate::error::{unavailable, BackupError, Result};
-use crate::service::{millis, Service};
+use crate::service::{millis, KeptBackups, Service};
 use crate::tracking::{is_uploaded, Replica, Swept};
-use crate::{audit, catalog, faults, fence};
+use crate::{audit, catalog, fence};
 
 /// Every partition is swept once in this many delays, for writes that landed late and for losses.
 const MAX_DELAYS: u32 = 24;
-
-#[derive(Default)]
-pub(crate) struct KeptBackups {
-    newest: Backup,
-    /// The oldest restore point. It is empty until one has expired.
-    oldest: Backup,
-}
 
 fn coverage<'a>(backup: &'a Backup, replica: &Replica) -> Option<&'a Coverage> {
     backup.topics.iter().find(|topic| topic.id == replica.topic.id).map(|topic| &topic.coverage)
@@ -56,7 +49,7 @@ pub(crate) async fn run(service: Arc<Service>, replica: Replica, base: Arc<Uploa
         tracing::warn!(partition = %replica.handle.name(), error, "a sweep failed");
         service.track(&replica, |tracked| tracked.swept = None);
     }
-    faults::update(&service, &replica, |fault| fault.sweep_error = error);
+    service.update_fault(&replica, |fault| fault.sweep_error = error);
 }
 
 struct Sweep<'a> {
@@ -220,7 +213,7 @@ impl Sweep<'_> {
                 None => repaired.push(offset),
             }
         }
-        faults::update(service, replica, |fault| {
+        service.update_fault(replica, |fault| {
             fault.unreadable.retain(|offset| !repaired.contains(offset));
             fault.lost = None;
             // No upload clears this while the topic is paused. It is set again if it still holds.
