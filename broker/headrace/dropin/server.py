@@ -25,7 +25,8 @@ from headrace.settings import find_config
 
 log = logging.getLogger("headrace.dropin")
 
-REQUEST_TIMEOUT_S = 30
+# The first request also loads the admin API, so it gets as long as a dev cluster's startup.
+REQUEST_TIMEOUT_S = 90
 INIT_SCRIPTS = Path("/docker-entrypoint-initdb.d")
 SETUP_LISTENER = {"address": "127.0.0.1", "port": 9645}
 # Properties for the JVM, thread pools and inter-broker traffic, which have no equivalent here.

@@ -232,7 +232,8 @@ def up(
             cluster.wait_ready(timeout)
             if security.is_secured(directory) and not security.client_files(directory):
                 brokers = cluster.describe()["bootstrap"]
-                security.bootstrap_superuser(directory, cluster.nodes[0].dir / "data", brokers)
+                data_directory = cluster.nodes[0].dir / "data"
+                security.bootstrap_superuser(directory, data_directory, brokers, timeout)
         except ReadinessTimeoutError:
             # Leave the nodes running, because a slow cluster may still become ready.
             raise

@@ -100,7 +100,7 @@ def serve(
             ) from error
         if security.is_secured(cluster.directory):
             brokers = cluster.describe()["bootstrap"]
-            security.bootstrap_superuser(cluster.directory, first.dir / "data", brokers)
+            security.bootstrap_superuser(cluster.directory, first.dir / "data", brokers, timeout_s)
         on_ready()
 
     cluster.check_ports()

@@ -54,14 +54,19 @@ def create_certificates(directory: Path) -> None:
         write_atomically(tls_dir / name, pem, new_file_mode=0o600)
 
 
-def bootstrap_superuser(directory: Path, data_directory: Path, brokers: str) -> None:
-    """Create the superuser, enable ACL enforcement and write the client files."""
+def bootstrap_superuser(
+    directory: Path, data_directory: Path, brokers: str, timeout_s: float
+) -> None:
+    """Create the superuser, enable ACL enforcement and write the client files.
+
+    Pass the timeout of the startup, because the first request can load the whole admin API.
+    """
     from headrace.cli.clients.admin import AdminApi, Target
     from headrace.cli.security.commands import create_superuser
     from headrace.cli.security.user import USERS
 
     password = secrets.token_urlsafe(PASSWORD_BYTES)
-    api = AdminApi(Target([], data_directory), 30)
+    api = AdminApi(Target([], data_directory), timeout_s)
     if SUPERUSER in api.get(USERS):
         # An interrupted start created the user but never saved its password.
         api.delete(f"{USERS}/{SUPERUSER}")
