@@ -158,7 +158,9 @@ impl VoterPlanner<'_> {
         }
         let ids = |peers: &[PeerId]| peers.iter().map(|&peer| node_of(peer)).collect::<Vec<_>>();
         let (voters, learners) = (ids(voters), ids(learners));
-        let ready = || learners.iter().copied().filter(|&id| (self.healthy)(id));
+        // A learner that has just been unregistered still seems healthy, but can never vote.
+        let is_ready = |&id: &NodeId| self.image.node(id).is_some() && (self.healthy)(id);
+        let ready = || learners.iter().copied().filter(is_ready);
         let is_lost = |id: &NodeId| self.settled && self.lost.contains(id);
         let stays = |id: &NodeId| self.voter_override(*id).unwrap_or(!is_lost(id));
         let staying: Vec<NodeId> = voters.iter().copied().filter(stays).collect();
@@ -416,6 +418,15 @@ mod tests {
         fixture.dead.push(2);
         fixture.apply(ControllerCommand::UnregisterNode { node_id: 2 });
         assert_eq!(fixture.settle(), [0, 3]);
+    }
+
+    #[test]
+    fn unregistered_learner_does_not_replace_a_lost_voter() {
+        let mut fixture = Fixture::new(4, 3);
+        assert_eq!(fixture.settle(), [0, 1, 2]);
+        fixture.apply(ControllerCommand::UnregisterNode { node_id: 3 });
+        (fixture.dead, fixture.lost) = (vec![2], vec![2]);
+        assert_eq!(fixture.settle(), [0, 1, 2]);
     }
 
     #[test]
