@@ -72,7 +72,9 @@ pub struct WatchedDisk(pub SimDisk, pub Host);
 impl WatchedDisk {
     fn changed(&self, path: &Path) {
         let name = path.file_name().unwrap_or_default().to_string_lossy();
-        if MARKERS.iter().any(|marker| name.starts_with(marker)) || name.contains(".aside") {
+        // The witness of a damage marker is part of the same step.
+        let is_quarantined = name.contains(".aside") && name != "unrepaired.aside";
+        if MARKERS.iter().any(|marker| name.starts_with(marker)) || is_quarantined {
             notify(Event::MarkerWritten, self.1);
         } else if name.ends_with(".log") {
             notify(Event::SegmentRemoved, self.1);

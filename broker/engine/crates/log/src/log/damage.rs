@@ -22,7 +22,10 @@ use crate::StoreError;
 
 const UNKNOWN_END: LogEnd = LogEnd { index: 0, term: UNKNOWN_TERM, offset: 0 };
 /// Records where the log ended before it was damaged.
-pub(crate) const DAMAGE_FILE: &str = "damage";
+const DAMAGE_FILE: &str = "damage";
+/// An empty file that exists only beside the marker. Without it, a log that loses its marker would
+/// look whole, and its replica would vote for one that lacks committed entries.
+const WITNESS_FILE: &str = "unrepaired.aside";
 /// Records the offset ranges that are permanently lost, then the term of the last salvage, if any.
 const MISSING_FILE: &str = "missing";
 /// Records the offset ranges that were given up at the end of the log, and are used again.
@@ -52,7 +55,31 @@ pub(crate) fn is_quarantined(name: &str) -> bool {
 /// Whether a directory shows that its log is damaged, and so may hold records outside the log.
 pub(crate) fn has_traces(disk: &dyn Disk, dir: &Path) -> Result<bool, StoreError> {
     let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
-    Ok(names.iter().any(|name| name == DAMAGE_FILE || is_quarantined(name)))
+    Ok(is_marked(disk, dir) || names.iter().any(|name| is_quarantined(name)))
+}
+
+pub(crate) fn is_marked(disk: &dyn Disk, dir: &Path) -> bool {
+    [DAMAGE_FILE, WITNESS_FILE].iter().any(|name| disk.exists(&dir.join(name)))
+}
+
+/// Durably records where a damaged log ended.
+fn mark(disk: &dyn Disk, dir: &Path, end: LogEnd) -> Result<(), StoreError> {
+    let (mut out, witness) = (BytesMut::new(), dir.join(WITNESS_FILE));
+    codec::put_end(&mut out, end);
+    MetadataFile::new(dir, DAMAGE_FILE, codec::with_checksum(out)).write(disk)?;
+    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))?;
+    disk.open(&witness, OpenMode::Create).map_err(StoreError::io("create", &witness))?;
+    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
+}
+
+/// Precedes the removal of the marker, so that a crash does not look like its loss.
+pub(crate) fn remove_witness(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+    let witness = dir.join(WITNESS_FILE);
+    if !disk.exists(&witness) {
+        return Ok(());
+    }
+    disk.remove_file(&witness).map_err(StoreError::io("remove", &witness))?;
+    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
 }
 
 /// The parts of a damaged log beyond its valid prefix.
@@ -69,8 +96,8 @@ pub(crate) struct DamagedSuffix {
 impl Log {
     /// Loads the `damage`, `missing` and `overruled` files.
     pub(crate) fn read_damage(&mut self, disk: &dyn Disk) -> Result<(), StoreError> {
-        if disk.exists(&self.dir.join(DAMAGE_FILE)) {
-            // Even an unreadable marker shows that the log is damaged.
+        if is_marked(disk, &self.dir) {
+            // Even a lost or unreadable marker shows that the log is damaged.
             let data = self.read_file(disk, DAMAGE_FILE).ok().flatten();
             let end = data.and_then(|mut data| codec::end(&mut data).ok());
             self.damage = Some(end.unwrap_or(UNKNOWN_END));
@@ -179,10 +206,7 @@ impl Log {
                 self.swap(position, last.copy_prefix(disk, last.next_index())?);
             }
         }
-        let mut out = BytesMut::new();
-        codec::put_end(&mut out, end);
-        self.metadata_file(DAMAGE_FILE, codec::with_checksum(out)).write(disk)?;
-        disk.sync_dir(&self.dir).map_err(StoreError::io("sync", &self.dir))?;
+        mark(disk, &self.dir, end)?;
         self.damage = Some(end);
         Ok(end)
     }
@@ -276,6 +300,7 @@ pub(crate) fn min_term(disk: &dyn Disk, dir: &Path) -> Result<Option<u64>, Store
 
 /// Durably removes the quarantined files and the damage marker. Retired files stay.
 pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
+    remove_witness(disk, dir)?;
     let names = disk.list(dir).map_err(StoreError::io("list", dir))?;
     let is_kept =
         |name: &str| [MISSING_FILE, OVERRULED_FILE].contains(&name) || name.contains(RETIRED_INFIX);
@@ -291,6 +316,7 @@ pub(crate) fn clear(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
 pub(crate) fn abandon(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
     tracing::warn!(dir = %dir.display(), "keeping the quarantined files of a discarded log");
     retire_quarantined(disk, dir)?;
+    remove_witness(disk, dir)?;
     for marker in markers(disk, dir) {
         disk.remove_file(&marker).map_err(StoreError::io("remove", &marker))?;
     }
@@ -305,10 +331,7 @@ pub(crate) fn markers(disk: &dyn Disk, dir: &Path) -> Vec<PathBuf> {
 
 /// Marks a log as damaged with an unknown end.
 pub(crate) fn mark_end_unknown(disk: &dyn Disk, dir: &Path) -> Result<(), StoreError> {
-    let mut out = BytesMut::new();
-    codec::put_end(&mut out, UNKNOWN_END);
-    MetadataFile::new(dir, DAMAGE_FILE, codec::with_checksum(out)).write(disk)?;
-    disk.sync_dir(dir).map_err(StoreError::io("sync", dir))
+    mark(disk, dir, UNKNOWN_END)
 }
 
 impl LogEnd {

@@ -7,8 +7,7 @@ use std::path::{Path, PathBuf};
 use headrace_env::{Disk, OpenMode};
 
 use super::Task;
-use crate::log::damage::DAMAGE_FILE;
-use crate::log::{log_dir, remove_log_files};
+use crate::log::{damage, log_dir, remove_log_files};
 use crate::{HardState, LogId, LogStart, Store, StoreError};
 
 const DISCARD_PREFIX: &str = "discarding-";
@@ -73,7 +72,7 @@ impl Store {
 
     /// Whether a log is marked as damaged, even if too little of it remains to be opened.
     pub fn is_marked_damaged(&self, id: LogId) -> bool {
-        self.disk.exists(&log_dir(&self.dir, id).join(DAMAGE_FILE))
+        damage::is_marked(&*self.disk, &log_dir(&self.dir, id))
     }
 
     /// Queues a task that marks a log as lost. The log need not exist yet.

@@ -314,6 +314,7 @@ impl Log {
             }
         }
         disk.sync_dir(&dir).map_err(StoreError::io("sync", &dir))?;
+        damage::remove_witness(disk, &dir)?;
         obsolete.extend(damage::markers(disk, &dir));
         for path in obsolete {
             disk.remove_file(&path).map_err(StoreError::io("remove", &path))?;

@@ -98,12 +98,17 @@ fn no_unreadable_file_changes_the_log() {
 }
 
 #[test]
-fn a_corrupt_damage_marker_still_marks_the_log() {
-    let sim = populated_env();
-    sim.disk.remove_file(segments(&sim).last().unwrap()).unwrap();
-    open(&sim).0.flush_and_close().unwrap();
-    flip(&sim, &log_dir().join("damage"), 3);
-    assert_eq!(open(&sim).0.damage(LOG).map(|end| end.term), Some(u64::MAX));
+fn a_corrupt_or_lost_damage_marker_still_marks_the_log() {
+    for is_lost in [false, true] {
+        let (sim, marker) = (populated_env(), log_dir().join("damage"));
+        sim.disk.remove_file(segments(&sim).last().unwrap()).unwrap();
+        open(&sim).0.flush_and_close().unwrap();
+        match is_lost {
+            true => sim.disk.remove_file(&marker).unwrap(),
+            false => flip(&sim, &marker, 3),
+        }
+        assert_eq!(open(&sim).0.damage(LOG).map(|end| end.term), Some(u64::MAX));
+    }
 }
 
 #[test]
