@@ -38,7 +38,8 @@
           else '.' | realpath, __headrace_backup_setting | expanduser] | path_join }}
     # An incomplete request must not import a file instead, which would overwrite offsets.
     __headrace_restore_uses_bucket: >-
-      {{ headrace_restore_from is defined or headrace_restore_cluster_id is defined }}
+      {{ headrace_restore_from is defined or headrace_restore_cluster_id is defined
+         or headrace_restore_at is defined }}
   tasks:
     - name: Restore from a bucket
       ansible.builtin.include_role:

@@ -83,7 +83,11 @@ def test_a_cluster_is_restored_once(run, start_cluster, bucket):
     headrace("topic", "create", "clicks", "-c", "remote.storage.enable=true", brokers)
     produce(source.bootstrap, "clicks", [b"saved"] * 3)
     storage(source, "flush")
+    point_ms = storage(source, "history")["points_ms"][-1]
+    produce(source.bootstrap, "clicks", [b"saved later"])
+    storage(source, "flush")
     inventory = {
+        "restore_at": point_ms,
         "storage_url": str(bucket),
         "restore_from": str(bucket),
         "restore_cluster_id": storage(source, "status")["cluster_uuid"],

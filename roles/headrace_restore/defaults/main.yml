@@ -1,5 +1,6 @@
 ---
 headrace_restore_cluster_id: ""
+headrace_restore_at: ""
 headrace_restore_topic_config: {}
 headrace_restore_skip_damaged: false
 headrace_restore_storage_url: "{{ headrace_storage_url | default('', true) }}"

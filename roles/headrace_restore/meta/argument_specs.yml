@@ -14,6 +14,10 @@ argument_specs:
         type: str
         default: ""
         description: The cluster to restore, if several have backups at that URL.
+      headrace_restore_at:
+        type: str
+        default: ""
+        description: "Use the last restore point up to this time, for example `2026-01-31 14:00`."
       headrace_restore_topic_config:
         type: dict
         default: {}

@@ -2,6 +2,7 @@
 __headrace_restore_command: >-
   {{ ['headrace', 'cluster', 'restore', '--from=' ~ headrace_restore_from, '--format=json']
      + (['--cluster-id=' ~ headrace_restore_cluster_id] if headrace_restore_cluster_id else [])
+     + (['--at=' ~ headrace_restore_at] if headrace_restore_at else [])
      + (['--skip-damaged'] if headrace_restore_skip_damaged | bool else [])
      + headrace_restore_topic_config.items() | map('join', '=')
        | map('regex_replace', '^', '--config=') | list }}
