@@ -57,6 +57,7 @@ nav:
       - Tiered storage: operate/tiered-storage.md
       - Backup and restore: operate/backup.md
       - Disaster recovery: operate/disaster-recovery.md
+      - Long operations: operate/operations.md
   - Troubleshoot:
       - Troubleshooting: operate/troubleshooting.md
       - Failure scenarios: operate/reliability.md
@@ -107,3 +108,4 @@ nav:
           - decisions/0025-one-journal-per-disk.md
           - decisions/0026-compaction-removes-history.md
           - decisions/0027-checkpoints-are-the-backup.md
+          - decisions/0028-long-operations.md

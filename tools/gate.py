@@ -16,7 +16,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 LOGS = Path("build/gate")
-# The steps leave 15 of these for compiling.
+# The steps leave 11 of these for compiling.
 GATE_MINUTES = 120
 # A step hangs if it exceeds its budget by this much. A failure needs time to shrink.
 GRACE_SECONDS = 600
@@ -26,7 +26,7 @@ POLL_SECONDS = 0.2
 TAIL_LINES = 40
 # With fewer seeds, a test of the shard simulation may not reach the state that it asserts.
 BATCH_SEEDS_MIN, BATCH_SEEDS_MAX = 30, 500
-PERIODS_PER_YEAR = 13
+PERIODS_PER_YEAR, WEEKS_PER_YEAR = 13, 52
 # These variables would narrow a step, or refer to a jobserver that it cannot reach.
 NOT_INHERITED = ("FUZZ", "FUZZ_INPUT", "HEADRACE_SIM_FAULTS", "PYTEST_ADDOPTS", "MAKEFLAGS")
 
@@ -174,7 +174,9 @@ def run_real_nodes(test: str, step: Step) -> None:
 
 
 def age(step: Step) -> None:
-    step.check(build_simulator(step), "age", step.seed, PERIODS_PER_YEAR)
+    program = build_simulator(step)
+    step.check(program, "age", step.seed, PERIODS_PER_YEAR)
+    step.check(program, "age-bucket", step.seed, WEEKS_PER_YEAR)
     run_real_nodes("tests/faults/test_aging.py", step)
 
 
@@ -186,7 +188,7 @@ STEPS: dict[str, tuple[int, Callable[[Step], None]]] = {
     "links": (8, partial(simulate_nodes, "search link")),
     "shards": (15, simulate_shards),
     "fuzz": (14, fuzz),
-    "aging": (12, age),
+    "aging": (16, age),
     "drill": (6, partial(run_real_nodes, "tests/faults/test_drill.py")),
 }
 

@@ -225,7 +225,7 @@ def test_failback_infers_no_tombstone_that_it_has_saved(link, back, tmp_path):
     ]
 
 
-def test_failback_infers_the_deletion_of_a_value_that_it_has_saved(link, back, tmp_path):
+def test_failback_infers_a_deletion_that_happens_before_its_confirmation(link, back, tmp_path):
     topic = link.topic(cleanup_policy="compact")
     write(link.source, topic, key="old")
     link.create("--standby")
@@ -245,9 +245,7 @@ def test_failback_infers_the_deletion_of_a_value_that_it_has_saved(link, back, t
         eventually(is_compacted_away, "the source has removed the tombstone")
 
     file = tmp_path / "saved.jsonl"
-    with mock.patch.multiple(
-        commands, require_terminal=mock.DEFAULT, confirm=delete_before_confirming
-    ):
+    with mock.patch.object(commands, "confirm", delete_before_confirming):
         back.run("failback", "--from", link.target.bootstrap, "--save", file, "--intact")
     assert run("replay", file, "--brokers", link.target.bootstrap)[0] == 0
     assert state(link.target, topic) == {b"key": None, b"other": b"new"}

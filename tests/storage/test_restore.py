@@ -145,10 +145,10 @@ def interrupt_failing_restore(cli: Operator, source: Path, ids: dict[str, str]) 
     command = [sys.executable, "-m", "headrace", "cluster", "restore", "--from", source.parent]
     environment = cli.environment | {"PYTHONPATH": str(ROOT / "broker")}
     with subprocess.Popen(command, env=environment, stderr=subprocess.PIPE, text=True) as process:
-        warning = next(line for line in process.stderr if not line.startswith("restoring"))
+        warning = next(line for line in process.stderr if not line.startswith("copying"))
         process.send_signal(signal.SIGINT)
         assert "partition 0" in warning
-        assert "continues; watch it with: headrace storage status" in process.stderr.read()
+        assert "continues; watch it with: headrace operation watch 1" in process.stderr.read()
     assert process.returncode == 130
     eventually(lambda: "1 record left, failing" in cli("storage", "status"), "_schemas fails")
     assert "unavailable" in cli("registry", "subject", "list", status=3)
@@ -204,5 +204,11 @@ def check_restored_user(cli: Operator, directory: Path) -> None:
     status = cli("storage", "status", HEADRACE_CLIENT_CONFIG=str(client))
     assert "orders" in status
     assert "prices" not in status
-    for command in (("storage", "set", directory), ("topic", "restore", "prices", "--as=orders2")):
+    assert "no operations" in cli("operation", "list", HEADRACE_CLIENT_CONFIG=str(client))
+    for command in (
+        ("storage", "set", directory),
+        ("topic", "restore", "prices", "--as=orders2"),
+        ("operation", "watch", 1),
+        ("operation", "cancel", 1, "--yes"),
+    ):
         assert "super.users" in cli(*command, status=3, HEADRACE_CLIENT_CONFIG=str(client))

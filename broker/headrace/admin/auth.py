@@ -69,12 +69,17 @@ async def require(request: Request, state: State, operation: str) -> None:
         await authorize(state.engine, user, operation, request=_request_line(request))
 
 
+async def is_superuser(request: Request, state: State) -> bool:
+    """Return False only if ACLs are enforced and an authenticated caller is not a superuser."""
+    if not (user := authenticated_user(request)):
+        return True
+    decision = await state.cluster.access.explain(user, "alter", "cluster")
+    return decision["authorization"] != "on" or decision["because"] == "super_user"
+
+
 async def require_superuser(request: Request, state: State) -> None:
-    """Raise HTTPException if ACLs are enforced and an authenticated caller is not a superuser."""
-    if user := authenticated_user(request):
-        decision = await state.cluster.access.explain(user, "alter", "cluster")
-        if decision["authorization"] == "on" and decision["because"] != "super_user":
-            raise HTTPException(403, f"access denied: {user.principal} is not in super.users")
+    if (user := authenticated_user(request)) and not await is_superuser(request, state):
+        raise HTTPException(403, f"access denied: {user.principal} is not in super.users")
 
 
 def _request_line(request: Request) -> str:

@@ -211,3 +211,6 @@ class RestoreReport(ResponseModel):
     quotas: int
     groups: int
     warnings: list[str]
+    operation: int | None = Field(
+        description="Its ID in `/v1/operations`. Null for a dry run, and during an upgrade."
+    )

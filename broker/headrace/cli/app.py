@@ -1,7 +1,7 @@
 """Assemble the command tree."""
 
 from headrace import __version__
-from headrace.cli import group, transaction
+from headrace.cli import group, operation, transaction
 from headrace.cli.cluster import commands as cluster
 from headrace.cli.cluster import partition
 from headrace.cli.connect import commands as connect
@@ -45,6 +45,7 @@ storage.app.command("verify")(points.verify)
 app.add_typer(storage.app, name="storage")
 app.add_typer(migrate.app, name="migrate")
 app.add_typer(link.app, name="link")
+app.add_typer(operation.app, name="operation")
 app.add_typer(node.app, name="node")
 app.add_typer(kube.app, name="kube")
 app.add_typer(debug.app, name="debug")

@@ -11,6 +11,7 @@ from headrace.cluster.group_offsets import GroupOffsets
 from headrace.cluster.groups import Groups
 from headrace.cluster.lag import ConsumerLag
 from headrace.cluster.nodes import Nodes
+from headrace.cluster.operations import Operations
 from headrace.cluster.partitions import Partitions
 from headrace.cluster.reassignments import Reassignments
 from headrace.cluster.storage import Storage
@@ -52,3 +53,4 @@ class Cluster:
         self.access = Access(engine)
         self.config = ClusterConfig(engine)
         self.storage = Storage(engine)
+        self.operations = Operations(engine)

@@ -68,9 +68,11 @@ class Links:
         """Create mirror topics or add partitions to them. Return the errors by topic."""
         return await self._engine.link_add_topics(name=name, topics=list(topics))
 
-    async def resync(self, name: str, topics: Iterable[NewMirror]) -> None:
-        """Replace mirror topics with empty ones."""
-        await self._engine.link_resync(name=name, topics=list(topics))
+    async def resync(
+        self, name: str, topics: Iterable[NewMirror], fences: Mapping[str, str] | None = None
+    ) -> None:
+        """Replace mirror topics with empty ones, unless they have lost their `fences`."""
+        await self._engine.link_resync(name=name, topics=list(topics), fences=dict(fences or {}))
 
     async def groups(
         self, name: str, *, sync: bool, returning: Iterable[str] = ()
@@ -93,25 +95,35 @@ class Links:
     async def set_omissions(self, name: str, omissions: list[str]) -> None:
         await self._engine.link_set_omissions(name=name, omissions=omissions)
 
-    async def plan_rejoin(
+    async def source_access(self, name: str) -> models.ExportedAccess | None:
+        """Return the roles and registry ACLs of a Headrace source that reveals them."""
+        return await self._engine.link_source_access(name=name)
+
+    async def source_links(self, name: str) -> list[models.ExportedLink]:
+        """Return the links of a Headrace source that reveals them."""
+        return await self._engine.link_source_links(name=name) or []
+
+    async def own_access(self) -> models.ExportedAccess:
+        return await self._engine.link_own_access()
+
+    async def fail_back(
         self,
-        takeovers: list[Any],
+        name: str,
         servers: Iterable[tuple[str, int]],
         security: models.LinkSecurity,
         *,
-        restored: bool,
-    ) -> models.RejoinPlan:
-        """Compare the logs, and return another cluster's takeovers as they apply here."""
-        return await self._engine.link_plan_rejoin(
-            topics=takeovers,
+        restored: bool | None,
+        dry_run: bool,
+    ) -> models.FailbackPlan:
+        """Compare the logs and, unless this is a dry run, make the topics read-only mirrors."""
+        return await self._engine.link_fail_back(
+            name=name,
             servers=list(servers),
             security=security,
             restored=restored,
+            dry_run=dry_run,
             timeout_s=COMPARISON_TIMEOUT_S,
         )
-
-    async def rejoin(self, name: str, takeovers: list[Any], copied: list[str]) -> None:
-        await self._engine.link_rejoin(name=name, topics=takeovers, copied=copied)
 
     async def unmirrored(
         self, topic: str, partition: int, fork: models.Fork | None, offset: int

@@ -21,7 +21,7 @@ from headrace.links.acls import (
     covers,
 )
 from headrace.links.ledger import recorded
-from headrace.links.remote import batches, explain, read_export
+from headrace.links.remote import batches, explain
 from headrace.links.roles import RoleSync
 from headrace.links.selection import Selection
 from headrace.source.inventory import ANY_ACL, Acl, parse_acls
@@ -85,7 +85,7 @@ class AccessSync:
         check_enforcement(authorization, source_has_acls=bool(source), problems=problems)
         if code == SECURITY_DISABLED:
             return []
-        exported = await read_export(self._remote.call, "access")
+        exported = await self._remote.access()
         link = await self._links.get(self._name)
         copied = {Acl(*fields) for fields in recorded(link, "acl")}
         if exported:
@@ -133,7 +133,7 @@ class AccessSync:
     async def _local_acls(self) -> set[Acl]:
         response = await self._kafka.call("DescribeAcls", ANY_ACL.to_filter())
         raise_for_error(response)
-        exported = await read_export(self._kafka.call, "access") or {"acls": []}
+        exported = await self._links.own_access()
         return parse_acls(response) | {Acl(**fields) for fields in exported["acls"]}
 
     async def _create_acls(self, acls: list[Acl]) -> None:

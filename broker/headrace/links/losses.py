@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 from headrace.links.models import LinkLoss, LinkProblem
 from headrace.links.problems import describe
-from headrace.links.remote import read_export
 from headrace.links.selection import Selection
 from headrace.words import abridged, counted
 
@@ -119,4 +118,4 @@ async def find_stranded(
 
 async def _owned_by_source(remote: Remote, names: set[str]) -> set[str]:
     """After a failback, the source's new topics and records are this cluster's own."""
-    return names and names - set(await read_export(remote.call, "mirrored") or ())
+    return names and names - {t for link in await remote.links() for t in link["mirrored"]}

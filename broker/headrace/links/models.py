@@ -101,6 +101,10 @@ class LinkResync(_Request):
     discard_diverged: StrictBool = Field(
         default=False, description="Confirms that the records of diverged topics have been saved."
     )
+    fences: dict[str, str] = Field(
+        default_factory=dict,
+        description="From the failback. A topic that has been writable since is refused.",
+    )
 
 
 class LinkRejoin(_Request):
@@ -164,6 +168,13 @@ class LinkFailback(BaseModel):
         description="True if the logs show that this cluster has lost records; else as requested."
     )
     warnings: list[str]
+    fences: dict[str, str] = Field(
+        description="For each read-only topic, an ID that lasts while its records cannot change."
+    )
+    operation: int | None = Field(
+        description="Its ID in `/v1/operations`. Null for a dry run, and during an upgrade."
+    )
+    fenced_ms: int | None = Field(description="When the operation's topics became read-only.")
 
 
 class LinkProblem(BaseModel):

@@ -2,11 +2,9 @@
 
 from __future__ import annotations
 
-import json
 from collections import defaultdict
 from typing import TYPE_CHECKING, Any, NamedTuple, TypeVar
 
-from headrace.cluster.configs import ResourceType
 from headrace.cluster.errors import KafkaError
 from headrace.cluster.transport import LATEST, TopicPartition
 from headrace.errors import InvalidArgumentError
@@ -16,6 +14,7 @@ from headrace.source.client_config import Address, parse_addresses
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
 
+    from headrace.bridge.generated.models import ExportedAccess, ExportedLink
     from headrace.cluster.links import Links
     from headrace.cluster.transport import Positions
 
@@ -48,6 +47,12 @@ class Remote:
     async def call(self, api: str, request: dict[str, Any], **route: Any) -> dict[str, Any]:
         return await self._links.call_source(self._name, api, request, **route)
 
+    async def access(self) -> ExportedAccess | None:
+        return await self._links.source_access(self._name)
+
+    async def links(self) -> list[ExportedLink]:
+        return await self._links.source_links(self._name)
+
     async def metadata(self) -> SourceMetadata:
         response = await self.call("Metadata", {"topics": None, "allow_auto_topic_creation": False})
         topics = {
@@ -79,19 +84,6 @@ class Remote:
                     if not p["error_code"]:
                         ends[TopicPartition(topic["name"], p["partition_index"])] = p["offset"]
         return ends
-
-
-async def read_export(call: Call, name: str) -> Any:
-    """Return what a Headrace cluster exports for links, or None if the cluster does not."""
-    key = f"headrace.link.{name}"
-    resource = {
-        "resource_type": ResourceType.BROKER,
-        "resource_name": "",
-        "configuration_keys": [key],
-    }
-    results = (await call("DescribeConfigs", {"resources": [resource]}))["results"]
-    pieces = [e["value"] for result in results for e in result["configs"] if e["name"] == key]
-    return json.loads("".join(pieces)) if pieces and all(pieces) else None
 
 
 def parse_servers(servers: list[str]) -> list[Address]:

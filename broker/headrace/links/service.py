@@ -5,7 +5,7 @@ from __future__ import annotations
 import asyncio
 import contextlib
 import time
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.kafka import Kafka
 from headrace.cluster.links import OWNED, Links
@@ -244,7 +244,8 @@ class LinkService:
         # Naming its topics abandons an unfinished failback.
         also = UNFINISHED if request.topics else set()
         left = [t["name"] for t in link["topics"] if t["state"] in UNFINISHED - also]
-        warnings = [f"{abridged(left)}: in a failback; {failback.abandon_hint(name)}"] * bool(left)
+        hint = failback.ABANDON.format(name=name)
+        warnings = [f"{abridged(left)}: in a failback; {hint}"] * bool(left)
         states = {topic["name"]: topic["state"] for topic in link["topics"]}
         if "mirroring" not in states.values():
             _refuse("no topic is mirroring", warnings)
@@ -304,12 +305,20 @@ class LinkService:
         _refuse(failure, [describe(p) for p in problems.to_list() if p.severity == "error"])
         if not request.dry_run:
             for batch in batches(mirrors):
-                await self._links.resync(name, batch)
+                await self._links.resync(name, batch, request.fences)
             await self._try_sync(name)
         return LinkTransition(topics=names, state="mirroring", pause_ms=None, warnings=[])
 
     async def failback(self, name: str, request: LinkRejoin) -> LinkFailback:
-        return await failback.rejoin(self._engine, name, request)
+        security: Any = request.security.model_dump() if request.security else {}
+        plan = await self._links.fail_back(
+            name,
+            parse_servers(request.servers),
+            security,
+            restored=request.restored,
+            dry_run=request.dry_run,
+        )
+        return failback.describe(name, plan)
 
     async def unmirrored(self, query: LinkRecordsQuery) -> LinkRecords:
         fork: Fork | None = (

@@ -19,7 +19,7 @@ from headrace.cluster.partitions import Partitions
 from headrace.cluster.topic_spec import CLUSTER_DEFAULT, TopicSpec
 from headrace.cluster.topics import Topics
 from headrace.links import configs
-from headrace.links.remote import batches, explain, read_export
+from headrace.links.remote import batches, explain
 from headrace.links.selection import SKIPPED_MESSAGE, Selection, conflict_message
 from headrace.source.configs import is_same
 from headrace.source.inventory import Config
@@ -140,7 +140,7 @@ class TopicSync:
     async def _mirrored_from_here(self) -> set[str]:
         """Return the source's mirrors of this cluster, which remain after a partial failback."""
         own_id = (await self._kafka.call("Metadata", {"topics": []}))["cluster_id"]
-        links = await read_export(self._remote.call, "takeovers") or ()
+        links = await self._remote.links()
         return {
             t for link in links if link["source_cluster_id"] == own_id for t in link["mirrored"]
         }

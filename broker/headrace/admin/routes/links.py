@@ -40,7 +40,9 @@ def _audit(
 ) -> None:
     if getattr(request, "dry_run", False):
         audit.discard()
-    fields = request.model_dump(exclude={"security", "name", "dry_run"}) if request else None
+    fields = (
+        request.model_dump(exclude={"security", "name", "dry_run", "fences"}) if request else None
+    )
     if fields and isinstance(request, LinkSpec):
         fields["has_security"] = request.security is not None
     audit.add_resource("link", name, fields)
@@ -154,8 +156,8 @@ async def resync(name: Name, body: LinkResync, state: State) -> LinkTransition:
 async def fail_back(name: Name, body: LinkRejoin, state: State) -> LinkFailback:
     """Make the topics that another cluster has taken over read-only mirrors of it.
 
-    Creates the link if necessary, and deletes nothing. Save the records of diverged topics with
-    `unmirrored`, and then `resync` them.
+    Creates the link if necessary, and deletes nothing. Retention and compaction pause in the
+    diverged topics. Save their records with `unmirrored`, and then `resync` them.
     """
     _audit(name, body)
     return _audit_topics(await state.links.service.failback(name, body))

@@ -113,8 +113,8 @@ async def verify_storage(body: VerifyStep, state: State) -> VerifyProgress:
 async def restore_from_storage(body: RestoreRequest, state: State) -> RestoreReport:
     """Start restoring a topic or a whole cluster from a bucket.
 
-    Requires a superuser. Planning can take minutes. The restore has finished once no topic in
-    `GET /v1/storage` has `restoring_partitions`. Repeating the request is safe.
+    Requires a superuser. Planning can take minutes. Follow the copy in `/v1/operations`. The
+    restore continues if the request is interrupted, and repeating the request is safe.
     """
     if body.dry_run:
         audit.discard()

@@ -102,6 +102,14 @@ Delivery: TypeAlias = Literal["exactly-once", "at-least-once"]
 DifferenceKind: TypeAlias = Literal["records", "keys", "voters", "transactions", "producers"]
 
 
+class Divergence(TypedDict):
+    aborted: list[tuple[int, int]]
+    diverged_at: int
+    end: int
+    partition: int
+    topic: str
+
+
 class FetchOptions(TypedDict):
     max_bytes: int
     max_records: NotRequired[int | None]
@@ -259,6 +267,7 @@ class OffsetQuery(TypedDict):
 
 OffsetRange = TypedDict("OffsetRange", {"from": int, "partition": int, "to": int, "topic": str})
 OnError: TypeAlias = Literal["skip", "stop", "dead-letter"]
+OperationKind: TypeAlias = Literal["cluster_restore", "topic_restore", "failback"]
 
 
 class PartitionMapColumn(TypedDict):
@@ -280,6 +289,9 @@ class PartitionState(TypedDict):
     replicas: list[int]
     topic: str
     under_replicated: bool
+
+
+Phase: TypeAlias = Literal["copying", "done", "canceled", "planning", "fencing", "saving", "failed"]
 
 
 class PlannedReassignment(TypedDict):
@@ -344,7 +356,6 @@ ReassignmentProgress = TypedDict(
         "topic": str,
     },
 )
-Topic: TypeAlias = int
 
 
 class Replica(TypedDict):
@@ -449,6 +460,16 @@ class StorageCheck(TypedDict):
     previous_url: str | None
     unchecked_nodes: list[int]
     url: str | None
+
+
+class StoredAcl(TypedDict):
+    host: str
+    operation: int
+    pattern_type: int
+    permission: int
+    principal: str
+    resource_name: str
+    resource_type: int
 
 
 SubjectNameStrategy: TypeAlias = Literal["topic", "record", "topic_record"]
@@ -627,6 +648,17 @@ class VerifyProgress(TypedDict):
     url: str
 
 
+WarningCause: TypeAlias = Literal[
+    "inexact_copy",
+    "never_mirrored",
+    "deleted_there",
+    "acls_differ",
+    "lost_records",
+    "expired",
+    "undecided",
+    "uncompared",
+    "vanished",
+]
 Server: TypeAlias = int
 ResultItem: TypeAlias = int
 
@@ -669,6 +701,29 @@ class Difference(TypedDict):
     kind: DifferenceKind
     nodes: list[int]
     offsets: tuple[int, int] | None
+
+
+class ExportedAccess(TypedDict):
+    acls: list[StoredAcl]
+    roles: dict[str, list[str]]
+
+
+class ExportedLink(TypedDict):
+    copied: list[str]
+    exclude: list[str]
+    include: list[str]
+    mirrored: list[str]
+    retired: list[str]
+    source_cluster_id: str | None
+    sync_acls: bool
+    sync_quotas: bool
+    topics: list[Takeover]
+
+
+class FailbackWarning(TypedDict):
+    cause: WarningCause
+    detail: str | None
+    subjects: list[str]
 
 
 class FetchedPartition(TypedDict):
@@ -770,6 +825,21 @@ class LinkView(TypedDict):
     topics: list[MirrorTopicView]
 
 
+class OperationView(TypedDict):
+    error: str | None
+    id: int
+    kind: OperationKind
+    node_id: int
+    phase: Phase
+    phase_ms: int
+    remaining_ms: int | None
+    remaining_records: int | None
+    started_ms: int
+    subject: str
+    total_records: int | None
+    unfinished_topics: list[str]
+
+
 class PartitionMap(TypedDict):
     columns: list[PartitionMapColumn]
     nodes: list[int]
@@ -781,12 +851,6 @@ class ReassignmentStatus(TypedDict):
     left_bytes: int
     moves: list[ReassignmentProgress]
     permit: RestartPermit | None
-
-
-class RejoinPlan(TypedDict):
-    lost: list[str]
-    topics: list[tuple[Takeover, Topic]]
-    uncompared: list[str]
 
 
 class RestartProbe(TypedDict):
@@ -810,6 +874,7 @@ class RestoreReport(TypedDict):
     cluster_uuid: str
     dry_run: bool
     groups: int
+    operation: int | None
     quotas: int
     roles: int
     settings: int
@@ -878,6 +943,18 @@ class Verification(TypedDict):
 class VerificationStep(TypedDict):
     result: Verification | None
     resume: str | None
+
+
+class FailbackPlan(TypedDict):
+    fenced_ms: int | None
+    fences: dict[str, str]
+    operation: int | None
+    partitions: list[Divergence]
+    recopied: list[str]
+    restored: bool | None
+    topics: list[str]
+    uncompared: list[str]
+    warnings: list[FailbackWarning]
 
 
 class LinkSecurity(TypedDict):

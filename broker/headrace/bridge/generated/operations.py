@@ -23,6 +23,9 @@ if TYPE_CHECKING:
         ClusterInfo,
         ConfigProperty,
         DecodedRecord,
+        ExportedAccess,
+        ExportedLink,
+        FailbackPlan,
         FetchedPartition,
         FetchOptions,
         FetchPosition,
@@ -45,6 +48,7 @@ if TYPE_CHECKING:
         NodeUsage,
         OffsetQuery,
         OffsetRange,
+        OperationView,
         PartitionMap,
         PartitionState,
         PlannedReassignment,
@@ -52,7 +56,6 @@ if TYPE_CHECKING:
         ProducerRecord,
         Quota,
         ReassignmentStatus,
-        RejoinPlan,
         Replica,
         ReplicaLog,
         RestartProbe,
@@ -66,7 +69,6 @@ if TYPE_CHECKING:
         SourceTopic,
         StorageCheck,
         StorageStatus,
-        Takeover,
         TopicChoice,
         TopicDetail,
         TopicQuery,
@@ -249,6 +251,9 @@ class Operations(ABC):
         result: list[Broker] = await self.call("brokers", {}, timeout_s)
         return result
 
+    async def cancel_operation(self, *, id: int, timeout_s: float = TIMEOUT_S) -> None:
+        await self.call("cancel_operation", {"id": id}, timeout_s)
+
     async def cancel_reassignments(self, *, timeout_s: float = TIMEOUT_S) -> int:
         result: int = await self.call("cancel_reassignments", {}, timeout_s)
         return result
@@ -415,6 +420,24 @@ class Operations(ABC):
     async def link_delete(self, *, name: str, timeout_s: float = TIMEOUT_S) -> None:
         await self.call("link_delete", {"name": name}, timeout_s)
 
+    async def link_fail_back(
+        self,
+        *,
+        dry_run: bool,
+        name: str,
+        restored: bool | None = None,
+        security: LinkSecurity,
+        servers: list[tuple[str, Server]],
+        timeout_s: float = TIMEOUT_S,
+    ) -> FailbackPlan:
+        result: FailbackPlan = await self.call(
+            "link_fail_back",
+            {"dry_run": dry_run, "name": name, "security": security, "servers": servers}
+            | _given(restored=restored),
+            timeout_s,
+        )
+        return result
+
     async def link_groups(
         self, *, name: str, returning: list[str], sync: bool, timeout_s: float = TIMEOUT_S
     ) -> GroupSyncReport:
@@ -431,24 +454,12 @@ class Operations(ABC):
         )
         return result
 
+    async def link_own_access(self, *, timeout_s: float = TIMEOUT_S) -> ExportedAccess:
+        result: ExportedAccess = await self.call("link_own_access", {}, timeout_s)
+        return result
+
     async def link_pause(self, *, name: str, paused: bool, timeout_s: float = TIMEOUT_S) -> None:
         await self.call("link_pause", {"name": name, "paused": paused}, timeout_s)
-
-    async def link_plan_rejoin(
-        self,
-        *,
-        restored: bool,
-        security: LinkSecurity,
-        servers: list[tuple[str, Server]],
-        topics: list[Takeover],
-        timeout_s: float = TIMEOUT_S,
-    ) -> RejoinPlan:
-        result: RejoinPlan = await self.call(
-            "link_plan_rejoin",
-            {"restored": restored, "security": security, "servers": servers, "topics": topics},
-            timeout_s,
-        )
-        return result
 
     async def link_put(
         self,
@@ -481,17 +492,17 @@ class Operations(ABC):
         )
         return result
 
-    async def link_rejoin(
-        self, *, copied: list[str], name: str, topics: list[Takeover], timeout_s: float = TIMEOUT_S
+    async def link_resync(
+        self,
+        *,
+        fences: dict[str, str],
+        name: str,
+        topics: list[SourceTopic],
+        timeout_s: float = TIMEOUT_S,
     ) -> None:
         await self.call(
-            "link_rejoin", {"copied": copied, "name": name, "topics": topics}, timeout_s
+            "link_resync", {"fences": fences, "name": name, "topics": topics}, timeout_s
         )
-
-    async def link_resync(
-        self, *, name: str, topics: list[SourceTopic], timeout_s: float = TIMEOUT_S
-    ) -> None:
-        await self.call("link_resync", {"name": name, "topics": topics}, timeout_s)
 
     async def link_set_copied(
         self, *, copied: list[str], name: str, timeout_s: float = TIMEOUT_S
@@ -502,6 +513,22 @@ class Operations(ABC):
         self, *, name: str, omissions: list[str], timeout_s: float = TIMEOUT_S
     ) -> None:
         await self.call("link_set_omissions", {"name": name, "omissions": omissions}, timeout_s)
+
+    async def link_source_access(
+        self, *, name: str, timeout_s: float = TIMEOUT_S
+    ) -> ExportedAccess | None:
+        result: ExportedAccess | None = await self.call(
+            "link_source_access", {"name": name}, timeout_s
+        )
+        return result
+
+    async def link_source_links(
+        self, *, name: str, timeout_s: float = TIMEOUT_S
+    ) -> list[ExportedLink] | None:
+        result: list[ExportedLink] | None = await self.call(
+            "link_source_links", {"name": name}, timeout_s
+        )
+        return result
 
     async def link_status(self, *, timeout_s: float = TIMEOUT_S) -> list[LinkPartitionStatus]:
         result: list[LinkPartitionStatus] = await self.call("link_status", {}, timeout_s)
@@ -577,6 +604,12 @@ class Operations(ABC):
 
     async def node_usage(self, *, timeout_s: float = TIMEOUT_S) -> list[NodeUsage]:
         result: list[NodeUsage] = await self.call("node_usage", {}, timeout_s)
+        return result
+
+    async def operations(
+        self, *, id: int | None = None, timeout_s: float = TIMEOUT_S
+    ) -> list[OperationView]:
+        result: list[OperationView] = await self.call("operations", _given(id=id), timeout_s)
         return result
 
     async def partition_map(

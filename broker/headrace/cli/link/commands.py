@@ -6,7 +6,7 @@ from typing import Annotated, Any
 
 import typer
 
-from headrace.cli.clients.admin import admin_client
+from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import INCOMPLETE, REJECTED, USAGE, CliError
 from headrace.cli.link import text
 from headrace.cli.link.spec import (
@@ -30,7 +30,7 @@ from headrace.cli.options import (
     command_group,
     file_argument,
 )
-from headrace.cli.output import confirm, emit, emit_changes, emit_deletion, note, require_terminal
+from headrace.cli.output import confirm, emit, emit_changes, emit_deletion, note
 from headrace.words import abridged, counted
 
 app = command_group("Mirror topics from another cluster, to migrate or for disaster recovery.")
@@ -341,8 +341,8 @@ def failback(
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="A new file for the records that were not mirrored. Default: "
-            "unmirrored-TIME.jsonl.",
+            help="The file for the records that were not mirrored. It must be new, or from an "
+            "interrupted run of this failback. Default: unmirrored-TIME.jsonl.",
             dir_okay=False,
         ),
     ] = None,
@@ -365,11 +365,11 @@ def failback(
 ) -> None:
     """Make the old primary a standby of the promoted cluster. Run it on the old primary.
 
-    Shows where the logs diverged and saves the records that were not mirrored. After your
-    confirmation, all topics become mirrors, and those that diverged are copied anew. It is safe
-    to interrupt and repeat.
+    Shows where the logs diverged. After your confirmation, all topics become read-only mirrors,
+    and the records that were not mirrored are saved. The diverged topics are then copied anew.
+    After an interruption, the same command resumes the same file.
     """
-    from headrace.cli.link.saved_records import RecordFile
+    from headrace.cli.link.saved_records import check_resumable
     from headrace.cluster.links import UNCOMPARED
 
     api, path = admin_client(admin, timeout), link_path(name)
@@ -379,26 +379,34 @@ def failback(
         body["restored"] = result["restored"]
         if result["uncompared"] and result["restored"] is None:
             raise CliError(f"{abridged(result['uncompared'])}: {UNCOMPARED}", USAGE)
-        default = Path(time.strftime("unmirrored-%Y%m%dT%H%M%SZ.jsonl", time.gmtime()))
-        file = RecordFile(api, f"{path}/unmirrored", save or default)
+        if save:
+            check_resumable(save, result.get("fences", {}))
         if not yes:
-            require_terminal()
-        file.save(result["partitions"])
-        if not yes:
-            confirm(text.failback_question(result | {"saved": file.count, "file": file.path}))
-        # Only now are the topics read-only, so that their ends are final.
+            confirm(text.failback_question(result))
         result = api.post(f"{path}/failback", body)
-        if not file.save(result["partitions"]):
-            raise CliError(
-                "not all records could be read, so none were deleted; repeat the command"
-            )
-        file.save_deletions([p for p in result["partitions"] if p["topic"] in result["recopied"]])
-        result |= {"saved": file.count, "file": str(file.path) if file.count else None}
-        if file.count and fmt is Format.TEXT:
-            note(f"keep {file.path}: it is about to be the only copy of its records")
+        result |= _save_records(api, path, result, save)
+        if result["saved"] and fmt is Format.TEXT:
+            note(f"keep {result['file']}: it is about to be the only copy of its records")
         if result["recopied"]:
-            api.post(f"{path}/resync", {"topics": result["recopied"], "discard_diverged": True})
+            # Release 0.4.0 has no fences, and refuses the field.
+            fences = {"fences": result["fences"]} if "fences" in result else {}
+            resync = {"topics": result["recopied"], "discard_diverged": True, **fences}
+            api.post(f"{path}/resync", resync)
     _report(fmt, result, text.failed_back(name, result, dry_run=dry_run))
+
+
+def _save_records(
+    api: AdminApi, path: str, plan: dict[str, Any], file: Path | None
+) -> dict[str, Any]:
+    """Save the unmirrored records of fenced topics, and return their count and file."""
+    from headrace.cli.link.saved_records import RecordFile
+
+    fenced = time.gmtime(plan["fenced_ms"] / 1000 if plan.get("fenced_ms") else None)
+    file = file or Path(time.strftime("unmirrored-%Y%m%dT%H%M%SZ.jsonl", fenced))
+    with RecordFile(api, f"{path}/unmirrored", file, plan.get("fences", {})) as records:
+        records.save(plan["partitions"])
+        records.save_deletions([p for p in plan["partitions"] if p["topic"] in plan["recopied"]])
+    return {"saved": records.count, "file": str(file) if records.count else None}
 
 
 @app.command("replay")

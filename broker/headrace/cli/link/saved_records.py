@@ -1,100 +1,185 @@
 """The file of the records that a failover left behind: one JSON object per line."""
 
+import fcntl
 import json
 import os
+import time
 from base64 import b64decode
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
+from typing import Any, BinaryIO, Self
 
 from headrace.cli.clients.admin import AdminApi
 from headrace.cli.errors import FAILED, USAGE, CliError
-from headrace.cli.output import Progress, note
+from headrace.cli.operation import describe_progress
+from headrace.cli.output import StatusLine, note
 from headrace.readers.textfile import InputError, read_lines
 from headrace.words import counted
 
 # A line number, a topic and the other arguments of `produce`.
 Entry = tuple[int, str, dict[str, Any]]
+Json = dict[str, Any]
+
+
+class _Position:
+    """How far a file has come. Its lines are in offset order, with the inferred tombstones last."""
+
+    def __init__(self) -> None:
+        self.count = self.size = 0
+        self.next_offsets: dict[tuple[str, int], int] = {}
+        # By partition, the keys whose last saved record is a tombstone.
+        self.deleted: defaultdict[tuple[str, int], set[str | None]] = defaultdict(set)
+
+    def add(self, record: Json, size: int) -> None:
+        partition = record["topic"], record["partition"]
+        self.count, self.size = self.count + 1, self.size + size
+        if not record.get("inferred"):
+            self.next_offsets[partition] = record["offset"] + 1
+        if record["value"] is None:
+            self.deleted[partition].add(record["key"])
+        else:
+            self.deleted[partition].discard(record["key"])
+
+
+def _read_position(file: BinaryIO, path: Path, fences: dict[str, str]) -> _Position:
+    """Raise CliError unless the file is empty, or was written under these fences."""
+    position, is_own = _Position(), False
+    reason = "exists, and may hold the only copy of its records; choose another with --save"
+    refusal = CliError(f"{path} {reason}", USAGE)
+    for line in file:
+        if not line.endswith(b"\n"):
+            # Only a write that was cut off may be dropped.
+            starts = (_line({"fence": fence})[:-2] for fence in fences.values())
+            if not any(start[: len(line)] == line[: len(start)] for start in starts):
+                raise refusal
+            break
+        try:
+            record = json.loads(line)
+            # A topic without a fence has already been copied anew.
+            if fences.get(record["topic"], record["fence"]) != record["fence"]:
+                raise refusal
+            position.add(record, len(line))
+        except (ValueError, KeyError, TypeError, RecursionError):
+            raise refusal from None
+        is_own = is_own or record["topic"] in fences
+    if position.count and not is_own:
+        raise refusal
+    return position
+
+
+def _line(record: Json) -> bytes:
+    return f"{json.dumps(record)}\n".encode()
+
+
+def check_resumable(path: Path, fences: dict[str, str]) -> None:
+    """Raise CliError unless the path is free, or has the file of an interrupted run."""
+    if path.is_file():
+        with path.open("rb") as file:
+            _read_position(file, path, fences)
+    elif path.exists() or not path.parent.is_dir():
+        raise CliError(f"--save {path}: expected a regular file in an existing directory", USAGE)
 
 
 class RecordFile:
-    """Created with its first record, and never over an existing file."""
+    """Resumes a file by offset, which is exact because fenced topics do not change.
 
-    def __init__(self, api: AdminApi, url: str, path: Path) -> None:
-        if path.exists():
-            reason = "exists, and may hold the only copy of its records; choose another with --save"
-            raise CliError(f"{path} {reason}", USAGE)
-        self._api, self._url, self.path = api, url, path
-        self._next: dict[tuple[str, int], int] = {}
-        # By partition, the keys whose last saved record is a tombstone.
-        self._deleted: defaultdict[tuple[str, int], set[str | None]] = defaultdict(set)
-        self.count = 0
+    As a context manager, it locks the file, and ends by syncing it or removing an empty one.
+    """
 
-    def save(self, partitions: list[dict[str, Any]]) -> bool:
-        """Append the records that are new since the last call. Return whether all are saved."""
-        self._append(page for partition in partitions for page in self._pages(partition))
-        return all(self._next[p["topic"], p["partition"]] >= p["end"] for p in partitions)
+    def __init__(self, api: AdminApi, url: str, path: Path, fences: dict[str, str]) -> None:
+        self._api, self._url, self._path, self._fences = api, url, path, fences
 
-    def save_deletions(self, partitions: list[dict[str, Any]]) -> None:
+    @property
+    def count(self) -> int:
+        return self._position.count
+
+    def __enter__(self) -> Self:
+        try:
+            self._descriptor = os.open(self._path, os.O_RDWR | os.O_CREAT | os.O_APPEND, 0o600)
+        except OSError as error:
+            raise self._failure(error) from None
+        try:
+            fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            with os.fdopen(self._descriptor, "rb", closefd=False) as file:
+                self._position = _read_position(file, self._path, self._fences)
+            os.ftruncate(self._descriptor, self._position.size)
+        except BaseException as error:
+            os.close(self._descriptor)
+            if isinstance(error, BlockingIOError):
+                raise CliError(f"{self._path}: another failback is writing to it") from None
+            raise
+        if self.count:
+            note(f"resuming {self._path} after {counted(self.count, 'record')}")
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        directory = os.open(self._path.parent, os.O_RDONLY)
+        try:
+            if not self.count:
+                self._path.unlink()
+            os.fsync(self._descriptor)
+            os.fsync(directory)
+        except OSError as error:
+            raise self._failure(error) from None
+        finally:
+            os.close(directory)
+            os.close(self._descriptor)
+
+    def save(self, partitions: list[Json]) -> None:
+        """Append the records that the file lacks."""
+        starts = [self._start(partition) for partition in partitions]
+        total = sum(max(0, p["end"] - start) for p, start in zip(partitions, starts, strict=True))
+        done, started = 0, time.monotonic()
+        with StatusLine() as line:
+            for partition, start in zip(partitions, starts, strict=True):
+                offset = start
+                while offset < partition["end"]:
+                    page = self._api.post(self._url, {**partition, "offset": offset})
+                    if page["next_offset"] <= offset:
+                        reason = "not all records could be read, so none were deleted"
+                        raise CliError(f"{reason}; repeat the command")
+                    self._append(page["records"])
+                    done, offset = done + page["next_offset"] - offset, page["next_offset"]
+                    remaining_ms = 1000 * (time.monotonic() - started) * max(0, total - done) / done
+                    line.show(f"saving: {describe_progress(total, total - done, remaining_ms)}")
+
+    def _start(self, partition: Json) -> int:
+        first: int = min([partition["diverged_at"], *(at for _, at in partition["aborted"])])
+        return self._position.next_offsets.get((partition["topic"], partition["partition"]), first)
+
+    def save_deletions(self, partitions: list[Json]) -> None:
         """Append the unmirrored tombstones that compaction has already removed."""
-        self._append(page for partition in partitions for page in self._deletions(partition))
+        for partition in partitions:
+            saved = self._position.deleted[partition["topic"], partition["partition"]]
+            previous, offset = -1, 0
+            while previous < offset:
+                page = self._api.post(self._url, {**partition, "offset": offset, "deletions": True})
+                records = [record for record in page["records"] if record["key"] not in saved]
+                if count := len(records):
+                    name = f"{partition['topic']}-{partition['partition']}"
+                    note(
+                        f"{name}: inferred {counted(count, 'tombstone')} for keys deleted only here"
+                    )
+                self._append([record | {"inferred": True} for record in records])
+                previous, offset = offset, page["next_offset"]
 
-    def _append(self, pages: Iterator[list[dict[str, Any]]]) -> None:
-        with Progress("saved", enabled=True) as progress:
-            for records in filter(None, pages):
-                lines = [f"{json.dumps(record)}\n".encode() for record in records]
-                self._write(b"".join(lines))
-                for line in lines:
-                    progress.advance(len(line))
-                self.count += len(records)
-        for path in (self.path, self.path.parent) if self.count else ():
-            descriptor = os.open(path, os.O_RDONLY)
-            try:
-                os.fsync(descriptor)
-            finally:
-                os.close(descriptor)
+    def _append(self, records: list[Json]) -> None:
+        """Append all of the records or none, so that the file does not end in part of a line."""
+        lines = [_line({"fence": self._fences.get(r["topic"]), **r}) for r in records]
+        data = b"".join(lines)
+        try:
+            while data:
+                data = data[os.write(self._descriptor, data) :]
+        except OSError as error:
+            os.ftruncate(self._descriptor, self._position.size)
+            raise self._failure(error) from None
+        for record, line in zip(records, lines, strict=True):
+            self._position.add(record, len(line))
 
-    def _write(self, data: bytes) -> None:
-        """Append all of `data` or nothing, so that the file never ends in part of a line."""
-        flags = os.O_WRONLY | (os.O_APPEND if self.count else os.O_CREAT | os.O_EXCL)
-        with os.fdopen(os.open(self.path, flags, 0o600), "ab", buffering=0) as file:
-            size = file.tell()
-            try:
-                while data:
-                    data = data[file.write(data) :]
-            except OSError as error:
-                file.truncate(size)
-                advice = "no record was deleted; repeat the command with --save on another disk"
-                raise CliError(f"{self.path}: {error.strerror}; {advice}", FAILED) from None
-
-    def _pages(self, partition: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
-        key = (partition["topic"], partition["partition"])
-        start = min([partition["diverged_at"], *(first for _, first in partition["aborted"])])
-        while (offset := self._next.setdefault(key, start)) < partition["end"]:
-            page = self._api.post(self._url, {**partition, "offset": offset})
-            if page["next_offset"] <= offset:
-                # A transaction is still open.
-                return
-            yield page["records"]
-            for record in page["records"]:
-                if record["value"] is None:
-                    self._deleted[key].add(record["key"])
-                else:
-                    self._deleted[key].discard(record["key"])
-            self._next[key] = page["next_offset"]
-
-    def _deletions(self, partition: dict[str, Any]) -> Iterator[list[dict[str, Any]]]:
-        saved = self._deleted[partition["topic"], partition["partition"]]
-        previous, offset = -1, 0
-        while previous < offset:
-            page = self._api.post(self._url, {**partition, "offset": offset, "deletions": True})
-            records = [record for record in page["records"] if record["key"] not in saved]
-            if count := len(records):
-                name = f"{partition['topic']}-{partition['partition']}"
-                note(f"{name}: inferred {counted(count, 'tombstone')} for keys deleted only here")
-            yield [record | {"inferred": True} for record in records]
-            previous, offset = offset, page["next_offset"]
+    def _failure(self, error: OSError) -> CliError:
+        advice = "repeat the command once that is fixed, or with --save on another disk"
+        return CliError(f"{self._path}: {error.strerror}; no record was deleted; {advice}", FAILED)
 
 
 def read_records(file: Path) -> Iterator[Entry]:

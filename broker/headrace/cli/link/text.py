@@ -3,6 +3,7 @@
 from datetime import UTC, datetime
 from typing import Any
 
+from headrace.cli.operation import watch_hint
 from headrace.cli.output import escape, pairs, table
 from headrace.readers.units import format_duration
 from headrace.words import abridged, counted
@@ -147,7 +148,8 @@ def failback_question(result: Json) -> str:
     mirrors = "a read-only mirror" if len(result["topics"]) == 1 else "read-only mirrors"
     question = f"Make {topics(result['topics'])} {mirrors}"
     if result["recopied"]:
-        question += f", and DELETE {topics(result['recopied'])} here to copy anew"
+        question += ", save the records that were not mirrored, and DELETE "
+        question += f"{topics(result['recopied'])} here to copy anew"
     return "\n".join([*_divergence(result), *warnings(result), f"{question}?"])
 
 
@@ -157,7 +159,9 @@ def failed_back(name: str, result: Json, *, dry_run: bool) -> str:
     verb = "would mirror" if dry_run else "now mirrors"
     lines = [*_divergence(result), f"standby link {name} {verb} {topics(result['topics'])}"]
     if result["recopied"]:
-        lines.append(f"{'would copy' if dry_run else 'copying'} {topics(result['recopied'])} anew")
+        verb = "would copy" if dry_run else "copying"
+        hint = f"; {watch_hint(result['operation'])}" if result.get("operation") else ""
+        lines.append(f"{verb} {topics(result['recopied'])} anew{hint}")
     if result["saved"]:
         command = f"headrace link replay {result['file']}"
         lines.append(f"to restore the saved records, run on the promoted cluster: {command}")

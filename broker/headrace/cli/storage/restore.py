@@ -10,6 +10,7 @@ import typer
 
 from headrace.cli.clients.admin import AdminApi, admin_client
 from headrace.cli.errors import USAGE, CliError
+from headrace.cli.operation import FAILED_POLLS_MAX, POLL_INTERVAL_S, follow, watch_hint
 from headrace.cli.options import (
     AdminOption,
     Format,
@@ -19,15 +20,12 @@ from headrace.cli.options import (
 )
 from headrace.cli.output import StatusLine, emit, note
 from headrace.cli.storage.commands import STORAGE
-from headrace.cli.storage.text import describe_progress, describe_restore, describe_skipped
+from headrace.cli.storage.text import describe_restore, describe_skipped
 from headrace.readers.dates import parse_time_ms
 from headrace.readers.units import InvalidValueError, config_value
 
 PLANNING_TIMEOUT_S = 3600
 STATUS_TIMEOUT_S = 60
-POLL_INTERVAL_S = 0.5
-# A node that restarts, or has not yet learned of the new topics, must not end the wait.
-FAILED_POLLS_MAX = 60
 WATCH = "watch it with: headrace storage status"
 
 ClusterIdOption = Annotated[
@@ -202,36 +200,37 @@ def run(
             report = admin_client(admin, timeout_s).post(f"{STORAGE}/restore", request)
         except KeyboardInterrupt:
             if not request["dry_run"]:
-                line.note(f"the restore continues unless the cluster refuses it; {WATCH}")
+                hint = "see: headrace operation list"
+                line.note(f"the restore continues unless the cluster refuses it; {hint}")
             raise
+        # There is none until an upgrade is finalized.
+        operation = report.get("operation")
+        watch = watch_hint(operation) if operation else WATCH
         try:
             if is_complete:
-                topics = _wait(admin_client(admin, STATUS_TIMEOUT_S), report["topics"], line)
-                report["warnings"] += describe_skipped(topics)
+                api = admin_client(admin, STATUS_TIMEOUT_S)
+                if operation:
+                    follow(api, operation, line)
+                report["warnings"] += describe_skipped(_wait(api, report["topics"], line))
         except KeyboardInterrupt:
             for warning in report["warnings"]:
                 line.note(f"warning: {warning}")
-            line.note(f"the restore continues; {WATCH}")
+            line.note(f"the restore continues; {watch}")
             raise
     text = describe_restore(report, request.get("topic"), is_complete=is_complete)
     emit(fmt, report | {"is_complete": is_complete}, text)
     if fmt is Format.TEXT and not is_complete:
-        note("dry run: nothing was changed" if request["dry_run"] else f"restoring; {WATCH}")
+        note("dry run: nothing was changed" if request["dry_run"] else f"restoring; {watch}")
 
 
 def _wait(api: AdminApi, planned: list[dict[str, Any]], line: StatusLine) -> list[dict[str, Any]]:
     """Return the final status of the planned topics."""
-    errors: dict[str, str] = {}
     while True:
         topics = _poll(api, [topic["name"] for topic in planned])
-        restoring = [topic for topic in topics if topic["restoring_partitions"]]
-        if not restoring:
+        if not (restoring := [topic for topic in topics if topic["restoring_partitions"]]):
             return topics
-        for topic in restoring:
-            if topic["error"] and errors.get(topic["name"]) != topic["error"]:
-                errors[topic["name"]] = topic["error"]
-                line.note(f"warning: topic {topic['name']}, {topic['error']}; retrying")
-        line.show(describe_progress(planned, topics))
+        errors = (f"; topic {t['name']}, {t['error']}" for t in restoring if t["error"])
+        line.show(f"copying: {len(restoring):,} of {len(topics):,} topics left{next(errors, '')}")
         time.sleep(POLL_INTERVAL_S)
 
 

@@ -139,18 +139,6 @@ def _state(topic: dict[str, Any]) -> str:
     return ", ".join(filter(None, states)) or "backup"
 
 
-def describe_progress(planned: list[dict[str, Any]], topics: list[dict[str, Any]]) -> str:
-    partitions = sum(topic["partitions"] for topic in topics)
-    done = partitions - sum(topic["restoring_partitions"] for topic in topics)
-    text = f"restoring: {done:,} of {partitions:,} partitions done"
-    # Partitions without a leader do not report what they lack.
-    if not any(topic["offline_partitions"] for topic in topics):
-        total = sum(map(_offset_count, planned))
-        remaining = sum(topic["restore_remaining_records"] for topic in topics)
-        text += f", {100 * max(0, total - remaining) // max(1, total)}% of the records"
-    return text
-
-
 def describe_skipped(topics: list[dict[str, Any]]) -> list[str]:
     return [
         f"topic '{topic['name']}' lacks up to {_records(count)}, whose objects are damaged"

@@ -27,6 +27,7 @@ use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use headrace_coordinators::operations::Progress;
 use headrace_coordinators::{Coordinators, ServiceDeps};
 use uuid::Uuid;
 
@@ -52,6 +53,7 @@ impl Backups {
         service.spawn_when_ready(checkpoint::run(service.clone()));
         service.spawn_when_ready(faults::run(service.clone()));
         service.spawn_when_ready(restore::run(service.clone()));
+        service.spawn(restore::supervise(service.clone()));
         Backups(service)
     }
 
@@ -120,12 +122,16 @@ impl Backups {
     }
 
     /// Plans a restore and, unless this is a dry run, starts it. Repeating a request is safe.
-    /// [`Self::status`] shows the progress.
     ///
     /// # Errors
     /// See [`BackupError`].
     pub async fn restore(&self, request: RestoreRequest) -> Result<RestoreReport, BackupError> {
         restore::start(&self.0, request).await
+    }
+
+    /// Asks the partitions of a restore for their progress.
+    pub async fn progress(&self, operation: u64) -> Progress {
+        restore::progress(&self.0, operation).await
     }
 
     /// Returns Prometheus text without the final `# EOF`.

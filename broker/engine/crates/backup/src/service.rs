@@ -12,6 +12,7 @@ use headrace_cluster::controller::storage::{StorageCommand, SINCE_LEVEL};
 use headrace_cluster::image::{Image, CONTROLLER_GROUP};
 use headrace_cluster::remote::{Archive, Store};
 use headrace_cluster::{ControllerCommand, ControllerReply, Node, NodeId, ReplicaGroupId};
+use headrace_coordinators::operations::{image_where, Operations};
 use headrace_coordinators::{Coordinators, ServiceDeps};
 use headrace_tier::keys::PartitionKeys;
 use headrace_tier::{Backup, ObjectId};
@@ -75,6 +76,7 @@ pub(crate) struct KeptBackups {
 pub(crate) struct Service {
     pub deps: ServiceDeps,
     pub coordinators: Coordinators,
+    pub operations: Operations,
     pub stop: watch::Sender<bool>,
     pub tracked: Mutex<BTreeMap<ReplicaGroupId, Tracked>>,
     /// Makes the scheduler look at the partitions now.
@@ -101,6 +103,7 @@ impl Service {
         let objects = (deps.env.threads.cores() / 2).clamp(2, 32);
         Service {
             next_nonce: AtomicU64::new(deps.env.random.next_u64() >> 1),
+            operations: Operations::new(deps.node.clone(), deps.env.clone()),
             deps,
             coordinators,
             stop: watch::Sender::new(false),
@@ -151,16 +154,7 @@ impl Service {
 
     /// Waits until the metadata satisfies `condition`.
     pub async fn image_where(&self, condition: impl Fn(&Image) -> bool) -> Arc<Image> {
-        let mut changes = self.node().image_changes();
-        loop {
-            let image = self.node().image();
-            if condition(&image) {
-                return image;
-            }
-            if changes.changed().await.is_err() {
-                return std::future::pending().await;
-            }
-        }
+        image_where(self.node(), condition).await
     }
 
     /// Returns the cluster's bucket and the UUID under which it writes.

@@ -150,7 +150,7 @@ impl Replica {
     /// any. `now_ms` is `None` while the clock is unconfirmed.
     pub fn remote_retention(&self, now_ms: Option<i64>) -> Option<Retention> {
         let (config, offsets) = (&self.topic.config, self.handle.offsets());
-        let applies = config.cleanup_policy.delete && self.topic.active_restore().is_none();
+        let applies = config.cleanup_policy.delete && !self.topic.is_cleanup_suspended();
         (applies && offsets.log_start < offsets.local_start).then(|| {
             // An estimate that is too large would delete records early.
             let local_bytes = || self.handle.segment_bytes_from(self.unsaved_from());

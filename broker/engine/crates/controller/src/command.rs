@@ -15,6 +15,7 @@ use super::access::{AccessCommand, AccessReply, Acl, QuotaEntity, Rate, Roles, S
 use super::bucket_faults::{BucketFault, Subject};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::{LinkSettings, Report, Takeover, Transition};
+use super::operations::{Phase, Runner, Step, Task};
 use super::properties::{ConfigEntry, Overrides};
 pub use super::properties::{ConfigOp, ConfigOpKind};
 use crate::image::{HostPort, Listener, NodeId, ReplicaGroupId, RestoreSource};
@@ -261,6 +262,8 @@ pub enum ControllerCommand {
     Link(LinkCommand),
     /// Changes the bucket or a restore. Reply: `Done`, unless the command says otherwise.
     Storage(StorageCommand),
+    /// Changes a long operation. Reply: `Done`.
+    Operation(OperationCommand),
     /// Advances the schema ID counter. Reply: `SchemaId`.
     #[serde(rename = "count_schemas")]
     AdvanceSchemaId {
@@ -349,6 +352,33 @@ pub enum OwnershipChange {
     Rejoin {
         topics: Vec<Takeover>,
         copied: Vec<String>,
+    },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OperationCommand {
+    /// Begins an operation, or takes over the running or failed one of the same task.
+    Start {
+        task: Task,
+        phase: Phase,
+        runner: Runner,
+        now_ms: i64,
+    },
+    /// Replaces the runner with the token `token`.
+    TakeOver {
+        token: u64,
+        runner: Runner,
+    },
+    Advance {
+        token: u64,
+        step: Step,
+        now_ms: i64,
+    },
+    /// Deletes the topics that are not restored yet, or makes diverged topics writable again.
+    Cancel {
+        id: u64,
+        now_ms: i64,
     },
 }
 

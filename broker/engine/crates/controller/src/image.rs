@@ -14,7 +14,8 @@ use uuid::Uuid;
 use crate::access::{Acl, Credentials, DelegationTokens, Quotas, Roles, Secret, SessionKey};
 use crate::bucket_faults::BucketFaults;
 use crate::command::ConfigResource;
-use crate::links::{Link, Mirror};
+use crate::links::{Link, Mirror, MirrorState};
+use crate::operations::Operation;
 pub use crate::properties::{
     CleanupPolicy, ClusterConfig, SchemaValidation, SubjectNameStrategy, TimestampType, TopicConfig,
 };
@@ -249,6 +250,9 @@ pub struct RestoreSource {
     /// Topics are copied in this order.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub rank: Option<u64>,
+    /// The operation that has created the topic.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub operation: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -289,6 +293,17 @@ impl Topic {
     /// Returns the restore while clients must not use the topic's logs.
     pub fn active_restore(&self) -> Option<&Restore> {
         self.restore.as_ref().filter(|restore| !restore.pending.is_empty())
+    }
+
+    /// Returns whether the topic may have records that a failback has yet to save.
+    pub fn awaits_failback(&self) -> bool {
+        let states = [MirrorState::Rejoining, MirrorState::Diverged];
+        self.mirror.as_ref().is_some_and(|mirror| states.contains(&mirror.state))
+    }
+
+    /// Returns whether retention and compaction must wait for a restore or a failback.
+    pub fn is_cleanup_suspended(&self) -> bool {
+        self.active_restore().is_some() || self.awaits_failback()
     }
 
     /// Returns whether local retention applies once the cluster has a bucket.
@@ -350,6 +365,7 @@ pub struct Image {
     /// The last allocated schema ID, by context.
     pub(crate) schema_ids: Arc<BTreeMap<String, i32>>,
     pub(crate) storage: Arc<Storage>,
+    pub(crate) operations: Arc<Vec<Operation>>,
 }
 
 impl Image {

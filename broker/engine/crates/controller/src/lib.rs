@@ -20,6 +20,8 @@ pub mod links;
 pub mod lists;
 pub mod names;
 mod nodes;
+mod operation_changes;
+pub mod operations;
 pub mod ownership;
 pub mod partition_map;
 mod permit;
@@ -170,6 +172,9 @@ impl State {
             ControllerCommand::Access(command) => self.change_access(command),
             ControllerCommand::Link(command) => self.change_links(command),
             ControllerCommand::Storage(command) => self.change_storage(command),
+            ControllerCommand::Operation(command) => {
+                self.change_operation(command).map(|()| ControllerReply::Done)
+            }
             ControllerCommand::AdvanceSchemaId { context, highest_used, allocate } => {
                 self.advance_schema_id(context, highest_used, allocate)
             }

@@ -18,6 +18,7 @@ use super::access::{
     Acl, DelegationTokens, QuotaEntity, Rate, Roles, ScramCredential, Secret, SessionKey,
 };
 use super::links::Link;
+use super::operations::Operation;
 use super::properties::{ClusterConfig, Overrides};
 use super::State;
 use crate::image::{
@@ -94,6 +95,8 @@ struct SnapshotBody {
     links: Option<SavedLinks>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     storage: Option<Storage>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    operations: Arc<Vec<Operation>>,
 }
 
 #[derive(Default, PartialEq, Serialize, Deserialize)]
@@ -142,6 +145,7 @@ impl State {
             decoy_key: self.image.decoy_key.clone(),
             links: Some(links).filter(|links| *links != SavedLinks::default()),
             storage: Some(self.image.storage().clone()).filter(|s| *s != Storage::default()),
+            operations: self.image.operations.clone(),
         };
         // Cannot fail: the state contains only strings, numbers and lists.
         let body = serde_json::to_vec(&saved).unwrap_or_default();
@@ -226,6 +230,7 @@ impl From<SnapshotBody> for State {
                 low_producer_ids: links.low_producer_ids,
                 schema_ids: saved.schema_ids,
                 storage: Arc::new(saved.storage.unwrap_or_default()),
+                operations: saved.operations,
             },
             next_node: saved.next_node,
             local_id: None,

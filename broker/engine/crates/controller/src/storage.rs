@@ -11,6 +11,7 @@ use super::command::{ControllerReply, TopicResult};
 pub use super::command::{RestoredTopic, SavedSettings, StorageCommand};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::LINKED_PRODUCER_IDS_FROM;
+use super::operations::{superseded, Operation};
 use super::properties::{self, ClusterConfig, Overrides, Scope, TopicConfig, PROTECTED};
 use super::State;
 use crate::image::{Image, NodeId, Restore, Storage, Topic};
@@ -111,6 +112,10 @@ impl State {
                 self.import_settings(cluster, *settings, random)?;
             }
             StorageCommand::RestoreTopics { topics, validate_only, avoid } => {
+                let is_running = |id| self.image.operation(id).is_some_and(Operation::is_running);
+                if !topics.iter().filter_map(|topic| topic.source.operation).all(is_running) {
+                    return Err(superseded());
+                }
                 return Ok(self.restore_topics(topics, validate_only, &avoid));
             }
             StorageCommand::SkipDamage { topic, range } => self.change_restore(topic, |restore| {

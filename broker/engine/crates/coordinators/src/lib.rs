@@ -19,6 +19,7 @@
 //! | `transactions`, `marker_request` | transaction requests and markers |
 //! | `share` | share partitions and sessions |
 //! | `producer_ids` | producer ID blocks |
+//! | `operations` | runs restores and failbacks, and takes them over from failed nodes |
 //! | `peers`, `disk` | Kafka requests to other nodes; scheduling of blocking reads |
 
 mod consumers;
@@ -30,6 +31,7 @@ mod log;
 mod machine;
 mod marker_request;
 mod offsets;
+pub mod operations;
 mod optimistic;
 mod peers;
 mod producer_ids;

@@ -491,6 +491,7 @@ fn decode_admin(cx: RequestContext, body: &mut Reader) -> Decoded {
         ApiKey::DescribeTopicPartitions => {
             simple(cx, body, handlers::topic_partitions::describe_topic_partitions)
         }
+        ApiKey::DescribeLinks => simple(cx, body, handlers::links::describe_links),
         _ => decode_share(cx, body),
     }
 }

@@ -201,7 +201,8 @@ impl Metrics {
         let label = ApiLabels { api: api.name() };
         let Inner { requests, seconds, by_api, .. } = &*self.0;
         let create = || (requests.get_or_create_owned(&label), seconds.get_or_create_owned(&label));
-        let (count, latency) = by_api[api as usize].get_or_init(create);
+        // The last entry is for DescribeLinks, whose key is far from Kafka's.
+        let (count, latency) = by_api[(api as usize).min(by_api.len() - 1)].get_or_init(create);
         count.inc();
         latency.observe(elapsed);
     }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use headrace_cluster::PartitionError;
 use headrace_wire::ErrorCode;
 
+const BACKOFF: Duration = Duration::from_millis(100);
+
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum LinkError {
     /// The request was not executed.
@@ -67,11 +69,24 @@ pub(crate) fn incomplete() -> LinkError {
 
 /// Repeats an attempt until it succeeds.
 pub(crate) async fn retry<T, F: Future<Output = Result<T>>>(attempt: impl Fn() -> F) -> T {
-    const BACKOFF: Duration = Duration::from_millis(100);
     loop {
         match attempt().await {
             Ok(value) => return value,
             Err(_) => tokio::time::sleep(BACKOFF).await,
+        }
+    }
+}
+
+/// Repeats an attempt for as long as the election of a leader can take.
+pub(crate) async fn retry_briefly<T, F: Future<Output = Result<T>>>(
+    attempt: impl Fn() -> F,
+) -> Result<T> {
+    const PATIENCE: Duration = Duration::from_secs(10);
+    let deadline = tokio::time::Instant::now() + PATIENCE;
+    loop {
+        match attempt().await {
+            Err(_) if tokio::time::Instant::now() < deadline => tokio::time::sleep(BACKOFF).await,
+            result => return result,
         }
     }
 }

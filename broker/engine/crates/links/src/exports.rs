@@ -1,47 +1,86 @@
-//! What a link needs to know about a Headrace source beyond the Kafka API.
-//!
-//! It requests a key of the cluster's default configuration by name. The response has JSON text in
-//! consecutive pieces. Other brokers, and other requests, return no such key.
+//! What a link needs to know about a Headrace source beyond Kafka's API: the documents of
+//! DescribeLinks. They may gain only optional fields, because the clusters' releases can differ.
 
-use headrace_cluster::controller::links::Takeover;
+use std::collections::BTreeSet;
+
+use headrace_cluster::controller::access::{Acl, Roles};
+use headrace_cluster::controller::links::{Link, Takeover};
 use headrace_cluster::Image;
-use serde_json::json;
+use schemars::JsonSchema;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
 
-/// A string of the Kafka protocol has at most 32,767 bytes.
-const PIECE_CHARS: usize = 8_000;
+pub trait Document: Serialize + DeserializeOwned {
+    /// Selects it in a request.
+    const SECTION: i8;
+    /// The configuration key under which release 0.4.0 exports it.
+    const LEGACY_KEY: &'static str;
 
-/// Returns the pieces of an exported key, or `None` for any other key.
-pub fn export(image: &Image, key: &str) -> Option<Vec<String>> {
-    let value = match key {
-        "headrace.link.access" => {
-            let acls: Vec<_> = image.acls().iter().filter(|acl| !acl.is_for_kafka()).collect();
-            json!({ "roles": image.roles(), "acls": acls })
-        }
-        "headrace.link.mirrored" => {
-            let mirrors =
-                image.topics().filter_map(|topic| topic.active_mirror().map(|_| &*topic.name));
-            mirrors.collect()
-        }
-        "headrace.link.takeovers" => {
-            let links = image.links().iter().map(|(name, link)| {
-                let topics = image.mirrors(name).filter_map(|(topic, _)| Takeover::of(topic));
-                let active = image.mirrors(name).filter(|(t, _)| t.active_mirror().is_some());
-                json!({
-                    "mirrored": active.map(|(topic, _)| &*topic.name).collect::<Vec<_>>(),
-                    "source_cluster_id": link.settings.source_cluster_id,
-                    "include": link.settings.include,
-                    "exclude": link.settings.exclude,
-                    "sync_acls": link.settings.sync_acls,
-                    "sync_quotas": link.settings.sync_quotas,
-                    "copied": link.copied,
-                    "retired": link.retired,
-                    "topics": topics.collect::<Vec<_>>(),
-                })
-            });
-            links.collect()
-        }
-        _ => return None,
-    };
-    let text: Vec<char> = value.to_string().chars().collect();
-    Some(text.chunks(PIECE_CHARS).map(String::from_iter).collect())
+    fn of(image: &Image) -> Self;
+}
+
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct ExportedAccess {
+    pub roles: Roles,
+    /// Those whose resource types Kafka lacks.
+    pub acls: Vec<Acl>,
+}
+
+#[derive(Clone, Default, Serialize, Deserialize, JsonSchema)]
+pub struct ExportedLink {
+    pub source_cluster_id: Option<String>,
+    /// The topics that the link's source owns.
+    pub mirrored: Vec<String>,
+    /// The topics that have left the source for good.
+    pub topics: Vec<Takeover>,
+    pub include: Vec<String>,
+    pub exclude: Vec<String>,
+    pub sync_acls: bool,
+    pub sync_quotas: bool,
+    pub copied: Vec<String>,
+    pub retired: BTreeSet<String>,
+}
+
+impl Document for ExportedAccess {
+    const SECTION: i8 = 0;
+    const LEGACY_KEY: &'static str = "headrace.link.access";
+
+    fn of(image: &Image) -> ExportedAccess {
+        let acls = image.acls().iter().filter(|acl| !acl.is_for_kafka()).cloned().collect();
+        ExportedAccess { roles: Roles::clone(image.roles()), acls }
+    }
+}
+
+impl Document for Vec<ExportedLink> {
+    const SECTION: i8 = 1;
+    const LEGACY_KEY: &'static str = "headrace.link.takeovers";
+
+    fn of(image: &Image) -> Vec<ExportedLink> {
+        image.links().iter().map(|(name, link)| export_link(image, name, link)).collect()
+    }
+}
+
+fn export_link(image: &Image, name: &str, link: &Link) -> ExportedLink {
+    let topics = || image.mirrors(name).map(|(topic, _)| topic);
+    let mirrored = topics().filter(|topic| topic.active_mirror().is_some());
+    ExportedLink {
+        source_cluster_id: link.settings.source_cluster_id.clone(),
+        mirrored: mirrored.map(|topic| topic.name.to_string()).collect(),
+        topics: topics().filter_map(|topic| Takeover::of(topic)).collect(),
+        include: link.settings.include.clone(),
+        exclude: link.settings.exclude.clone(),
+        sync_acls: link.settings.sync_acls,
+        sync_quotas: link.settings.sync_quotas,
+        copied: link.copied.clone(),
+        retired: link.retired.clone(),
+    }
+}
+
+/// Returns a section's JSON, or `None` for an unknown section.
+pub fn document(image: &Image, section: i8) -> Option<String> {
+    match section {
+        ExportedAccess::SECTION => serde_json::to_string(&ExportedAccess::of(image)).ok(),
+        Vec::<ExportedLink>::SECTION => serde_json::to_string(&Vec::<ExportedLink>::of(image)).ok(),
+        _ => None,
+    }
 }

@@ -5,19 +5,21 @@ mod calls;
 mod checkpoints;
 mod client;
 mod cursor;
-mod deletions;
 mod direct_writers;
 mod error;
-mod exports;
-mod failback;
+pub mod exports;
+pub mod failback;
 mod fetcher;
-mod forks;
 mod gaps;
 mod groups;
+mod imports;
+pub mod legacy;
 mod local;
+mod messages;
 mod mirror;
 mod page;
 mod partition;
+mod peers;
 mod reader;
 mod registry;
 mod reporter;
@@ -28,28 +30,31 @@ mod status;
 mod translation;
 mod writer;
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use headrace_cluster::controller::links::{Fork, LinkSettings, Takeover};
+use bytes::Bytes;
+use headrace_cluster::controller::command::NewTopic;
+use headrace_cluster::controller::links::{Fork, LinkSettings};
 use headrace_cluster::controller::ownership::groups::Translation;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionError, PartitionHandle};
+use headrace_coordinators::operations::Progress;
 use headrace_coordinators::{GroupCoordinators, ServiceDeps};
+use uuid::Uuid;
 
 pub use calls::{SourceClient, Target};
 pub use client::GroupSyncReport;
 pub use error::LinkError;
-pub use exports::export;
-pub use forks::Findings;
 pub use groups::{CommitPermit, GroupOffsets, LinkedGroups, Refusal};
 pub use page::Page;
 pub use partition::LinkedPartition;
 pub use source::{ClientOptions, TokenSource, CLIENT_ID};
 pub use status::LinkPartitionStatus;
-pub use translation::TRANSLATION_TIMESTAMPS;
 
+use client::LinkClient;
+use failback::{FailbackError, FailbackPlan, FailbackRequest};
 use registry::Registry;
-use source::Source;
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
@@ -67,6 +72,7 @@ impl Links {
     pub fn start(deps: &ServiceDeps, groups: GroupCoordinators, tokens: TokenSource) -> Links {
         let registry = Registry::start(deps, tokens);
         registry.spawn(checkpoints::run(Arc::clone(&registry)));
+        registry.spawn(failback::supervise(Arc::clone(&registry)));
         Links { groups: LinkedGroups::start(&registry, groups), registry }
     }
 
@@ -93,17 +99,56 @@ impl Links {
         }
     }
 
-    /// Responds to one of the [`TRANSLATION_TIMESTAMPS`].
+    /// Returns whether a peer's frame is for [`Self::handle`].
+    pub fn accepts(frame: &[u8]) -> bool {
+        frame.starts_with(&messages::FRAME_KEY)
+    }
+
+    /// Responds to the links of another node.
+    ///
+    /// # Errors
+    /// The request is malformed, or this node does not lead one of its partitions.
+    pub async fn handle(&self, frame: Bytes) -> Result<Bytes, String> {
+        peers::handle(&self.registry, &frame).await
+    }
+
+    /// Responds to one of the [`legacy::TRANSLATIONS`].
     ///
     /// # Errors
     /// `NotLeader`.
     pub async fn translate(
         &self,
-        (topic, index): (&Topic, i32),
-        handle: &PartitionHandle,
-        timestamp: i64,
+        topic: Uuid,
+        index: i32,
+        offset: i64,
     ) -> Result<Translation, PartitionError> {
-        translation::respond(&self.registry, (topic.id, index), handle, timestamp).await
+        translation::respond(&self.registry, (topic, index), offset).await
+    }
+
+    /// Plans a failback and, unless this is a dry run, fences its topics. Repeating it is safe.
+    ///
+    /// # Errors
+    /// See [`FailbackError`].
+    pub async fn fail_back(&self, request: FailbackRequest) -> Result<FailbackPlan, FailbackError> {
+        Box::pin(failback::start(&self.registry, request)).await
+    }
+
+    /// Asks the partitions of a link what they lack since its failback.
+    pub async fn failback_progress(&self, name: &str) -> Progress {
+        failback::backlog(&self.registry.deps, name).await.0
+    }
+
+    /// Replaces mirror topics with empty ones, given their source topic IDs.
+    ///
+    /// # Errors
+    /// A topic is not a mirror, or no longer has its entry of [`FailbackPlan::fences`].
+    pub async fn resync(
+        &self,
+        name: &str,
+        topics: Vec<(NewTopic, Uuid)>,
+        fences: &BTreeMap<String, String>,
+    ) -> Result<(), FailbackError> {
+        failback::resync(&self.registry.deps, name, topics, fences).await
     }
 
     /// Reads a partition's records from offset `from` that the other side of a fork lacks.
@@ -116,7 +161,8 @@ impl Links {
         fork: &Fork,
         from: i64,
     ) -> Result<Page, LinkError> {
-        failback::read(&self.registry.deps, partition, fork, from).await
+        let deps = &self.registry.deps;
+        error::retry_briefly(|| failback::unmirrored::read(deps, partition, fork, from)).await
     }
 
     /// Returns tombstones for the keys that only this side of a diverged partition has deleted.
@@ -129,27 +175,7 @@ impl Links {
         partition: (&str, i32),
         from: i64,
     ) -> Result<Page, LinkError> {
-        deletions::read(&self.registry, partition, from).await
-    }
-
-    /// Lowers the forks of another cluster's takeovers to where the records really differ.
-    /// `is_restored` states that this cluster has lost records, even if its logs do not show it.
-    ///
-    /// # Errors
-    /// A partition is unavailable in either cluster.
-    pub async fn verify_forks(
-        &self,
-        settings: LinkSettings,
-        takeovers: &mut [Takeover],
-        is_restored: bool,
-    ) -> Result<Findings, LinkError> {
-        let source = Arc::new(self.connect(settings));
-        forks::verify(&self.registry, &source, takeovers, is_restored).await
-    }
-
-    fn connect(&self, settings: LinkSettings) -> Source {
-        let Registry { deps, tokens, .. } = &*self.registry;
-        Source::new(settings.into(), deps.env.clone(), tokens.clone(), ClientOptions::default())
+        failback::deletions::read(&self.registry, partition, from).await
     }
 
     /// Connects with new settings and returns the source's cluster ID.
@@ -157,7 +183,7 @@ impl Links {
     /// # Errors
     /// Fails if no server responds or the login is refused.
     pub async fn probe(&self, settings: LinkSettings) -> Result<Option<String>, LinkError> {
-        let metadata = self.connect(settings).metadata(&Default::default()).await?;
+        let metadata = self.registry.connect(settings).metadata(&Default::default()).await?;
         Ok(metadata.cluster_id.map(|id| id.to_string()))
     }
 
@@ -172,12 +198,24 @@ impl Links {
         target: Target,
         request: serde_json::Value,
     ) -> Result<String, LinkError> {
+        calls::call(&self.client(name)?.source, api, target, request).await
+    }
+
+    /// Reads a document of a link's source. Returns `None` unless the source reveals it.
+    ///
+    /// # Errors
+    /// Fails if the link is unknown or the source does not respond.
+    pub async fn import<D: exports::Document>(&self, name: &str) -> Result<Option<D>, LinkError> {
+        imports::read(&self.client(name)?.source).await
+    }
+
+    fn client(&self, name: &str) -> Result<Arc<LinkClient>, LinkError> {
         let image = self.registry.deps.node.image();
         let link = image.links().get(name);
         let link = link.ok_or_else(|| LinkError::NotSent(format!("link {name:?} not found")))?;
         let client = self.registry.client(name, link);
         client.source.configure(&link.settings);
-        calls::call(&client.source, api, target, request).await
+        Ok(client)
     }
 
     pub fn status(&self) -> Vec<LinkPartitionStatus> {

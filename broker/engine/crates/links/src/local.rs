@@ -1,5 +1,6 @@
 //! Reads of the local replica, and requests to the nodes of this cluster.
 
+use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr};
 use std::ops::Range;
 
@@ -9,12 +10,18 @@ use headrace_cluster::{Isolation, NodeId, Offsets, PartitionError, PartitionHand
 use headrace_coordinators::{DiskReads, ServiceDeps};
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::BatchHeader;
+use headrace_wire::messages::list_offsets::{
+    ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic,
+};
+use headrace_wire::messages::ListOffsetsRequest;
 use headrace_wire::records::{batches, Record, RecordIter};
 use headrace_wire::{ErrorCode, Request};
 
-use crate::error::{error_code, LinkError};
+use crate::error::{error_code, single, LinkError};
 use crate::source::usable_versions;
 
+pub(crate) const EARLIEST: i64 = -2;
+pub(crate) const LATEST: i64 = -1;
 const SCAN_BYTES: usize = 1 << 20;
 /// All links share one client's place in the fair queue.
 const DISK_CLIENT: IpAddr = IpAddr::V4(Ipv4Addr::UNSPECIFIED);
@@ -87,12 +94,53 @@ pub(crate) fn leader(deps: &ServiceDeps, topic: &Topic, index: i32) -> Option<No
     Some(deps.node.leader(partition.group)?.leader)
 }
 
+/// Groups values of a topic's partitions by leader.
+pub(crate) fn by_leader(
+    deps: &ServiceDeps,
+    topic: &Topic,
+    values: &BTreeMap<i32, i64>,
+) -> Result<BTreeMap<NodeId, Vec<(i32, i64)>>, LinkError> {
+    let mut groups = BTreeMap::<_, Vec<_>>::new();
+    for (&index, &value) in values {
+        let node = leader(deps, topic, index).ok_or_else(leaderless)?;
+        groups.entry(node).or_default().push((index, value));
+    }
+    Ok(groups)
+}
+
+/// Looks up a timestamp in each of these partitions.
+pub(crate) async fn list_offsets(
+    deps: &ServiceDeps,
+    topic: &Topic,
+    timestamps: BTreeMap<i32, i64>,
+) -> Result<BTreeMap<i32, ListOffsetsPartitionResponse>, LinkError> {
+    let mut listed = BTreeMap::new();
+    for (node, queries) in by_leader(deps, topic, &timestamps)? {
+        let query = |(partition_index, timestamp)| ListOffsetsPartition {
+            partition_index,
+            current_leader_epoch: -1,
+            timestamp,
+        };
+        let partitions = queries.into_iter().map(query).collect();
+        let topics = vec![ListOffsetsTopic { name: (*topic.name).into(), partitions }];
+        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
+        for partition in single(send(deps, Some(node), &request).await?.topics)?.partitions {
+            check(partition.error_code)?;
+            listed.insert(partition.partition_index, partition);
+        }
+    }
+    Ok(listed)
+}
+
+fn leaderless() -> LinkError {
+    LinkError::NotSent("a partition of this cluster has no leader".to_owned())
+}
+
 pub(crate) async fn send<Q: Request>(
     deps: &ServiceDeps,
     node: Option<NodeId>,
     request: &Q,
 ) -> Result<Q::Response, LinkError> {
-    let leaderless = || LinkError::NotSent("a partition of this cluster has no leader".to_owned());
     let (node, version) = (node.ok_or_else(leaderless)?, *usable_versions(Q::KEY).end());
     let response = deps.peers.send(node, version, request).await;
     response.map_err(|error| LinkError::Unknown(format!("node {node} of this cluster: {error}")))

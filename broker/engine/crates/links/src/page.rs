@@ -5,19 +5,15 @@ use headrace_coordinators::ServiceDeps;
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
-use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use headrace_wire::messages::{FetchRequest, ListOffsetsRequest};
+use headrace_wire::messages::FetchRequest;
 use headrace_wire::records::{Record, RecordIter};
-use headrace_wire::Str;
 
 use crate::cursor::next_batch;
 use crate::error::{single, LinkError, Result};
 use crate::fetcher::Isolation;
-use crate::local;
+use crate::local::{self, EARLIEST, LATEST};
 
 const PAGE_BYTES: i32 = 256 << 10;
-const EARLIEST: i64 = -2;
-const LATEST: i64 = -1;
 
 #[derive(Default)]
 pub struct Page {
@@ -42,15 +38,8 @@ pub(crate) async fn fetch_local(
     let leader = local::leader(deps, topic, index);
     let mut bounds = [0; 2];
     for (bound, timestamp) in bounds.iter_mut().zip([EARLIEST, LATEST]) {
-        let partitions = vec![ListOffsetsPartition {
-            partition_index: index,
-            current_leader_epoch: -1,
-            timestamp,
-        }];
-        let topics = vec![ListOffsetsTopic { name: Str::from(name), partitions }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        let listed = single(single(local::send(deps, leader, &request).await?.topics)?.partitions)?;
-        *bound = local::check(listed.error_code).map(|()| listed.offset)?;
+        let listed = local::list_offsets(deps, topic, [(index, timestamp)].into()).await?;
+        *bound = single(listed.into_values())?.offset;
     }
     let fetch_offset = from.max(bounds[0]).min(bounds[1]);
     let partition = FetchPartition {

@@ -5,10 +5,11 @@ use std::future::Future;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use headrace_cluster::controller::links::Link;
+use headrace_cluster::controller::links::{Link, LinkSettings};
 use headrace_cluster::controller::ownership::topics::is_unsettled;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionHandle, ReplicaGroupId};
+use headrace_coordinators::operations::Operations;
 use headrace_coordinators::ServiceDeps;
 use tokio::sync::{broadcast::error::RecvError, watch};
 use tokio::task::JoinHandle;
@@ -18,7 +19,7 @@ use crate::lock;
 use crate::partition::{LinkedPartition, Route};
 use crate::reporter::Reporter;
 use crate::session::Session;
-use crate::source::{Remote, TokenSource};
+use crate::source::{ClientOptions, Remote, Source, TokenSource};
 
 /// Periodic reconciliation covers missed events.
 const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
@@ -40,6 +41,7 @@ pub(crate) struct Registry {
     pub tokens: TokenSource,
     pub stop: watch::Sender<bool>,
     pub reporter: Reporter,
+    pub operations: Operations,
     clients: Mutex<BTreeMap<String, Arc<LinkClient>>>,
     sessions: Mutex<BTreeMap<ReplicaGroupId, Running>>,
 }
@@ -51,6 +53,7 @@ impl Registry {
             tokens,
             stop: watch::channel(false).0,
             reporter: Reporter::start(deps.node.clone(), &deps.runtime),
+            operations: Operations::new(deps.node.clone(), deps.env.clone()),
             clients: Mutex::default(),
             sessions: Mutex::default(),
         });
@@ -79,6 +82,12 @@ impl Registry {
         let client = Arc::new(LinkClient::start(name, link, env, tokens));
         clients.insert(name.to_owned(), Arc::clone(&client));
         client
+    }
+
+    /// Returns a client for settings that no link has yet.
+    pub fn connect(&self, settings: LinkSettings) -> Source {
+        let (env, tokens) = (self.deps.env.clone(), Arc::clone(&self.tokens));
+        Source::new(settings.into(), env, tokens, ClientOptions::default())
     }
 
     pub fn clients(&self) -> Vec<Arc<LinkClient>> {

@@ -12,6 +12,7 @@ use serde::Serialize;
 
 use crate::direct_writers::SourceWriter;
 use crate::lock;
+use crate::messages::Backlog;
 use crate::registry::Registry;
 
 /// The progress of a partition that this node leads.
@@ -60,7 +61,7 @@ pub(crate) fn collect(registry: &Registry) -> Vec<LinkPartitionStatus> {
             _ => (0, false),
         };
         let error = mirror.error.clone().or_else(|| state.error.clone().filter(|_| !is_paused));
-        let is_unfinished = matches!(mirror.state, MirrorState::Rejoining | MirrorState::Diverged);
+        let is_unfinished = image.topic(&partition.remote.topic)?.awaits_failback();
         let error =
             error.or_else(|| is_unfinished.then(|| "its failback is unfinished".to_owned()));
         let is_unknown = is_paused || !state.is_in_contact(mirror);
@@ -89,6 +90,24 @@ pub(crate) fn collect(registry: &Registry) -> Vec<LinkPartitionStatus> {
         })
     });
     statuses.collect()
+}
+
+/// Returns the backlogs of a link's mirrored partitions that this node leads.
+pub(crate) fn backlogs(registry: &Registry, link: &str) -> Vec<Backlog> {
+    let image = registry.deps.node.image();
+    let backlogs = registry.partitions().into_iter().filter_map(|partition| {
+        let mirror = image.topic(&partition.remote.topic)?.mirror.as_ref()?;
+        let (end, state) = (partition.handle.offsets().high_watermark, partition.state());
+        let source_end = state.checkpoint.source_end.filter(|_| state.is_in_contact(mirror));
+        let lag = source_end.map(|source_end| (source_end - end).max(0).unsigned_abs());
+        (mirror.link == link && mirror.state == MirrorState::Mirroring).then(|| Backlog {
+            partition: partition.remote.to_string(),
+            has_caught_up: state.has_caught_up,
+            records: if state.has_caught_up { Some(0) } else { lag },
+            error: mirror.error.clone().or_else(|| state.error.clone()),
+        })
+    });
+    backlogs.collect()
 }
 
 type Labels = Vec<(&'static str, String)>;

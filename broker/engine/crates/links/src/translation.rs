@@ -1,29 +1,19 @@
 //! Limits committed offsets to the records that both clusters have, which partition leaders know.
 
 use std::collections::BTreeMap;
-use std::ops::RangeInclusive;
 
 use headrace_cluster::controller::links::{Mirror, MirrorState, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::groups::{translate, Translation};
 use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
 use headrace_cluster::image::Topic;
-use headrace_cluster::{PartitionError, PartitionHandle};
+use headrace_cluster::PartitionError;
 use headrace_coordinators::ServiceDeps;
-use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
-use headrace_wire::messages::ListOffsetsRequest;
-use headrace_wire::Str;
 use uuid::Uuid;
 
-use crate::cursor::MAX_OFFSET;
-use crate::error::{single, Result};
-use crate::local;
+use crate::error::Result;
+use crate::messages::{self, Request};
 use crate::registry::Registry;
-
-const FIRST: i64 = 0x4C4B << 48;
-/// Between nodes, a ListOffsets timestamp in this range carries an offset to translate. The
-/// response's timestamp is 1 if the translation is pending.
-pub const TRANSLATION_TIMESTAMPS: RangeInclusive<i64> = FIRST..=FIRST + MAX_OFFSET;
-const LATEST: i64 = -1;
+use crate::{legacy, local};
 
 fn is_copied_back(mirror: &Mirror) -> bool {
     matches!(mirror.state, MirrorState::Reversed | MirrorState::Returning) && mirror.error.is_none()
@@ -35,41 +25,38 @@ pub(crate) async fn request(
     topic: &Topic,
     offsets: BTreeMap<i32, i64>,
 ) -> Result<BTreeMap<i32, Translation>> {
-    let (mut by_leader, mut translated) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
-    let is_supported = deps.node.image().feature_level() >= OWNERS_SINCE_LEVEL;
-    for (&partition_index, &offset) in &offsets {
-        let timestamp = if is_supported { FIRST + offset.min(MAX_OFFSET) } else { LATEST };
-        let query = ListOffsetsPartition { partition_index, current_leader_epoch: -1, timestamp };
-        by_leader.entry(local::leader(deps, topic, partition_index)).or_default().push(query);
-    }
-    let ended =
-        topic.mirror.as_ref().filter(|m| !m.state.is_owned_by_source() && !is_copied_back(m));
-    for (leader, partitions) in by_leader {
-        let topics = vec![ListOffsetsTopic { name: Str::from(&*topic.name), partitions }];
-        let request = ListOffsetsRequest { replica_id: -1, topics, ..Default::default() };
-        for listed in single(local::send(deps, leader, &request).await?.topics)?.partitions {
-            local::check(listed.error_code)?;
-            let index = listed.partition_index;
-            let recorded = ended.filter(|_| !is_supported).map(|mirror| common_end(mirror, index));
-            let limits = [offsets.get(&index).copied(), recorded].into_iter().flatten();
-            let offset = limits.fold(listed.offset, i64::min);
-            translated.insert(index, Translation { offset, is_pending: listed.timestamp == 1 });
+    let (level, mut translated) = (deps.node.image().feature_level(), BTreeMap::new());
+    if level >= messages::SINCE_LEVEL {
+        for (leader, offsets) in local::by_leader(deps, topic, &offsets)? {
+            let request = Request::Translate { topic: topic.id, offsets };
+            translated.append(&mut messages::send(deps, leader, &request).await?);
         }
+    } else {
+        translated = legacy::translate(deps, topic, &offsets).await?;
+    }
+    let has_ended = |m: &&Mirror| !m.state.is_owned_by_source() && !is_copied_back(m);
+    let ended = topic.mirror.as_ref().filter(has_ended).filter(|_| level < OWNERS_SINCE_LEVEL);
+    for (index, Translation { offset, .. }) in &mut translated {
+        let limits = [offsets.get(index).copied(), ended.map(|m| common_end(m, *index))];
+        *offset = limits.into_iter().flatten().fold(*offset, i64::min);
     }
     Ok(translated)
 }
 
-/// Translates the offset in a timestamp, on the partition's leader.
+/// Translates an offset, on the partition's leader.
 pub(crate) async fn respond(
     registry: &Registry,
     (topic_id, index): (Uuid, i32),
-    handle: &PartitionHandle,
-    timestamp: i64,
+    offset: i64,
 ) -> std::result::Result<Translation, PartitionError> {
+    let (node, moved) = (&registry.deps.node, PartitionError::NotLeader { leader: None });
+    let group = |topic: &Topic| Some(topic.partitions.get(usize::try_from(index).ok()?)?.group);
+    let handle = node.image().topic_by_id(topic_id).and_then(|t| node.partition(group(t)?));
+    let handle = &handle.ok_or(moved.clone())?;
     // Read first, so that it precedes any local write if the metadata shows none.
-    let (offset, offsets) = (timestamp - FIRST, handle.offsets());
-    let (image, end) = (registry.deps.node.image(), offsets.high_watermark);
-    let moved = PartitionError::NotLeader { leader: None };
+    let offsets =
+        Some(handle.offsets()).filter(|offsets| offsets.is_leader).ok_or(moved.clone())?;
+    let (image, end) = (node.image(), offsets.high_watermark);
     let topic = image.topic_by_id(topic_id).ok_or(moved.clone())?;
     let mirror = topic.mirror.as_ref().ok_or(moved.clone())?;
     let session = registry.partition(&image, topic, index, handle);

@@ -13,7 +13,7 @@ pub use headrace_backup::{self as backup, Backups};
 pub use headrace_kafka::{
     cluster_id, ListenerConfig, Metrics, SchemaLookup, SchemaVerdict, ServerConfig,
 };
-pub use headrace_links::Links;
+pub use headrace_links::{failback, Links};
 pub use schemas::Schemas;
 pub use server::{Server, ServerError};
 pub use shared_log::{Change, Page, SharedLog};

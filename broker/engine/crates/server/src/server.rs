@@ -96,6 +96,7 @@ impl Server {
             kafka: Arc::clone(&kafka),
             control_plane: Arc::clone(&peer_requests),
             backups: backups.clone(),
+            links: broker.links.clone(),
         };
         let peer_handler: Arc<dyn PeerHandler> = Arc::new(router);
         deps.peers.serve(&peer_handler, deps.runtime.clone());
@@ -187,11 +188,12 @@ impl Server {
     }
 }
 
-/// Routes a frame from a node to the control plane, the backup service or the Kafka API.
+/// Routes a frame from a node to the control plane, the backup service, the links or the Kafka API.
 struct PeerRouter {
     kafka: Arc<KafkaService>,
     control_plane: Arc<PeerRequests>,
     backups: Backups,
+    links: Links,
 }
 
 impl PeerHandler for PeerRouter {
@@ -200,6 +202,7 @@ impl PeerHandler for PeerRouter {
             match PeerRequests::decode(&frame) {
                 Some(request) => self.control_plane.call(request).await,
                 None if Backups::accepts(&frame) => self.backups.handle(frame).await,
+                None if Links::accepts(&frame) => self.links.handle(frame).await,
                 None => self.kafka.handle_internal(frame).await,
             }
         })

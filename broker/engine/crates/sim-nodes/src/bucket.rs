@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::Node;
@@ -20,42 +21,83 @@ pub type Objects = BTreeMap<String, Bytes>;
 
 /// Stands in for a node's Admin API. It is empty while the node is down.
 #[derive(Clone, Default)]
-pub struct Endpoint(Arc<Mutex<Option<(Backups, Handle)>>>);
+pub struct Endpoint(Arc<Mutex<Option<Services>>>);
+
+#[derive(Clone)]
+pub struct Services {
+    pub node: Node,
+    pub backups: Backups,
+    pub process: Handle,
+}
 
 impl Endpoint {
-    pub fn set(&self, service: Option<(Backups, Handle)>) {
-        *self.0.lock().expect("a panic ends the process") = service;
+    pub fn set(&self, services: Option<Services>) {
+        *self.0.lock().expect("a panic ends the process") = services;
     }
 
-    pub fn get(&self) -> Option<(Backups, Handle)> {
+    pub fn get(&self) -> Option<Services> {
         self.0.lock().expect("a panic ends the process").clone()
     }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Verb {
+    Put,
+    List,
+    Get,
+    Delete,
+}
+
+#[derive(Default)]
+pub struct AccessState {
+    /// The fault, and one in how many requests it affects.
+    fault: (Option<BucketFault>, u64),
+    pub added_latency: Duration,
+    /// The requests with their keys, if they are recorded.
+    pub log: Option<Vec<(Verb, String)>>,
+    /// Includes the requests that were abandoned.
+    pub unanswered: usize,
 }
 
 /// The shared objects, behind faults that affect only one machine.
 #[derive(Clone)]
 pub struct BucketAccess {
     buckets: SimBuckets,
-    /// The fault, and one in how many requests it affects.
-    fault: Arc<Mutex<(Option<BucketFault>, u64)>>,
+    state: Arc<Mutex<AccessState>>,
 }
 
 impl BucketAccess {
     pub fn new(buckets: &SimBuckets) -> BucketAccess {
-        BucketAccess { buckets: buckets.clone(), fault: Arc::default() }
+        BucketAccess { buckets: buckets.clone(), state: Arc::default() }
+    }
+
+    pub fn state(&self) -> MutexGuard<'_, AccessState> {
+        self.state.lock().expect("a panic ends the process")
     }
 
     pub fn set_fault(&self, fault: Option<BucketFault>, one_in: u64) {
-        *self.fault.lock().expect("a panic ends the process") = (fault, one_in);
+        self.state().fault = (fault, one_in);
     }
 
     /// A request draws its fault when it is first polled.
-    fn send<T: 'static>(&self, request: BucketRequest<T>) -> BucketRequest<T> {
+    fn send<T: Send + 'static>(
+        &self,
+        (verb, key): (Verb, &str),
+        request: BucketRequest<T>,
+    ) -> BucketRequest<T> {
         let access = self.clone();
+        self.state().log.iter_mut().for_each(|log| log.push((verb, key.to_owned())));
         Box::pin(async move {
-            let (fault, one_in) = *access.fault.lock().expect("a panic ends the process");
+            access.state().unanswered += 1;
+            let latency = access.state().added_latency;
+            if !latency.is_zero() {
+                tokio::time::sleep(latency).await;
+            }
+            let (fault, one_in) = access.state().fault;
             access.buckets.set_fault(fault, one_in);
-            request.await
+            let response = request.await;
+            access.state().unanswered -= 1;
+            response
         })
     }
 }
@@ -63,21 +105,22 @@ impl BucketAccess {
 impl Buckets for BucketAccess {
     fn put(&self, url: &str, key: &str, parts: Vec<Bytes>) -> BucketRequest<()> {
         tracing::trace!(key, "put");
-        self.send(self.buckets.put(url, key, parts))
+        self.send((Verb::Put, key), self.buckets.put(url, key, parts))
     }
 
     fn get(&self, url: &str, key: &str, range: Option<Range<u64>>) -> BucketRequest<Bytes> {
         tracing::trace!(key, ?range, "get");
-        self.send(self.buckets.get(url, key, range))
+        self.send((Verb::Get, key), self.buckets.get(url, key, range))
     }
 
     fn list(&self, url: &str, directory: &str) -> BucketRequest<Vec<String>> {
-        self.send(self.buckets.list(url, directory))
+        self.send((Verb::List, directory), self.buckets.list(url, directory))
     }
 
     fn delete(&self, url: &str, keys: Vec<String>) -> BucketRequest<()> {
         tracing::trace!(?keys, "delete");
-        self.send(self.buckets.delete(url, keys))
+        let first = keys.first().cloned().unwrap_or_default();
+        self.send((Verb::Delete, &first), self.buckets.delete(url, keys))
     }
 }
 

@@ -21,7 +21,7 @@ use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_
 use tokio::sync::Notify;
 use tokio::task::JoinHandle;
 
-use crate::bucket::{BucketAccess, Endpoint};
+use crate::bucket::{BucketAccess, Endpoint, Services};
 use crate::damage::{PendingDamage, DATA_DIR};
 use crate::plan::{Event, Plan};
 use crate::timeline;
@@ -436,7 +436,8 @@ impl Machine {
         let terminate = Arc::new(Notify::new());
         handle.spawn(answer_schema_lookups(server.schemas()));
         let links = server.links();
-        self.endpoint.set(Some((server.backups(), handle.clone())));
+        let backups = server.backups();
+        self.endpoint.set(Some(Services { node: node.clone(), backups, process: handle.clone() }));
         let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
         (self.lost_page_cache, self.needs_page_cache) = (false, false);
         let temporary_files = BTreeMap::new();

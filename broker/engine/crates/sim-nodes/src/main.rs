@@ -46,6 +46,7 @@ usage: sim-nodes [link] SEED [HISTORY_FILE]   run the plan of a seed
        sim-nodes replay PLAN.json|DIRECTORY   run saved plans, then the same with other seeds
        sim-nodes shrink PLAN.json             reduce a plan that fails
        sim-nodes age SEED PERIODS             age two linked clusters for periods of 28 days
+       sim-nodes age-bucket SEED WEEKS        age a bucket, and plan a restore from it
 options of search, replay and shrink:
   --runs N            the seeds to search (default 100), or the other seeds for each plan (0)
   --seconds N         start no run after this time; --runs is then unlimited by default
@@ -81,6 +82,7 @@ fn execute(arguments: &[&str]) -> Result<bool, String> {
         ["shrink", path] => shrink(Path::new(path), &Options::parse(options)?),
         _ if !options.is_empty() => Err(USAGE.to_owned()),
         ["age", seed, periods] => aging::run(number(seed)?, number(periods)?),
+        ["age-bucket", seed, weeks] => aging::bucket::run(number(seed)?, number(weeks)?),
         [pool::WORKER] => run::run(&read_plan(Path::new("/dev/stdin"))?, None, |report| {
             println!("{}", serde_json::to_string(&report).expect("plain data"));
             exit(0)

@@ -78,6 +78,13 @@ impl World {
         if !faults.may_need_operator() {
             return Ok(());
         }
+        // The operator's node restarts if the recovery overrules its controller replica.
+        while !self.call_operator(faults)? {}
+        Ok(())
+    }
+
+    /// Returns whether the operator has finished.
+    fn call_operator(&mut self, faults: &Faults) -> Result<bool, String> {
         // A node may still be stopping, or be about to notice a failed disk.
         let until_ms = now_ms() + SHUTDOWN_LIMIT_MS;
         self.wait("the nodes did not start", |world| {
@@ -86,11 +93,18 @@ impl World {
         })?;
         let disk = &self.machines[usize::from(self.plan.unlucky_node)].sim.disk;
         let has_harmed_small_groups = faults.has_harmed_small_groups();
-        let operator =
-            |node| Operator { node, unlucky_disk: disk.clone(), has_harmed_small_groups };
-        let task = (faults.second_node.others(&self.machines))
-            .find_map(|machine| machine.spawn(|node| operator(node).run()));
-        self.wait_for_clients(&[("forced recovery", task.expect("all nodes are running"))])
+        let (sender, finished) = mpsc::channel();
+        let operate = |node| {
+            let operator = Operator { node, unlucky_disk: disk.clone(), has_harmed_small_groups };
+            let sender = sender.clone();
+            async move {
+                operator.run().await;
+                let _ = sender.send(());
+            }
+        };
+        let task = faults.second_node.others(&self.machines).find_map(|m| m.spawn(operate));
+        self.wait_for_clients(&[("forced recovery", task.expect("all nodes are running"))])?;
+        Ok(finished.try_recv().is_ok())
     }
 
     /// Returns the partitions that the first running node knows.
@@ -203,6 +217,15 @@ impl World {
     pub fn response<T>(&mut self, Request(task, result): Request<T>) -> Result<T, String> {
         self.wait_for_clients(&[task])?;
         result.try_recv().map_err(|error| error.to_string())
+    }
+
+    /// Like [`World::response`], but takes no step beyond the response.
+    pub fn quick_response<T>(&mut self, request: Request<T>) -> Result<T, String> {
+        let deadline_ms = now_ms() + RECOVERY_LIMIT_MS;
+        while !request.0 .1.is_finished() && now_ms() < deadline_ms {
+            self.step();
+        }
+        self.response(request)
     }
 
     /// Lets delayed writes take effect, which would otherwise change a log during its audit.

@@ -92,6 +92,12 @@ fn an_older_cluster_costs_no_more() {
 }
 
 #[test]
+fn an_older_bucket_costs_no_more() {
+    let status = Command::new(PROGRAM).args(["age-bucket", &first_seed(), "4"]).status().unwrap();
+    assert!(status.success(), "see the table above");
+}
+
+#[test]
 fn saved_plans_violate_no_guarantee() {
     assert_passes("saved", &["replay", "plans", "--runs", "2"]);
 }

@@ -18,6 +18,8 @@ SOURCES = "src/generated"
 SAMPLES = "tests/wire/samples"
 HEADER = "// Written by generate.py from Kafka's message descriptions; do not edit.\n"
 NEVER = 32767
+# Headrace's own API, far from the keys of Kafka and of other vendors: src/describe_links.rs.
+DESCRIBE_LINKS = {"name": "DescribeLinksRequest", "apiKey": 19000, "validVersions": "0"}
 
 
 def snake(name: str) -> str:
@@ -111,7 +113,7 @@ def _index(modules: Mapping[str, list[Message]]) -> str:
 
 
 def _keys(source: Source) -> str:
-    requests = source.requests()
+    requests = [*source.requests(), DESCRIBE_LINKS]
     variants, rows = "", ""
     for raw in requests:
         name = raw["name"].removesuffix("Request")

@@ -104,8 +104,11 @@ pub const SERVED: &[ServedApi] = &[
     served(ApiKey::UnregisterController, 0, 0),
 ];
 
+/// Advertised only to links, so that no other client meets a key that Kafka lacks.
+pub const FOR_LINKS: ServedApi = served(ApiKey::DescribeLinks, 0, 0);
+
 pub fn find(key: ApiKey) -> Option<&'static ServedApi> {
-    SERVED.iter().find(|entry| entry.key == key)
+    SERVED.iter().chain([&FOR_LINKS]).find(|entry| entry.key == key)
 }
 
 /// Returns whether this API version is supported. An unsupported request closes the connection,

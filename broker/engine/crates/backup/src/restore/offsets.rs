@@ -309,6 +309,7 @@ pub(crate) async fn import_offsets(
 pub(super) async fn initialize_share_groups(
     service: &Service,
     groups: &Groups,
+    topics: &BTreeSet<&str>,
     report: &mut RestoreReport,
 ) -> Result<()> {
     for (group, offsets) in &groups.shares {
@@ -322,6 +323,10 @@ pub(super) async fn initialize_share_groups(
                 .collect(),
         };
         let mut offsets = offsets.clone();
+        offsets.retain(|offset| topics.contains(offset.topic.as_str()));
+        if offsets.is_empty() {
+            continue;
+        }
         offsets.sort_by_key(|offset| offset.topic_id);
         let topics = offsets.chunk_by(|a, b| a.topic_id == b.topic_id).map(topic).collect();
         let request = AlterShareGroupOffsetsRequest { group_id: group.as_str().into(), topics };

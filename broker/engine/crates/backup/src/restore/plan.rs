@@ -81,10 +81,10 @@ pub(super) async fn topic(
         warnings.push(format!("retention.ms will delete its oldest records; {hint}"));
     }
     warnings.extend(topic_warnings(saved, &config, replication_factor));
-    // Derived, so that a repeated cluster restore gives the topic the ID that its offsets have.
-    let topic_id = Uuid::from_u128(
-        saved.id.as_u128().wrapping_add(image.cluster_uuid().unwrap_or_default().as_u128()),
-    );
+    // Derived, so that a resumed cluster restore gives the topic the ID that its offsets have.
+    let own = image.cluster_uuid().unwrap_or_default().as_u128();
+    let salt = own.wrapping_add(source.operation.unwrap_or(0).into());
+    let topic_id = Uuid::from_u128(saved.id.as_u128().wrapping_add(salt));
     let topic = NewTopic {
         partitions: saved.partitions,
         replication_factor,
@@ -99,6 +99,7 @@ pub(super) async fn topic(
         skips_damage: source.skips_damage,
         point: source.point,
         rank: Some(request.selection.rank(name, report.bytes)),
+        operation: source.operation,
     };
     let restored =
         RestoredTopic { topic, source, cuts: parts.iter().map(|part| part.cut).collect() };

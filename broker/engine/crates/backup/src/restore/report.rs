@@ -8,7 +8,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreRequest {
     /// The default is this cluster's own bucket.
@@ -30,7 +30,7 @@ pub struct RestoreRequest {
     pub dry_run: bool,
 }
 
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicChoice {
     pub name: String,
@@ -41,8 +41,15 @@ pub struct TopicChoice {
     pub until_ms: Option<i64>,
 }
 
+impl TopicChoice {
+    /// Returns the name of the restored topic.
+    pub(super) fn target(&self) -> &str {
+        self.new_name.as_ref().unwrap_or(&self.name)
+    }
+}
+
 /// Each entry is a topic's name, or a prefix that ends in `*`.
-#[derive(Clone, Debug, Default, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
 pub struct TopicSelection {
     /// The default is all topics.
@@ -109,6 +116,8 @@ pub struct RestoreReport {
     pub quotas: usize,
     pub groups: usize,
     pub warnings: Vec<String>,
+    /// None for a dry run, and until an upgrade is finalized.
+    pub operation: Option<u64>,
 }
 
 #[derive(Clone, Debug, Default, Serialize, JsonSchema)]

@@ -30,6 +30,8 @@ pub(super) struct Source {
     pub point: Option<ObjectId>,
     pub settings: SavedSettings,
     pub skips_damage: bool,
+    /// The operation that restores it.
+    pub operation: Option<u64>,
     pub partition_permits: Arc<Semaphore>,
     /// The number of newer backups that are corrupt or missing.
     skipped: usize,
@@ -126,6 +128,7 @@ impl Source {
             backup,
             point: None,
             skips_damage,
+            operation: None,
             partition_permits: Arc::new(Semaphore::new(CONCURRENT_PARTITIONS)),
             skipped,
         })

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use headrace_raft::TERMS_PER_RECOVERY;
 
-use crate::controller::command::TopicRef;
+use crate::controller::command::{NewTopic, StorageCommand, TopicRef};
 use crate::image::{Image, ReplicaGroupId};
 use crate::ControllerCommand;
 
@@ -44,14 +44,17 @@ impl DeletedTopics {
                 deleted.drain(..excess);
             }
             ControllerCommand::CreateTopics { topics, .. } => {
-                for topic in topics {
-                    let last = deleted.iter().rfind(|(name, _)| **name == *topic.name);
-                    let term =
-                        last.map(|&(_, epoch)| epoch).filter(|&term| term < MAX_INITIAL_TERM);
-                    topic.initial_term = term;
-                }
+                topics.iter_mut().for_each(|topic| set_initial_term(topic, &deleted));
+            }
+            ControllerCommand::Storage(StorageCommand::RestoreTopics { topics, .. }) => {
+                topics.iter_mut().for_each(|new| set_initial_term(&mut new.topic, &deleted));
             }
             _ => {}
         }
     }
+}
+
+fn set_initial_term(topic: &mut NewTopic, deleted: &VecDeque<(Arc<str>, u64)>) {
+    let last = deleted.iter().rfind(|(name, _)| **name == *topic.name);
+    topic.initial_term = last.map(|&(_, epoch)| epoch).filter(|&term| term < MAX_INITIAL_TERM);
 }

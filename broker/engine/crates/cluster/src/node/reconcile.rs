@@ -55,7 +55,7 @@ struct DesiredReplica {
 fn settings(image: &Image, topic: &Topic, partition: &Partition) -> ReplicaSettings {
     let replicas = &partition.target();
     let config = &topic.config;
-    let is_open = topic.active_restore().is_none();
+    let is_open = !topic.is_cleanup_suspended();
     let (retention_ms, retention_bytes) = match config.cleanup_policy.delete && is_open {
         true => (config.retention_ms, config.retention_bytes),
         false => (-1, -1),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{invalid, limit_exceeded, Network, MAX_NAME_BYTES, MAX_STORED};
@@ -27,7 +28,8 @@ const OPERATIONS: std::ops::RangeInclusive<i8> = 2..=15;
 const PERMISSIONS: std::ops::RangeInclusive<i8> = 2..=3;
 const WILDCARD: &str = "*";
 
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "StoredAcl")]
 pub struct Acl {
     /// Topic 2, group 3, cluster 4, transactional ID 5, delegation token 6, user 7; [`SUBJECT`] and
     /// [`REGISTRY`].

@@ -5,6 +5,8 @@
 
 use std::collections::BTreeMap;
 
+use serde::{Deserialize, Serialize};
+
 use crate::image::Topic;
 use crate::links::{Link, LinkMode, Mirror, MirrorState as S};
 
@@ -168,7 +170,7 @@ fn step_as_owner(link: &Link, mirror: &Mirror, seen: Observation<'_>) -> Step {
 }
 
 /// An offset as it applies in the other cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Translation {
     pub offset: i64,
     /// The records up to the original offset are still being copied.

@@ -10,6 +10,7 @@ mod levels;
 mod links;
 mod lists;
 mod model;
+mod operations;
 mod permit;
 mod placement;
 mod properties;

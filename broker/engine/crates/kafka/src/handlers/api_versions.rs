@@ -34,7 +34,8 @@ pub(crate) async fn api_versions(
     let telemetry = !cx.image().client_metrics().is_empty();
     let advertised =
         api::SERVED.iter().filter(|served| telemetry || !TELEMETRY.contains(&served.key));
-    let api_keys = advertised.map(entry).collect();
+    let is_link = cx.client_id.as_deref() == Some(headrace_links::CLIENT_ID);
+    let api_keys = advertised.chain(is_link.then_some(&api::FOR_LINKS)).map(entry).collect();
     if cx.version < SOFTWARE_NAME_SINCE {
         return ApiVersionsResponse { api_keys, ..Default::default() };
     }

@@ -111,13 +111,13 @@ fn describe(
     }
 }
 
-/// Returns the pieces of a key that only the links of other clusters request.
+/// Returns the pieces of a key that only the links of release 0.4.0 request.
 fn exported_entries(
     cx: &RequestContext,
     image: &Image,
     key: &str,
 ) -> Result<Vec<ConfigEntry>, ApiError> {
-    let Some(pieces) = headrace_links::export(image, key) else { return Ok(Vec::new()) };
+    let Some(pieces) = headrace_links::legacy::export(image, key) else { return Ok(Vec::new()) };
     // They contain ACLs.
     cx.authorize(Operation::Describe, Resource::Cluster)?;
     let entry = |value| ConfigEntry {

@@ -6,6 +6,7 @@ use std::time::Duration;
 use headrace_access::{Operation, Resource};
 use headrace_cluster::image::Image;
 use headrace_cluster::{Isolation, PartitionHandle, ReadResult, TimestampedOffset};
+use headrace_links::legacy;
 use headrace_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
@@ -146,9 +147,9 @@ async fn find(
             let timestamp_ms = timestamp_ms.unwrap_or(-1);
             Ok(Some(TimestampedOffset { offset: records, timestamp_ms, epoch: offsets.epoch }))
         }
-        time if headrace_links::TRANSLATION_TIMESTAMPS.contains(&time) && cx.session.is_node() => {
-            let translation =
-                cx.broker.links.translate((topic, partition.partition_index), &handle, time);
+        time if cx.session.is_node() && legacy::TRANSLATIONS.contains(&time) => {
+            let (links, index) = (&cx.broker.links, partition.partition_index);
+            let translation = links.translate(topic.id, index, legacy::offset_of(time));
             let translation = translation.await.map_err(failed)?;
             let (offset, timestamp_ms) = (translation.offset, translation.is_pending.into());
             Ok(Some(TimestampedOffset { offset, timestamp_ms, epoch: offsets.epoch }))

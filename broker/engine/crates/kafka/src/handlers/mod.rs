@@ -22,6 +22,7 @@ pub(crate) mod groups;
 pub(crate) mod leadership;
 mod librdkafka;
 mod linked_groups;
+pub(crate) mod links;
 pub(crate) mod list_offsets;
 pub(crate) mod log_dirs;
 mod lookup;

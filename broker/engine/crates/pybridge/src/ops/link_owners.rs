@@ -2,20 +2,21 @@
 
 use base64::prelude::{Engine as _, BASE64_STANDARD as BASE64};
 use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
-use headrace_cluster::controller::links::{
-    Fork, LinkMode, LinkSecurity, LinkSettings, Takeover, OWNERS_SINCE_LEVEL,
-};
+use headrace_cluster::controller::links::{Fork, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::ControllerCommand;
+use headrace_links::exports::{Document, ExportedAccess, ExportedLink};
+use headrace_links::failback::{FailbackError, FailbackPlan, FailbackRequest};
 use headrace_links::GroupSyncReport;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::controller::execute;
+use super::views::NoArgs;
 use super::{to_json, Context, Outcome};
 use crate::errors::{Code, Failure};
 
-pub(super) async fn change(context: &Context, name: &str, change: OwnershipChange) -> Outcome {
+async fn change(context: &Context, name: &str, change: OwnershipChange) -> Outcome {
     // Older nodes could not even parse the command.
     if context.node.image().feature_level() < OWNERS_SINCE_LEVEL {
         let reason = "this operation becomes available once all nodes run this release or later";
@@ -77,52 +78,46 @@ pub async fn set_omissions(context: &Context, Omissions { name, omissions }: Omi
 
 #[derive(Deserialize, JsonSchema)]
 #[serde(deny_unknown_fields)]
-pub struct PlanRejoin {
-    topics: Vec<Takeover>,
-    servers: Vec<(String, u16)>,
-    security: LinkSecurity,
-    /// This cluster has lost records that it once had.
-    restored: bool,
-}
-
-#[derive(Serialize, JsonSchema)]
-pub struct RejoinPlan {
-    /// With the number of partitions in this cluster.
-    topics: Vec<(Takeover, usize)>,
-    /// The partitions whose logs do not prove where they part.
-    uncompared: Vec<String>,
-    /// Those that prove that this cluster has lost records. Empty with `restored`.
-    lost: Vec<String>,
-}
-
-/// Returns the takeovers as they apply to this cluster's topics, without those that have rejoined.
-pub async fn plan_rejoin(context: &Context, args: PlanRejoin) -> Outcome<RejoinPlan> {
-    let (image, mut planned) = (context.node.image(), Vec::new());
-    for takeover in args.topics {
-        let Some(topic) = image.topic(&takeover.topic) else { continue };
-        let refused = |reason| format!("topic {:?} cannot fail back: {reason}", topic.name);
-        let applied =
-            takeover.applied_to(topic).map_err(|r| Failure::new(Code::Refused, refused(r)))?;
-        planned.extend(applied.map(|takeover| (takeover, topic.partitions.len())));
-    }
-    let (mut takeovers, counts): (Vec<_>, Vec<_>) = planned.into_iter().unzip();
-    let settings = LinkSettings::new(LinkMode::Standby, args.servers, args.security);
-    let verified = context.links.verify_forks(settings, &mut takeovers, args.restored).await;
-    let findings = verified.map_err(|error| Failure::new(Code::NoLeader, error.to_string()))?;
-    let topics = takeovers.into_iter().zip(counts).collect();
-    to_json(&RejoinPlan { topics, uncompared: findings.uncompared, lost: findings.lost })
-}
-
-#[derive(Deserialize, JsonSchema)]
-#[serde(deny_unknown_fields)]
-pub struct Rejoin {
+pub struct Source {
+    /// The link whose source is read.
     name: String,
-    topics: Vec<Takeover>,
-    copied: Vec<String>,
 }
 
-pub async fn rejoin(context: &Context, Rejoin { name, topics, copied }: Rejoin) -> Outcome {
-    change(context, &name, OwnershipChange::Rejoin { topics, copied }).await
+async fn import<D: Document>(context: &Context, name: &str) -> Outcome<Option<D>> {
+    let document = context.links.import(name).await;
+    to_json(&document.map_err(|error| Failure::new(Code::Refused, error.to_string()))?)
+}
+
+/// Returns null unless the source is a Headrace cluster that reveals its access.
+pub async fn source_access(context: &Context, args: Source) -> Outcome<Option<ExportedAccess>> {
+    import(context, &args.name).await
+}
+
+/// Returns null unless the source is a Headrace cluster that reveals its links.
+pub async fn source_links(context: &Context, args: Source) -> Outcome<Option<Vec<ExportedLink>>> {
+    import(context, &args.name).await
+}
+
+/// Returns what this cluster reveals to the links of others.
+pub async fn own_access(context: &Context, _: NoArgs) -> Outcome<ExportedAccess> {
+    to_json(&ExportedAccess::of(&context.node.image()))
+}
+
+impl From<FailbackError> for Failure {
+    fn from(error: FailbackError) -> Failure {
+        match error {
+            FailbackError::Invalid(message) => Failure::new(Code::InvalidArgument, message),
+            FailbackError::Refused(message) => Failure::new(Code::Refused, message),
+            FailbackError::Unavailable(error) => Failure::new(Code::NoLeader, error.to_string()),
+            FailbackError::TimedOut(message) => Failure::new(Code::TimedOut, message),
+            FailbackError::Controller(error) => error.into(),
+        }
+    }
+}
+
+/// Compares the logs and, unless this is a dry run, makes the topics read-only.
+pub async fn fail_back(context: &Context, request: FailbackRequest) -> Outcome<FailbackPlan> {
+    to_json(&context.links.fail_back(request).await?)
 }
 
 #[derive(Deserialize, JsonSchema)]

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use headrace_cluster::controller::command::{LinkCommand, NewTopic, OwnershipChange};
+use headrace_cluster::controller::command::{LinkCommand, NewTopic};
 use headrace_cluster::controller::links::{
     Link, LinkMode, LinkSecurity, LinkSettings, Mirror, MirrorState, Transition,
 };
@@ -297,14 +297,20 @@ fn dead_nodes(context: &Context) -> Vec<i32> {
     image.nodes().map(|info| info.id).filter(|&id| !node.is_alive(id)).collect()
 }
 
+#[derive(Deserialize, JsonSchema)]
+#[serde(deny_unknown_fields)]
+pub struct Resync {
+    name: String,
+    topics: Vec<SourceTopic>,
+    /// From the plan of a failback. A topic with another fence is refused.
+    fences: BTreeMap<String, String>,
+}
+
 /// Replaces mirror topics with empty ones.
-pub async fn resync(context: &Context, AddTopics { name, topics }: AddTopics) -> Outcome {
+pub async fn resync(context: &Context, Resync { name, topics, fences }: Resync) -> Outcome {
     let image = context.node.image();
-    for (topic, source_id) in topics.into_iter().map(|topic| topic.into_mirror(&image)) {
-        let (replaces, avoid) = (image.topic(&topic.name).map(|old| old.id), dead_nodes(context));
-        let resync = OwnershipChange::Resync { replaces, topic, source_id, avoid };
-        super::link_owners::change(context, &name, resync).await?;
-    }
+    let topics = topics.into_iter().map(|topic| topic.into_mirror(&image)).collect();
+    context.links.resync(&name, topics, &fences).await?;
     done()
 }
 

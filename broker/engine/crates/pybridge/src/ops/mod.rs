@@ -8,6 +8,7 @@ mod controller;
 mod link_owners;
 mod links;
 mod lists;
+mod long_operations;
 mod quotas;
 mod reassignments;
 mod recovery;
@@ -178,10 +179,14 @@ operations! {
     "link_groups" => link_owners::groups,
     "link_local_access" => link_owners::local_access,
     "link_set_omissions" => link_owners::set_omissions,
-    "link_plan_rejoin" => link_owners::plan_rejoin,
-    "link_rejoin" => link_owners::rejoin,
+    "link_source_access" => link_owners::source_access,
+    "link_source_links" => link_owners::source_links,
+    "link_own_access" => link_owners::own_access,
+    "link_fail_back" => link_owners::fail_back,
     "link_unmirrored" => link_owners::unmirrored,
     "link_call" => links::call,
+    "operations" => long_operations::list,
+    "cancel_operation" => long_operations::cancel,
     "storage_set" => storage::set,
     "storage_status" => storage::status,
     "storage_flush" => storage::flush,

@@ -3,6 +3,7 @@
 //! A day has a few seconds of work, and all clocks then skip to the next one. Retention and
 //! expiration have their production defaults.
 
+pub mod bucket;
 mod costs;
 mod heap;
 
@@ -16,7 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use crate::clients::daily::{self, Workload};
 use crate::links::{Operator, SOURCE, TARGET};
 use crate::machine::Stop;
-use crate::plan::{EVENTS, TABLE};
+use crate::plan::{Plan, EVENTS, TABLE};
 use crate::recorder::Recorder;
 use crate::world::World;
 use crate::{clients, generate};
@@ -35,13 +36,11 @@ pub fn run(seed: u64, periods: u64) -> Result<bool, String> {
         return Err("the second period is compared with the last, so use at least three".into());
     }
     let mut plan = generate::linked(seed, &[]);
-    (plan.faults, plan.operations, plan.step_ms) = (Vec::new(), Vec::new(), 10);
+    plan.step_ms = 10;
     plan.topics = [(EVENTS.into(), 1), (TABLE.into(), 1)].into();
     // The caches of a shard must fill in the first period.
     plan.nodes.iter_mut().for_each(|node| (node.shards, node.tail_cache_bytes) = (1, 4 << 10));
-    system::start(seed);
-    tracing_subscriber::registry().with(system::log_layer()).init();
-    clients::use_topics_of(&plan);
+    start(&mut plan);
     let mut world = World::new(&plan, Recorder::default(), &[SOURCE, TARGET]);
     let result = age(&mut world, periods);
     if let Err(error) = &result {
@@ -50,6 +49,14 @@ pub fn run(seed: u64, periods: u64) -> Result<bool, String> {
     // The nodes would wait for a simulated shutdown.
     std::mem::forget(world);
     Ok(result.is_ok_and(|means| report(&means)))
+}
+
+/// Starts the simulation of a plan, without its faults and operations.
+fn start(plan: &mut Plan) {
+    (plan.faults, plan.operations) = (Vec::new(), Vec::new());
+    system::start(plan.seed);
+    tracing_subscriber::registry().with(system::log_layer()).init();
+    clients::use_topics_of(plan);
 }
 
 fn age(world: &mut World, periods: u64) -> Result<BTreeMap<String, Vec<f64>>, String> {

@@ -40,7 +40,7 @@ pub(super) async fn create_topic(
     let topic = CreatableTopic {
         name: name.into(),
         num_partitions,
-        replication_factor: 3,
+        replication_factor: client.nodes.len().min(3) as i16,
         configs,
         ..Default::default()
     };

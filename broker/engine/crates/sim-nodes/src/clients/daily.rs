@@ -55,13 +55,45 @@ fn named(prefix: &str, day: u64) -> &'static str {
     format!("{prefix}-{day:04}").leak()
 }
 
-fn batch(mut builder: BatchBuilder, key: &str, value: Option<&[u8]>) -> Bytes {
+pub(super) fn batch(mut builder: BatchBuilder, key: &str, value: Option<&[u8]>) -> Bytes {
     builder.push(START_MS + now_ms() as i64, Some(key.as_bytes()), value, &[]);
     builder.build().expect("not empty")
 }
 
 fn value(day: u64, number: u64) -> Bytes {
     format!("{day:04} {number:0VALUE_BYTES$}").into()
+}
+
+/// Resends the batches from the first one that was not acknowledged.
+pub(super) async fn write(
+    client: &mut Client,
+    transactional_id: Option<&'static str>,
+    topic: &'static str,
+    mut batches: &[Bytes],
+) -> Result<(), ErrorCode> {
+    let request = |batch: &Bytes| {
+        let records = Some(batch.clone().into());
+        let partition_data = vec![PartitionProduceData { index: 0, records }];
+        let data = TopicProduceData { name: topic.into(), partition_data, ..Default::default() };
+        let transactional_id = transactional_id.map(Into::into);
+        ProduceRequest { transactional_id, acks: -1, timeout_ms: 5_000, topic_data: vec![data] }
+    };
+    let code = |r: &ProduceResponse| error_code(r.responses[0].partition_responses[0].error_code);
+    while !batches.is_empty() {
+        let leader = client.leader(TopicPartition { topic, index: 0 }).await;
+        let requests = Vec::from_iter(batches.iter().map(request));
+        for response in client.pipeline(leader, 12, &requests).await {
+            match code(&response) {
+                ErrorCode::None => batches = &batches[1..],
+                code if code.retriable() => {
+                    client.backoff().await;
+                    break;
+                }
+                code => return Err(code),
+            }
+        }
+    }
+    Ok(())
 }
 
 impl Workload {
@@ -124,41 +156,7 @@ impl Workload {
     }
 
     async fn write_all(&mut self, topic: &'static str, batches: &[Bytes]) {
-        self.write(None, topic, batches).await.expect("only a transaction can fail");
-    }
-
-    /// Resends the batches from the first one that was not acknowledged.
-    async fn write(
-        &mut self,
-        transactional_id: Option<&'static str>,
-        topic: &'static str,
-        mut batches: &[Bytes],
-    ) -> Result<(), ErrorCode> {
-        let request = |batch: &Bytes| {
-            let records = Some(batch.clone().into());
-            let partition_data = vec![PartitionProduceData { index: 0, records }];
-            let data =
-                TopicProduceData { name: topic.into(), partition_data, ..Default::default() };
-            let transactional_id = transactional_id.map(Into::into);
-            ProduceRequest { transactional_id, acks: -1, timeout_ms: 5_000, topic_data: vec![data] }
-        };
-        let code =
-            |r: &ProduceResponse| error_code(r.responses[0].partition_responses[0].error_code);
-        while !batches.is_empty() {
-            let leader = self.client.leader(TopicPartition { topic, index: 0 }).await;
-            let requests = Vec::from_iter(batches.iter().map(request));
-            for response in self.client.pipeline(leader, 12, &requests).await {
-                match code(&response) {
-                    ErrorCode::None => batches = &batches[1..],
-                    code if code.retriable() => {
-                        self.client.backoff().await;
-                        break;
-                    }
-                    code => return Err(code),
-                }
-            }
-        }
-        Ok(())
+        write(&mut self.client, None, topic, batches).await.expect("only a transaction can fail");
     }
 
     /// Each writes to both topics and commits an offset. One in three aborts.
@@ -177,7 +175,7 @@ impl Workload {
             let record =
                 [batch(builder.transactional(), "transactional", Some(&value(day, number)))];
             for topic in [EVENTS, TABLE] {
-                self.write(Some(id), topic, &record).await?;
+                write(&mut self.client, Some(id), topic, &record).await?;
             }
             let partitions = vec![TxnOffsetCommitRequestPartition::default()];
             let name = EVENTS.into();

@@ -16,6 +16,7 @@ mod share_group;
 pub mod stored;
 mod topic_churn;
 mod transactional;
+pub mod trickle;
 
 use std::future::Future;
 use std::pin::Pin;

@@ -3,17 +3,19 @@
 //! The logs fork, by a failover with lag or by a switch with stray writers. Each committed record
 //! must end either in both clusters or among those that the failback saves.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::mpsc;
 
-use headrace_cluster::controller::command::{LinkCommand, OwnershipChange};
+use headrace_cluster::controller::command::LinkCommand;
 use headrace_cluster::controller::links::{LinkMode, MirrorState, Takeover, Transition};
+use headrace_cluster::controller::operations::Phase;
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::controller::ownership::topics::is_unsettled;
 use headrace_history::{Action, Operation};
+use headrace_server::failback::FailbackPlan;
 use headrace_sim_runtime::network::Host;
-use headrace_sim_runtime::system::{now_ms, one_in, sleep_between};
+use headrace_sim_runtime::system::{between, now_ms, one_in};
 
 use super::branch::Branch;
 use super::operator::{self, Operator, LINK, SOURCE, TARGET};
@@ -37,12 +39,23 @@ pub fn run(world: &mut World, action: Transition, times: Times) -> Result<String
     let faults = fork(world, &standby, action, times)?;
     let takeovers = finish_takeover(world, &standby)?;
     let promoted = check_offsets(world, &standby, action)?;
-    check_forks(world, &primary, &takeovers)?;
+    check_forks(&primary.fail_back(world, None, true)?, &takeovers)?;
 
-    rejoin(world, &primary, &takeovers, MirrorState::Diverged)?;
+    if one_in(3) {
+        // A kill at any point of the request.
+        primary.request_failback(world, Some(false), false);
+        world.idle(between(0, 500));
+        faults.kill_all(&mut world.machines);
+        world.wait("the clusters did not restart", World::unhealthy_node)?;
+    }
+    let plan = rejoin(world, &primary, MirrorState::Diverged)?;
     if one_in(2) {
         faults.kill_all(&mut world.machines);
         world.wait("the clusters did not restart", World::unhealthy_node)?;
+        let repeated = primary.fail_back(world, Some(false), false)?;
+        if (&repeated.fences, repeated.operation) != (&plan.fences, plan.operation) {
+            return Err(format!("{plan:?} was repeated as {repeated:?}"));
+        }
     }
     let mut branches = Vec::new();
     for takeover in &takeovers {
@@ -50,7 +63,7 @@ pub fn run(world: &mut World, action: Transition, times: Times) -> Result<String
             branches.push(Branch::save(world, takeover, index)?);
         }
     }
-    catch_up(world, &primary)?;
+    catch_up(world, &primary, &plan)?;
     world.idle(6_000);
     if committed(world, SOURCE)? != promoted {
         return Err(format!("the old primary did not get the offsets {promoted:?}"));
@@ -58,9 +71,9 @@ pub fn run(world: &mut World, action: Transition, times: Times) -> Result<String
     world.deliver_delayed_writes()?;
     // The roles are restored without copying anything again.
     world.wait("no switch back", |w| primary.take_over(w, Transition::SwitchWithoutReverse))?;
-    let takeovers = finish_takeover(world, &primary)?;
-    rejoin(world, &standby, &takeovers, MirrorState::Mirroring)?;
-    catch_up(world, &standby)?;
+    finish_takeover(world, &primary)?;
+    let plan = rejoin(world, &standby, MirrorState::Mirroring)?;
+    catch_up(world, &standby, &plan)?;
     let audits = [SOURCE, TARGET]
         .map(|cluster| world.spawn("audit", cluster, clients::consumer::read_all_replicas));
     world.wait_for_clients(&audits)?;
@@ -144,28 +157,18 @@ fn finish_takeover(world: &mut World, owner: &Operator) -> Result<Vec<Takeover>,
 
 /// The primary has lost no committed record, so comparing the logs must confirm each fork. Only
 /// compaction may prevent that.
-fn check_forks(
-    world: &mut World,
-    primary: &Operator,
-    takeovers: &[Takeover],
-) -> Result<(), String> {
-    let (machine, (sender, done)) = (&world.machines[usize::from(SOURCE.start)], mpsc::channel());
-    let (links, mut claimed) = (machine.links().ok_or("node 0 has stopped")?, takeovers.to_vec());
-    let settings = primary.settings(LinkMode::Standby);
-    let compare = machine.spawn(|_| async move {
-        loop {
-            match links.verify_forks(settings.clone(), &mut claimed, false).await {
-                Ok(findings) => break drop(sender.send((claimed, findings))),
-                Err(_) => sleep_between(100, 100).await,
-            }
-        }
+fn check_forks(plan: &FailbackPlan, takeovers: &[Takeover]) -> Result<(), String> {
+    let claimed = takeovers.iter().flat_map(|takeover| {
+        let forks = takeover.forks.iter();
+        forks.map(|(index, fork)| (&takeover.topic, *index, fork.end, &fork.aborted))
     });
-    world.wait_for_clients(&[("compare", compare.ok_or("node 0 has stopped")?)])?;
-    let (verified, findings) = done.try_recv().map_err(|error| error.to_string())?;
-    let is_explained = findings.uncompared.iter().all(|name| name.starts_with(TABLE));
-    (verified == takeovers && findings.lost.is_empty() && is_explained)
+    let planned =
+        plan.partitions.iter().map(|p| (&p.topic, p.partition, p.diverged_at, &p.aborted));
+    let is_explained = plan.uncompared.iter().all(|name| name.starts_with(TABLE));
+    let is_equal = BTreeSet::from_iter(claimed) == BTreeSet::from_iter(planned);
+    (is_equal && plan.restored.is_none() && is_explained)
         .then_some(())
-        .ok_or_else(|| format!("{takeovers:?} became {verified:?}, with {findings:?}"))
+        .ok_or_else(|| format!("{takeovers:?} became {plan:?}"))
 }
 
 fn check_access(world: &World, cluster: &Operator, is_owner: bool) -> Result<(), String> {
@@ -220,31 +223,32 @@ fn furthest_commit(world: &World, index: i32) -> i64 {
 fn rejoin(
     world: &mut World,
     cluster: &Operator,
-    takeovers: &[Takeover],
     expected: MirrorState,
-) -> Result<(), String> {
-    cluster.create_link(world, LinkMode::Standby)?;
-    world.wait("the topics did not rejoin", |world| {
-        if cluster.mirror(world, EVENTS).is_none_or(|mirror| mirror.state.is_final()) {
-            let (topics, copied) = (takeovers.to_vec(), vec![GROUP_ACL.to_owned()]);
-            cluster.change(world, OwnershipChange::Rejoin { topics, copied });
-        }
-        cluster.obstacle(world, |_, mirror| mirror.state == expected)
-    })?;
-    check_access(world, cluster, false)
+) -> Result<FailbackPlan, String> {
+    let plan = cluster.fail_back(world, Some(false), false)?;
+    if let Some(topic) = cluster.obstacle(world, |_, mirror| mirror.state == expected) {
+        return Err(format!("after {plan:?}, {topic}"));
+    }
+    check_access(world, cluster, false).map(|()| plan)
 }
 
-fn catch_up(world: &mut World, cluster: &Operator) -> Result<(), String> {
+/// Discards the diverged topics, and waits until the operation is done.
+fn catch_up(world: &mut World, cluster: &Operator, plan: &FailbackPlan) -> Result<(), String> {
     world.wait("the mirror did not catch up", |world| {
         cluster.repair(world);
         cluster.obstacle(world, |topic, mirror| {
-            if mirror.state == MirrorState::Diverged {
-                cluster.resync(world, topic);
+            if mirror.state == MirrorState::Diverged && plan.recopied.iter().any(|t| t == topic) {
+                cluster.resync(world, topic, plan.fences.clone());
             }
             let is_healthy = mirror.error.is_none() && mirror.unverified.is_empty();
             mirror.state == MirrorState::Mirroring
                 && is_healthy
                 && cluster.has_equal_ends(world, topic)
         })
+    })?;
+    world.wait("the failback did not end", |world| {
+        let image = operator::image(world, &cluster.local).unwrap_or_default();
+        let last = image.operations().last();
+        (!last.is_some_and(|o| o.step.phase == Phase::Done)).then(|| format!("{last:?}"))
     })
 }

@@ -1,23 +1,29 @@
 //! Does what an operator and the control plane do with a link.
 
 use std::cell::Cell;
+use std::collections::BTreeMap;
+use std::future::Future;
 use std::ops::Range;
-use std::sync::Arc;
+use std::sync::{mpsc, Arc};
 
-use headrace_cluster::controller::command::{LinkCommand, NewTopic, OwnershipChange};
+use headrace_cluster::controller::command::{LinkCommand, NewTopic};
 use headrace_cluster::controller::links::{
-    LinkMode, LinkSecurity, LinkSettings, Mirror, MirrorState, Transition, OWNERS_SINCE_LEVEL,
+    LinkMode, LinkSecurity, LinkSettings, Mirror, MirrorState, Transition,
 };
+use headrace_cluster::controller::FEATURE_LEVEL_MAX;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{ControllerCommand, Image, Node};
+use headrace_server::failback::{FailbackError, FailbackPlan, FailbackRequest};
+use headrace_server::{cluster_id, Links};
 use headrace_sim_runtime::network::{ip, Host};
-use headrace_sim_runtime::system::{pick, random};
+use headrace_sim_runtime::system::{now_ms, pick, random};
+use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::clients::topics;
 use crate::machine::KAFKA_PORT;
 use crate::plan::TABLE;
-use crate::world::World;
+use crate::world::{World, RECOVERY_LIMIT_MS};
 
 pub const SOURCE: Range<Host> = 0..3;
 pub const TARGET: Range<Host> = 3..6;
@@ -67,10 +73,6 @@ impl Operator {
         world.machines[usize::from(host)].submit(ControllerCommand::Link(command));
     }
 
-    pub fn change(&self, world: &World, change: OwnershipChange) {
-        self.submit(world, LinkCommand::Ownership { name: LINK.to_owned(), change });
-    }
-
     pub fn transition(&self, world: &World, topic: &str, action: Transition) {
         let (name, topics) = (LINK.to_owned(), vec![topic.to_owned()]);
         self.submit(world, LinkCommand::Transition { name, topics, action });
@@ -80,17 +82,19 @@ impl Operator {
         topic(world, &self.local, name)?.mirror.clone()
     }
 
-    pub fn settings(&self, mode: LinkMode) -> LinkSettings {
+    fn settings(&self, mode: LinkMode) -> LinkSettings {
         let servers = self.remote.clone().map(|host| (ip(host).to_string(), KAFKA_PORT));
         LinkSettings::new(mode, servers.collect(), LinkSecurity::default())
     }
 
     /// Creates the link, and mirrors of the topics that the cluster lacks.
     pub fn create_link(&self, world: &mut World, mode: LinkMode) -> Result<(), String> {
-        let settings = self.settings(mode);
+        let uuid = image(world, &self.remote).and_then(|image| image.cluster_uuid());
+        let source_cluster_id = uuid.map(|uuid| cluster_id(uuid).to_string());
+        let settings = LinkSettings { source_cluster_id, ..self.settings(mode) };
         world.wait("the link was not created", |world| {
             let (image, name) = (image(world, &self.local).unwrap_or_default(), LINK.to_owned());
-            if image.feature_level() < OWNERS_SINCE_LEVEL {
+            if image.feature_level() < FEATURE_LEVEL_MAX {
                 return Some("the feature level is too low".to_owned());
             }
             if image.links().is_empty() {
@@ -117,12 +121,58 @@ impl Operator {
         Some((new, source.id))
     }
 
-    pub fn resync(&self, world: &World, name: &str) {
-        let replaces = topic(world, &self.local, name).map(|topic| topic.id);
-        if let Some((topic, source_id)) = self.definition(world, name) {
-            let avoid = Vec::new();
-            self.change(world, OwnershipChange::Resync { replaces, topic, source_id, avoid });
+    /// Runs a request in a random node, if that is running.
+    fn request<F>(&self, world: &World, request: impl FnOnce(Links) -> F) -> Option<JoinHandle<()>>
+    where
+        F: Future<Output = ()> + Send + 'static,
+    {
+        let machine = &world.machines[usize::from(pick(&Vec::from_iter(self.local.clone())))];
+        let links = machine.links()?;
+        machine.spawn(|_| request(links))
+    }
+
+    pub fn resync(&self, world: &World, name: &str, fences: BTreeMap<String, String>) {
+        let topics = Vec::from_iter(self.definition(world, name));
+        self.request(world, |links| async move { drop(links.resync(LINK, topics, &fences).await) });
+    }
+
+    /// Sends a request of `headrace link failback`. The receiver gets its result, if it has one.
+    pub fn request_failback(
+        &self,
+        world: &World,
+        restored: Option<bool>,
+        dry_run: bool,
+    ) -> mpsc::Receiver<Result<FailbackPlan, FailbackError>> {
+        let LinkSettings { servers, security, .. } = self.settings(LinkMode::Standby);
+        let request = FailbackRequest { name: LINK.into(), servers, security, restored, dry_run };
+        let (sender, result) = mpsc::channel();
+        self.request(
+            world,
+            |links| async move { drop(sender.send(links.fail_back(request).await)) },
+        );
+        result
+    }
+
+    /// Repeats the request until it succeeds.
+    pub fn fail_back(
+        &self,
+        world: &mut World,
+        restored: Option<bool>,
+        dry_run: bool,
+    ) -> Result<FailbackPlan, String> {
+        let (deadline_ms, mut failure) = (now_ms() + RECOVERY_LIMIT_MS, None);
+        let mut result = self.request_failback(world, restored, dry_run);
+        while now_ms() < deadline_ms {
+            world.idle(200);
+            match result.try_recv() {
+                Ok(Ok(plan)) => return Ok(plan),
+                Err(mpsc::TryRecvError::Empty) => continue,
+                Ok(Err(error)) => failure = Some(error),
+                Err(mpsc::TryRecvError::Disconnected) => {}
+            }
+            result = self.request_failback(world, restored, dry_run);
         }
+        Err(format!("the failback did not fence its topics: {failure:?}"))
     }
 
     /// Resyncs the compacted topic if it has stopped for a missed tombstone or marker.
@@ -130,7 +180,7 @@ impl Operator {
         let error = self.mirror(world, TABLE).and_then(|mirror| mirror.error);
         if error.is_some_and(|error| error.contains("before it was mirrored")) {
             self.has_repaired.set(true);
-            self.resync(world, TABLE);
+            self.resync(world, TABLE, BTreeMap::new());
         }
     }
 

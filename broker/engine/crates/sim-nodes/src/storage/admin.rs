@@ -3,13 +3,16 @@
 use std::future::Future;
 use std::time::Duration;
 
+use headrace_cluster::controller::command::{OperationCommand, StorageCommand};
+use headrace_cluster::controller::operations::{Operation, Phase};
+use headrace_cluster::ControllerCommand;
 use headrace_server::backup::{BackupChoice, BackupError, RestoreReport, RestoreRequest};
-use headrace_server::Backups;
-use headrace_sim_runtime::system::{pick, sleep_between};
+use headrace_sim_runtime::system::{one_in, pick, sleep_between};
 use tokio::task::JoinSet;
 
-use crate::bucket::{Endpoint, URL};
+use crate::bucket::{Endpoint, Services, URL};
 use crate::machine::Machine;
+use crate::timeline;
 
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -22,33 +25,42 @@ impl Admin {
     }
 
     /// Repeats a request, each time in the process of a random node, until it succeeds.
-    async fn call<T: Send + 'static, F>(&self, request: impl Fn(Backups) -> F) -> T
+    async fn call<T: Send + 'static, F>(&self, request: impl Fn(Services) -> F) -> T
     where
         F: Future<Output = Result<T, BackupError>> + Send + 'static,
     {
         loop {
-            let mut task = JoinSet::new();
-            if let Some((backups, process)) = pick(&self.0).get() {
-                task.spawn_on(request(backups), &process);
-            }
-            match tokio::time::timeout(REQUEST_TIMEOUT, task.join_next()).await {
-                Ok(Some(Ok(Ok(response)))) => return response,
-                Ok(Some(Ok(Err(error)))) => tracing::info!(%error, "a storage command failed"),
-                Ok(Some(Err(error))) => assert!(error.is_cancelled(), "{error}"),
-                Ok(None) | Err(_) => {}
+            if let Some(response) = self.attempt(&request).await {
+                return response;
             }
             sleep_between(100, 1_000).await;
         }
     }
 
+    async fn attempt<T: Send + 'static, F>(&self, request: impl Fn(Services) -> F) -> Option<T>
+    where
+        F: Future<Output = Result<T, BackupError>> + Send + 'static,
+    {
+        let (services, mut task) = (pick(&self.0).get()?, JoinSet::new());
+        let process = services.process.clone();
+        task.spawn_on(request(services), &process);
+        match tokio::time::timeout(REQUEST_TIMEOUT, task.join_next()).await {
+            Ok(Some(Ok(Ok(response)))) => return Some(response),
+            Ok(Some(Ok(Err(error)))) => tracing::info!(%error, "a storage command failed"),
+            Ok(Some(Err(error))) => assert!(error.is_cancelled(), "{error}"),
+            Ok(None) | Err(_) => {}
+        }
+        None
+    }
+
     pub async fn set_bucket(&self) {
-        self.call(|backups| async move { backups.set_bucket(Some(URL.into()), false).await }).await;
+        self.call(|s| async move { s.backups.set_bucket(Some(URL.into()), false).await }).await;
     }
 
     pub async fn flush(&self) {
         let mut ticket = None;
         loop {
-            let progress = self.call(|backups| async move { backups.flush(ticket).await }).await;
+            let progress = self.call(|s| async move { s.backups.flush(ticket).await }).await;
             if progress.is_done {
                 return;
             }
@@ -59,13 +71,13 @@ impl Admin {
 
     pub async fn oldest_point_ms(&self) -> Option<i64> {
         let backup = || BackupChoice { url: Some(URL.into()), cluster_uuid: None };
-        let history = self.call(|backups| async move { backups.history(backup()).await }).await;
+        let history = self.call(|s| async move { s.backups.history(backup()).await }).await;
         history.points_ms.into_iter().min()
     }
 
     /// Starts a restore. Returns no report if an attempt without a response has completed it.
     pub async fn restore(&self, request: &RestoreRequest) -> Option<RestoreReport> {
-        let restore = |backups: Backups| {
+        let restore = |Services { backups, .. }| {
             let request = request.clone();
             async move {
                 match backups.restore(request).await {
@@ -74,18 +86,64 @@ impl Admin {
                 }
             }
         };
-        self.call(restore).await.inspect(|report| tracing::info!(?report, "restoring"))
+        loop {
+            if let Some(report) = self.attempt(restore).await {
+                return report.inspect(|report| tracing::info!(?report, "restoring"));
+            }
+            sleep_between(100, 1_000).await;
+            // A restore that was interrupted must not depend on a repeated command.
+            let is_planning = |operation: &Operation| operation.step.phase == Phase::Planning;
+            if one_in(2) && self.last_operation().await.is_some_and(|o| is_planning(&o)) {
+                while self.last_operation().await.is_some_and(|o| is_planning(&o)) {
+                    sleep_between(200, 500).await;
+                }
+                timeline::reach(super::RESUMED);
+            }
+        }
     }
 
-    /// Waits until a topic is restored. Returns false if its error advises to start over.
-    pub async fn await_restore(&self, name: &str) -> bool {
+    async fn last_operation(&self) -> Option<Operation> {
+        let last = |Services { node, .. }| async move {
+            // The reply brings the node's metadata up to date.
+            let nothing = StorageCommand::PartitionsRestored(Vec::new());
+            node.controller_request(ControllerCommand::Storage(nothing)).await?;
+            Ok(node.image().operations().last().cloned())
+        };
+        self.call(last).await
+    }
+
+    /// Waits until the last restore is done. Returns false if it advises to start over.
+    pub async fn await_restore(&self) -> bool {
         loop {
-            let status = self.call(|backups| async move { Ok(backups.status().await) }).await;
-            let topic = status.topics.into_iter().find(|topic| topic.name == name);
-            match topic.map(|topic| (topic.restoring_partitions, topic.error)) {
-                Some((0, _)) => return true,
-                Some((_, Some(error))) if error.contains("restore it again") => return false,
-                _ => sleep_between(200, 500).await,
+            let Operation { id, step, .. } = self.last_operation().await.expect("it was started");
+            match step.phase {
+                Phase::Done => return true,
+                Phase::Planning | Phase::Copying => {}
+                _ => panic!("the restore has ended with {step:?}"),
+            }
+            let progress = self.call(|s| async move { Ok(s.backups.progress(id).await) }).await;
+            if progress.error.is_some_and(|error| error.contains("restore it again")) {
+                return false;
+            }
+            sleep_between(200, 500).await;
+        }
+    }
+
+    /// Cancels the last restore. Returns false if it was done first.
+    pub async fn cancel_restore(&self) -> bool {
+        loop {
+            match self.last_operation().await.expect("it was started") {
+                Operation { step, .. } if step.phase == Phase::Done => return false,
+                Operation { step, .. } if step.phase == Phase::Canceled => return true,
+                Operation { id, phase_ms: now_ms, .. } => {
+                    let command =
+                        ControllerCommand::Operation(OperationCommand::Cancel { id, now_ms });
+                    let cancel = |Services { node, .. }| {
+                        let command = command.clone();
+                        async move { Ok(node.controller_request(command).await?) }
+                    };
+                    self.attempt(cancel).await;
+                }
             }
         }
     }

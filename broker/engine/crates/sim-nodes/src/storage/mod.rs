@@ -18,7 +18,7 @@ use crate::machine::Machine;
 use crate::plan::Plan;
 use crate::timeline;
 use crate::world::{Request, World, RECOVERY_LIMIT_MS};
-use admin::Admin;
+pub use admin::Admin;
 use expected::{Moment, Restored};
 
 const EVICTED: &str = "a read of evicted records";
@@ -27,8 +27,10 @@ const AFTER_DISASTER: &str = "a restore after a disaster";
 const AFTER_FLUSH: &str = "a restore after a flush";
 const ABORTED: &str = "a commit that a restore aborts";
 const OLDEST_POINT: &str = "a restore of the oldest restore point";
-pub const GOALS: [&str; 6] =
-    [EVICTED, TOPIC_RESTORE, AFTER_DISASTER, AFTER_FLUSH, ABORTED, OLDEST_POINT];
+const RESUMED: &str = "a restore that continues without its request";
+const CANCELED: &str = "a canceled restore";
+pub const GOALS: [&str; 8] =
+    [EVICTED, TOPIC_RESTORE, AFTER_DISASTER, AFTER_FLUSH, ABORTED, OLDEST_POINT, RESUMED, CANCELED];
 
 /// When the last completed flush began.
 type Flushed = Arc<AtomicU64>;

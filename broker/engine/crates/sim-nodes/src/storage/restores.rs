@@ -32,10 +32,12 @@ pub async fn topic(client: &mut Client, admin: &Admin, name: &str) {
     let request = request(Some(TopicChoice { name, new_name, ..TopicChoice::default() }));
     loop {
         admin.restore(&request).await;
-        if admin.await_restore(COPY).await {
+        // A running source can sweep the compacted records that the restore is copying.
+        if (!one_in(8) && admin.await_restore().await) || !admin.cancel_restore().await {
             return;
         }
-        // A running source has swept the compacted records that the restore was copying.
+        timeline::reach(super::CANCELED);
+        // The cancellation keeps a topic that was complete.
         clients::admin::delete_topic(client, COPY).await;
     }
 }
@@ -67,10 +69,14 @@ pub fn cluster(source: &World, objects: &Objects, mut moment: Moment) -> Result<
         }
         let at_ms = if uses_point { admin.oldest_point_ms().await } else { None };
         let request = RestoreRequest { at_ms, ..request(None) };
-        let report = admin.restore(&request).await.expect("a repeated restore succeeds");
+        let mut report = admin.restore(&request).await.expect("a repeated restore succeeds");
+        if one_in(4) && admin.cancel_restore().await {
+            timeline::reach(super::CANCELED);
+            report = admin.restore(&request).await.expect("a canceled restore can be repeated");
+        }
         let mut restored = Restored::default();
+        assert!(admin.await_restore().await, "the bucket lacks objects");
         for &(name, partitions) in topics() {
-            assert!(admin.await_restore(name).await, "the bucket lacks objects of {name}");
             let reads = stored::read_topic(&mut client, name, (name, partitions)).await;
             let planned = report.topics.iter().find(|topic| topic.name == name).expect("a plan");
             for (read, &(start, end)) in reads.into_iter().zip(&planned.offsets) {

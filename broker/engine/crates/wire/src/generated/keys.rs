@@ -97,6 +97,7 @@ pub enum ApiKey {
     DeleteShareGroupOffsets = 92,
     StreamsGroupTopologyDescriptionUpdate = 93,
     UnregisterController = 94,
+    DescribeLinks = 19000,
 }
 
 /// The `first_flexible` value of an API without flexible versions.
@@ -935,5 +936,14 @@ pub(crate) const ROWS: &[Row] = &[
         stable_max: 0,
         first_flexible: 0,
         broker: true,
+    },
+    Row {
+        key: ApiKey::DescribeLinks,
+        name: "DescribeLinks",
+        min: 0,
+        max: 0,
+        stable_max: 0,
+        first_flexible: NEVER,
+        broker: false,
     },
 ];

@@ -22,7 +22,7 @@ const WINDOW_GROWTH: i64 = 16;
 
 /// What comparing the logs has shown, as sorted partition names.
 #[derive(Debug, Default)]
-pub struct Findings {
+pub(super) struct Findings {
     /// Compaction, retention or new timestamps may hide a difference before the fork.
     pub uncompared: Vec<String>,
     /// This cluster has lost records that were mirrored. Empty if the caller has said so.
@@ -33,7 +33,7 @@ pub struct Findings {
 ///
 /// Offsets that cannot be compared count as mirrored, unless this cluster has lost records
 /// according to `is_restored` or to any of its logs.
-pub(crate) async fn verify(
+pub(super) async fn verify(
     registry: &Arc<Registry>,
     source: &Arc<Source>,
     takeovers: &mut [Takeover],
