@@ -9,7 +9,7 @@ import httpx
 import pytest
 from confluent_kafka import Producer
 from devcluster import headrace
-from linking import Link
+from linking import Link, run
 from records import WAIT_SECONDS, eventually
 
 from headrace.cli.clients.admin import AdminApi
@@ -41,11 +41,11 @@ def fail_back(back, *options, status=0):
     )
 
 
-def interrupted_before_the_resync(back, *options):
+def interrupted(back, *options, at=lambda path, _: path.endswith("/resync")):
     post = AdminApi.post
 
     def fail(api, path, body=None):
-        if path.endswith("/resync"):
+        if at(path, body):
             raise CliError("interrupted")
         return post(api, path, body)
 
@@ -76,7 +76,7 @@ def test_a_file_that_ends_at_any_byte_is_completed(link, back, tmp_path):
     write(link.source, table, ("deleted", None))
     link.source.send(events, 3)
     file = tmp_path / "saved.jsonl"
-    interrupted_before_the_resync(back, "--save", file)
+    interrupted(back, "--save", file)
     complete = file.read_bytes()
     assert json.loads(complete.splitlines()[-1])["inferred"]
     assert operation(back)["phase"] == "saving"
@@ -84,7 +84,7 @@ def test_a_file_that_ends_at_any_byte_is_completed(link, back, tmp_path):
     first = complete.index(b"\n") + 1
     for size in (0, 5, first - 1, first, first + 40, len(complete) // 2, len(complete) - 1):
         file.write_bytes(complete[:size])
-        interrupted_before_the_resync(back, "--save", file)
+        interrupted(back, "--save", file)
         assert file.read_bytes() == complete, size
 
     # One topic has already been replaced, so the file has the only copy of its records.
@@ -96,13 +96,35 @@ def test_a_file_that_ends_at_any_byte_is_completed(link, back, tmp_path):
     back.wait_until_equal(table)
 
 
+def test_a_file_is_resumed_and_replayed_once_whatever_happens_in_between(link, back, tmp_path):
+    saved, empty, file = link.topic("a"), link.topic("b"), tmp_path / "saved.jsonl"
+    link.create("--standby")
+    link.run("failover", "--yes")
+    link.source.send(saved, 2)
+    link.source.transaction(empty, "aborted").abort_transaction(WAIT_SECONDS)
+    replay = ("replay", file, "--brokers", link.target.bootstrap)
+    interrupted(back, "--save", file, at=lambda _, body: body.get("topic") == empty)
+    assert "is incomplete" in run(*replay)[1]
+    mistyped = Link(f"{back.name}x", back.source, back.cluster)
+    assert "repeat it with that name" in fail_back(mistyped, "--save", file, status=3)
+
+    interrupted(back, "--save", file)
+    assert run(*replay) == (0, "produced 2 records\n")
+    body = {"topics": [saved], "discard_diverged": True}
+    httpx.post(f"http://{back.admin}/v1/links/{back.name}/resync", json=body, timeout=60)
+    assert f"saved 2 records to {file}" in fail_back(back, "--save", file)
+    file.write_text(file.read_text().splitlines()[0])
+    assert "were replayed before" in run(*replay)[1]
+    assert not file.with_suffix(".jsonl.failback").exists()
+
+
 def test_retention_waits_until_the_records_are_saved(link, back, tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     topic = link.topic()
     link.create("--standby")
     link.run("failover", "--yes")
     link.source.send(topic, 3)
-    interrupted_before_the_resync(back)
+    interrupted(back)
     (file,) = tmp_path.glob("unmirrored-*.jsonl")
     file.write_bytes(file.read_bytes().splitlines(keepends=True)[0])
     link.source.alter(topic, {"retention.ms": "1"})
@@ -121,16 +143,19 @@ def test_a_canceled_failback_makes_its_topics_writable_and_its_file_obsolete(lin
     link.create("--standby")
     link.run("failover", "--yes")
     link.source.send(topic, 1)
-    interrupted_before_the_resync(back, "--save", file)
+    interrupted(back, "--save", file)
     fences = {topic: json.loads(file.read_text())["fence"]}
     output = headrace("operation", "cancel", str(operation(back)["id"]), "-y", "-a", back.admin)
     assert f"made topic {topic} writable" in output
     eventually(lambda: link.source.attempt(topic) == [1], "the topic is writable")
 
     assert "exists" in fail_back(back, "--save", file, status=2)
-    interrupted_before_the_resync(back, "--save", tmp_path / "second.jsonl")
+    interrupted(back, "--save", tmp_path / "second.jsonl")
     assert "exists" in fail_back(back, "--save", file, status=2)
     body = {"topics": [topic], "discard_diverged": True, "fences": fences}
     response = httpx.post(f"http://{back.admin}/v1/links/{back.name}/resync", json=body, timeout=60)
-    assert "has changed since its records were saved" in response.text
+    assert "has changed since" in response.text
+    query = {"topic": topic, "partition": 0, "diverged_at": 0, "aborted": [], "end": 1}
+    url = f"http://{back.admin}/v1/links/{back.name}/unmirrored"
+    assert httpx.post(url, json=query | {"fence": fences[topic]}, timeout=60).status_code == 409
     assert "saved 2 records" in fail_back(back, "--save", tmp_path / "second.jsonl")

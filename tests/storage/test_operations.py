@@ -76,7 +76,7 @@ def put_back(files: dict) -> None:
 
 
 def test_canceled_restore_keeps_complete_topics_and_can_be_repeated(old, bucket, start_cluster):
-    (records, _), new = old, Operator(start_cluster(1))
+    (records, point_ms), new = old, Operator(start_cluster(1))
     objects = {path: path.read_bytes() for path in bucket.glob("*/topics/*/0/objects/*/*")}
     objects = {path: data for path, data in objects.items() if b"value-99" in data}
     put_back({path: data.replace(b"value-99", b"value-00") for path, data in objects.items()})
@@ -87,6 +87,10 @@ def test_canceled_restore_keeps_complete_topics_and_can_be_repeated(old, bucket,
     assert operations(new)[0]["remaining_records"] > 0
     assert "% of 10" in new("operation", "list")
 
+    output = new(*restore, "--no-wait", "--config=retention.ms=-1")
+    assert new.kafka.settings("large")["retention.ms"] == "-1"
+    assert "topic 'small' is complete and keeps its retention.ms" in output
+
     assert "--yes" in new("operation", "cancel", 1, status=2)
     assert "deleted the incomplete topic large" in new("operation", "cancel", 1, "--yes")
     assert "large" not in new.kafka.partitions()
@@ -94,7 +98,12 @@ def test_canceled_restore_keeps_complete_topics_and_can_be_repeated(old, bucket,
     new.kafka.send("small", 1)
 
     put_back(objects)
-    assert new.json(*restore)["operation"] == 2
+    # Neither of these may depend on an operation that the list has forgotten.
+    for number in range(21):
+        new("topic", "restore", "small", f"--from={bucket}", f"--as=copy-{number}", "--no-wait")
+    eventually(lambda: operations(new)[0]["id"] > 1, "the canceled restore is forgotten")
+    assert "began at another restore point" in new(*restore, f"--at={point_ms}", status=3)
+    new(*restore)
     assert new.kafka.records("large") == records["large"]
     assert new.kafka.committed("billing", "large") == 42
     assert new.kafka.bounds("small") == (0, 4)

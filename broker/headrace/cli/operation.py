@@ -23,7 +23,7 @@ app = command_group("Follow and cancel restores and failbacks.")
 
 OPERATIONS = "/v1/operations"
 ENDED = {"done", "failed", "canceled"}
-SAVING = "waiting for `headrace link failback` to save the records; repeat it if it has stopped"
+SAVING = "waiting until `headrace link failback` has saved the records; repeat it, or cancel this"
 POLL_INTERVAL_S = 0.5
 # A node that restarts, or has not yet learned of the operation, must not end the wait.
 FAILED_POLLS_MAX = 60

@@ -126,7 +126,12 @@ class Links:
         )
 
     async def unmirrored(
-        self, topic: str, partition: int, fork: models.Fork | None, offset: int
+        self,
+        topic: str,
+        partition: int,
+        fork: models.Fork | None,
+        offset: int,
+        fence: str | None = None,
     ) -> models.UnmirroredPage:
         """Return a page of the records beyond a fork or, without one, of the deleted keys."""
         return await self._engine.link_unmirrored(
@@ -134,6 +139,7 @@ class Links:
             partition=partition,
             fork=fork,
             offset=offset,
+            fence=fence,
             timeout_s=COMPARISON_TIMEOUT_S,
         )
 

@@ -16,7 +16,8 @@ CAUSES = {
     "inexact_copy": "the other cluster's copy was not exact, so review the saved records: {detail}",
     "never_mirrored": "the other cluster has no copy of these topics; they stay writable here and "
     "are not saved, so copy them by hand",
-    "deleted_there": "deleted in the other cluster, but still writable here",
+    "deleted_there": "deleted in the other cluster, but still writable here; their records are "
+    "not saved",
     "acls_differ": "their ACLs differ; this cluster gets those of the other, so repeat any change "
     "there that was not copied before the failover",
     "lost_records": "this cluster has lost records that were mirrored",

@@ -138,6 +138,9 @@ class LinkRecordsQuery(LinkDivergence, _Request):
         "this cluster has deleted, even if it still has their own tombstones. Reads the partition "
         "in both clusters.",
     )
+    fence: str | None = Field(
+        default=None, description="The topic's entry of `fences`. 409 if it has changed since."
+    )
 
 
 class LinkRecord(BaseModel):

@@ -324,7 +324,9 @@ class LinkService:
         fork: Fork | None = (
             None if query.deletions else {"end": query.diverged_at, "aborted": query.aborted}
         )
-        page = await self._links.unmirrored(query.topic, query.partition, fork, query.offset)
+        page = await self._links.unmirrored(
+            query.topic, query.partition, fork, query.offset, query.fence
+        )
         return LinkRecords.model_validate(page)
 
     async def _views(self, name: str, names: list[str]) -> list[MirrorTopicView]:

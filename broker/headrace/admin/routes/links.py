@@ -163,7 +163,7 @@ async def fail_back(name: Name, body: LinkRejoin, state: State) -> LinkFailback:
     return _audit_topics(await state.links.service.failback(name, body))
 
 
-@router.post("/{name}/unmirrored", responses=NOT_FOUND)
+@router.post("/{name}/unmirrored", responses=NOT_FOUND | CONFLICT)
 async def read_unmirrored(
     name: Name, body: LinkRecordsQuery, request: Request, state: State
 ) -> LinkRecords:

@@ -544,6 +544,7 @@ class Operations(ABC):
     async def link_unmirrored(
         self,
         *,
+        fence: str | None = None,
         fork: Fork | None = None,
         offset: int,
         partition: int,
@@ -552,7 +553,8 @@ class Operations(ABC):
     ) -> UnmirroredPage:
         result: UnmirroredPage = await self.call(
             "link_unmirrored",
-            {"offset": offset, "partition": partition, "topic": topic} | _given(fork=fork),
+            {"offset": offset, "partition": partition, "topic": topic}
+            | _given(fence=fence, fork=fork),
             timeout_s,
         )
         return result

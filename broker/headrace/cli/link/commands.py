@@ -383,15 +383,13 @@ def failback(
             check_resumable(save, result.get("fences", {}))
         if not yes:
             confirm(text.failback_question(result))
-        result = api.post(f"{path}/failback", body)
-        result |= _save_records(api, path, result, save)
-        if result["saved"] and fmt is Format.TEXT:
-            note(f"keep {result['file']}: it is about to be the only copy of its records")
-        if result["recopied"]:
-            # Release 0.4.0 has no fences, and refuses the field.
-            fences = {"fences": result["fences"]} if "fences" in result else {}
-            resync = {"topics": result["recopied"], "discard_diverged": True, **fences}
-            api.post(f"{path}/resync", resync)
+        try:
+            result = api.post(f"{path}/failback", body)
+            result |= _save_records(api, path, result, save)
+            _replace_diverged(api, path, result, fmt)
+        except KeyboardInterrupt:
+            note("the topics may be read-only until you repeat this command")
+            raise
     _report(fmt, result, text.failed_back(name, result, dry_run=dry_run))
 
 
@@ -407,6 +405,20 @@ def _save_records(
         records.save(plan["partitions"])
         records.save_deletions([p for p in plan["partitions"] if p["topic"] in plan["recopied"]])
     return {"saved": records.count, "file": str(file) if records.count else None}
+
+
+def _replace_diverged(api: AdminApi, path: str, result: dict[str, Any], fmt: Format) -> None:
+    from headrace.cli.link.saved_records import SaveState
+
+    if result["saved"] and fmt is Format.TEXT:
+        note(f"keep {result['file']}: it is about to be the only copy of its records")
+    if result["recopied"]:
+        # Release 0.4.0 has no fences, and refuses the field.
+        fences = {"fences": result["fences"]} if "fences" in result else {}
+        resync = {"topics": result["recopied"], "discard_diverged": True, **fences}
+        api.post(f"{path}/resync", resync)
+    if result["saved"]:
+        SaveState(Path(result["file"])).remove()
 
 
 @app.command("replay")

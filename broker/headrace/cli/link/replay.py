@@ -3,6 +3,7 @@
 import contextlib
 import hashlib
 import itertools
+import json
 import os
 import signal
 from collections.abc import Iterator
@@ -12,7 +13,7 @@ from typing import Any
 
 from headrace.cli.clients.kafka import Session
 from headrace.cli.errors import FAILED, USAGE, CliError
-from headrace.cli.link.saved_records import Entry, read_records
+from headrace.cli.link.saved_records import Entry, SaveState, read_records
 from headrace.cli.output import note
 from headrace.cli.topic.produce import enqueue, max_batch_bytes, producer_conf
 from headrace.readers.textfile import read_lines
@@ -32,6 +33,7 @@ def replay_file(file: Path, session: Session, topics: list[str], *, again: bool)
     def selected() -> Iterator[Entry]:
         return (entry for entry in read_records(file) if not topics or entry[1] in topics)
 
+    SaveState(file).check_complete()
     partitions = {(topic, record["partition"]) for _, topic, record in selected()}
     names, ledger = {topic for topic, _ in partitions}, _Ledger(file)
     if unknown := set(topics) - names:
@@ -109,24 +111,31 @@ def _rounds(entries: Iterator[Entry], batch_bytes: int) -> Iterator[list[Entry]]
 
 
 class _Ledger:
-    """FILE.replayed, whose lines have the file's checksum and a topic whose replay has begun."""
+    """FILE.replayed, whose lines have an ID and a topic whose replay has begun.
+
+    The ID is the topic's fence, which survives edits and resumptions, or else the file's checksum.
+    """
 
     def __init__(self, file: Path) -> None:
         self._path, self._size = file.with_name(f"{file.name}.replayed"), 0
-        checksum = hashlib.sha256()
+        checksum, fences = hashlib.sha256(), {}
         for _, line in read_lines(file):
             checksum.update(line)
-        self._prefix = f"{checksum.hexdigest()} "
+            if line.strip():
+                record = json.loads(line)
+                fences[str(record["topic"])] = record.get("fence")
+        self._lines = {t: f"{fence or checksum.hexdigest()} {t}" for t, fence in fences.items()}
 
     def topics(self) -> set[str]:
-        lines = self._path.read_text("utf-8", "replace").splitlines() if self._path.exists() else []
-        return {line.removeprefix(self._prefix) for line in lines if line.startswith(self._prefix)}
+        text = self._path.read_text("utf-8", "replace") if self._path.exists() else ""
+        lines = set(text.splitlines())
+        return {topic for topic, line in self._lines.items() if line in lines}
 
     def add(self, topics: set[str]) -> None:
         try:
             with self._path.open("a", encoding="utf-8") as ledger:
                 self._size = ledger.tell()
-                ledger.writelines(f"{self._prefix}{topic}\n" for topic in sorted(topics))
+                ledger.writelines(f"{self._lines[topic]}\n" for topic in sorted(topics))
                 ledger.flush()
                 os.fsync(ledger.fileno())
         except OSError as error:

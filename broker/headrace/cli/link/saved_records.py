@@ -14,12 +14,45 @@ from headrace.cli.clients.admin import AdminApi
 from headrace.cli.errors import FAILED, USAGE, CliError
 from headrace.cli.operation import describe_progress
 from headrace.cli.output import StatusLine, note
+from headrace.files import write_atomically
 from headrace.readers.textfile import InputError, read_lines
 from headrace.words import counted
 
 # A line number, a topic and the other arguments of `produce`.
 Entry = tuple[int, str, dict[str, Any]]
 Json = dict[str, Any]
+
+
+class SaveState:
+    """FILE.failback, which exists from the first write until the diverged topics are replaced."""
+
+    def __init__(self, file: Path) -> None:
+        self._file, self._path = file, file.with_name(f"{file.name}.failback")
+
+    def _read(self) -> Json:
+        try:
+            return dict(json.loads(self._path.read_bytes()))
+        except FileNotFoundError:
+            return {"fences": {}, "is_complete": True}
+        except (ValueError, TypeError):
+            return {"fences": {}, "is_complete": False}
+
+    def write(self, fences: dict[str, str], *, is_complete: bool) -> None:
+        write_atomically(self._path, json.dumps({"fences": fences, "is_complete": is_complete}))
+
+    def remove(self) -> None:
+        self._path.unlink(missing_ok=True)
+
+    def has_any(self, fences: dict[str, str]) -> bool:
+        return bool(self._read().get("fences", {}).items() & fences.items())
+
+    def check_complete(self) -> None:
+        if not self._read().get("is_complete"):
+            raise CliError(
+                f"{self._file} is incomplete; repeat `headrace link failback` first. If the old "
+                f"primary is lost, delete {self._path} to replay what was saved",
+                USAGE,
+            )
 
 
 class _Position:
@@ -44,7 +77,7 @@ class _Position:
 
 def _read_position(file: BinaryIO, path: Path, fences: dict[str, str]) -> _Position:
     """Raise CliError unless the file is empty, or was written under these fences."""
-    position, is_own = _Position(), False
+    position, is_own = _Position(), SaveState(path).has_any(fences)
     reason = "exists, and may hold the only copy of its records; choose another with --save"
     refusal = CliError(f"{path} {reason}", USAGE)
     for line in file:
@@ -103,6 +136,7 @@ class RecordFile:
             fcntl.flock(self._descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
             with os.fdopen(self._descriptor, "rb", closefd=False) as file:
                 self._position = _read_position(file, self._path, self._fences)
+            SaveState(self._path).write(self._fences, is_complete=False)
             os.ftruncate(self._descriptor, self._position.size)
         except BaseException as error:
             os.close(self._descriptor)
@@ -113,13 +147,16 @@ class RecordFile:
             note(f"resuming {self._path} after {counted(self.count, 'record')}")
         return self
 
-    def __exit__(self, *_: object) -> None:
-        directory = os.open(self._path.parent, os.O_RDONLY)
+    def __exit__(self, failure: type[BaseException] | None, *_: object) -> None:
+        directory, state = os.open(self._path.parent, os.O_RDONLY), SaveState(self._path)
         try:
-            if not self.count:
-                self._path.unlink()
             os.fsync(self._descriptor)
             os.fsync(directory)
+            if not self.count:
+                self._path.unlink()
+                state.remove()
+            elif failure is None:
+                state.write(self._fences, is_complete=True)
         except OSError as error:
             raise self._failure(error) from None
         finally:
@@ -135,7 +172,7 @@ class RecordFile:
             for partition, start in zip(partitions, starts, strict=True):
                 offset = start
                 while offset < partition["end"]:
-                    page = self._api.post(self._url, {**partition, "offset": offset})
+                    page = self._read(partition, offset=offset)
                     if page["next_offset"] <= offset:
                         reason = "not all records could be read, so none were deleted"
                         raise CliError(f"{reason}; repeat the command")
@@ -143,6 +180,12 @@ class RecordFile:
                     done, offset = done + page["next_offset"] - offset, page["next_offset"]
                     remaining_ms = 1000 * (time.monotonic() - started) * max(0, total - done) / done
                     line.show(f"saving: {describe_progress(total, total - done, remaining_ms)}")
+
+    def _read(self, partition: Json, **query: object) -> Json:
+        # Release 0.4.0 has no fences, and refuses the field.
+        if fence := self._fences.get(partition["topic"]):
+            query["fence"] = fence
+        return dict(self._api.post(self._url, partition | query))
 
     def _start(self, partition: Json) -> int:
         first: int = min([partition["diverged_at"], *(at for _, at in partition["aborted"])])
@@ -154,7 +197,7 @@ class RecordFile:
             saved = self._position.deleted[partition["topic"], partition["partition"]]
             previous, offset = -1, 0
             while previous < offset:
-                page = self._api.post(self._url, {**partition, "offset": offset, "deletions": True})
+                page = self._read(partition, offset=offset, deletions=True)
                 records = [record for record in page["records"] if record["key"] not in saved]
                 if count := len(records):
                     name = f"{partition['topic']}-{partition['partition']}"

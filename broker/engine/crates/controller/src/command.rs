@@ -509,7 +509,13 @@ pub enum StorageCommand {
     /// Ignored unless `url` is still the cluster's bucket.
     BackupSaved { url: String, id: ObjectId },
     /// Begins a cluster restore, unless it has begun. `random` selects new producer IDs.
-    ImportSettings { cluster: Uuid, settings: Box<SavedSettings>, random: u32 },
+    ImportSettings {
+        cluster: Uuid,
+        settings: Box<SavedSettings>,
+        random: u32,
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        point: Option<ObjectId>,
+    },
     /// Creates topics that clients cannot use until their partitions are restored. Reply: `Topics`.
     RestoreTopics { topics: Vec<RestoredTopic>, validate_only: bool, avoid: Vec<NodeId> },
     /// Lets a running restore skip damage, and notes a partition's range that it is about to skip.

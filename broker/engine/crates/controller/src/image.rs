@@ -276,6 +276,10 @@ pub struct Storage {
     pub newest_backup: Option<ObjectId>,
     /// The cluster that this one was restored from.
     pub imported_cluster: Option<Uuid>,
+    /// Its restore point, unless the newest records were restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub imported_point: Option<ObjectId>,
+    /// Whether the cluster restore has created every topic, and was not canceled.
     pub is_import_finished: bool,
     /// Whether the bucket was set at a feature level that keeps restore points by default.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]

@@ -103,6 +103,15 @@ impl State {
     ) -> Result<(), ControllerError> {
         let (kind, step) = (task.kind, Step::new(phase));
         let last = self.image.last_operation(kind, &task.subject).filter(|o| o.is_resumable());
+        if let Some(Operation { id, .. }) =
+            last.filter(|o| o.step.phase == Phase::Planning && o.task != task)
+        {
+            let reason = format!(
+                "operation {id} is planning this restore with other options; wait for it, or run: \
+                 headrace operation cancel {id}"
+            );
+            return reject(ErrorCode::POLICY_VIOLATION, reason);
+        }
         if let Some(operation) = last.map(|o| o.id).and_then(|id| self.operation_mut(id)) {
             (operation.task, operation.runner) = (task, runner);
             operation.advance(step, now_ms);
@@ -116,9 +125,6 @@ impl State {
                 "{MAX_RUNNING} operations are running; list them with: headrace operation list"
             );
             return reject(ErrorCode::POLICY_VIOLATION, reason);
-        }
-        if kind == OperationKind::ClusterRestore {
-            Arc::make_mut(&mut self.image.storage).is_import_finished = false;
         }
         Ok(())
     }
@@ -143,6 +149,9 @@ impl State {
             // Unlike a failover, this leaves the other cluster the owner, so it can be repeated.
             self.forget_mirror(&topic);
             self.image.put_topic(Topic { mirror: None, was_mirror: true, ..Topic::clone(&topic) });
+        }
+        if operation.task.kind == OperationKind::ClusterRestore {
+            Arc::make_mut(&mut self.image.storage).is_import_finished = false;
         }
         if let Some(operation) = self.operation_mut(id) {
             operation.advance(Step::new(Phase::Canceled), now_ms);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use headrace_tier::ObjectId;
 use uuid::Uuid;
 
 use super::access::Roles;
@@ -11,7 +12,7 @@ use super::command::{ControllerReply, TopicResult};
 pub use super::command::{RestoredTopic, SavedSettings, StorageCommand};
 use super::error::{reject, ControllerError, ErrorCode};
 use super::links::LINKED_PRODUCER_IDS_FROM;
-use super::operations::{superseded, Operation};
+use super::operations::{superseded, Operation, OperationKind, Phase};
 use super::properties::{self, ClusterConfig, Overrides, Scope, TopicConfig, PROTECTED};
 use super::State;
 use crate::image::{Image, NodeId, Restore, Storage, Topic};
@@ -108,8 +109,8 @@ impl State {
                     storage.newest_backup = storage.newest_backup.max(Some(id));
                 }
             }
-            StorageCommand::ImportSettings { cluster, settings, random } => {
-                self.import_settings(cluster, *settings, random)?;
+            StorageCommand::ImportSettings { cluster, settings, random, point } => {
+                self.import_settings((cluster, point), *settings, random)?;
             }
             StorageCommand::RestoreTopics { topics, validate_only, avoid } => {
                 let is_running = |id| self.image.operation(id).is_some_and(Operation::is_running);
@@ -126,6 +127,11 @@ impl State {
                 }
             }),
             StorageCommand::FinishImport => {
+                let is_import = |o: &&Operation| o.task.kind == OperationKind::ClusterRestore;
+                let last = self.image.operations().iter().rfind(is_import);
+                if last.is_some_and(|operation| operation.step.phase == Phase::Canceled) {
+                    return Err(superseded());
+                }
                 Arc::make_mut(&mut self.image.storage).is_import_finished = true;
             }
             StorageCommand::PartitionsRestored(partitions) => {
@@ -170,7 +176,7 @@ impl State {
 
     fn import_settings(
         &mut self,
-        cluster: Uuid,
+        (cluster, point): (Uuid, Option<ObjectId>),
         settings: SavedSettings,
         random: u32,
     ) -> Result<(), ControllerError> {
@@ -208,7 +214,8 @@ impl State {
             image.low_producer_ids = image.next_producer_id;
             image.next_producer_id = LINKED_PRODUCER_IDS_FROM + (i64::from(random) << 30);
         }
-        Arc::make_mut(&mut image.storage).imported_cluster = Some(cluster);
+        let storage = Arc::make_mut(&mut image.storage);
+        (storage.imported_cluster, storage.imported_point) = (Some(cluster), point);
         self.refresh_effective_config();
         Ok(())
     }

@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use headrace_cluster::controller::command::MAX_PARTITIONS_PER_COMMAND;
+use headrace_cluster::controller::command::{
+    ConfigChange, ConfigOp, ConfigOpKind, ConfigResource, MAX_PARTITIONS_PER_COMMAND,
+};
 use headrace_cluster::controller::names;
-use headrace_cluster::controller::operations::{OperationKind, Phase};
 use headrace_cluster::controller::storage::StorageCommand;
 use headrace_cluster::image::Image;
-use headrace_cluster::ControllerReply;
+use headrace_cluster::{ControllerCommand, ControllerReply};
 use headrace_tier::{ObjectId, TopicBackup};
 
 use super::plan::TopicPlan;
@@ -55,6 +56,7 @@ pub(super) async fn run(
     request: &RestoreRequest,
 ) -> Result<RestoreReport> {
     let mut report = source.report(request.dry_run);
+    reconfigure(service, (image, source), request, &mut report.warnings).await?;
     let plans = match &request.topic {
         Some(choice) => {
             let plan = restore_topic(service, (image, source), request, choice).await?;
@@ -79,6 +81,52 @@ pub(super) async fn run(
         ));
     }
     Ok(report)
+}
+
+/// Gives a repeated request's configuration to the topics that are still being copied.
+async fn reconfigure(
+    service: &Service,
+    (image, source): (&Image, &Source),
+    request: &RestoreRequest,
+    warnings: &mut Vec<String>,
+) -> Result<()> {
+    let targets = match &request.topic {
+        Some(choice) => vec![(choice.target(), source.topic(choice, service.now_ms())?)],
+        None => source.backup.topics.iter().map(|saved| (saved.name.as_str(), saved)).collect(),
+    };
+    let set = |(key, value): (&String, &String)| ConfigOp {
+        key: key.clone(),
+        op: ConfigOpKind::Set,
+        value: Some(value.clone()),
+    };
+    let mut changes = Vec::new();
+    for (name, saved) in targets.into_iter().filter(|(name, _)| !names::is_system_topic(name)) {
+        let Some(topic) = image.topic(name).filter(|_| is_restored(image, name, saved)) else {
+            continue;
+        };
+        let differing = request.configs.iter().filter(|(k, v)| topic.overrides.get(*k) != Some(v));
+        let ops = Vec::from_iter(differing.map(set));
+        match (ops.first(), topic.active_restore()) {
+            (None, _) => {}
+            (_, Some(_)) => {
+                changes.push(ConfigChange { resource: ConfigResource::Topic(name.into()), ops });
+            }
+            (Some(ConfigOp { key, .. }), None) => warnings.push(format!(
+                "topic '{name}' is complete and keeps its {key}; change it with: headrace topic alter"
+            )),
+        }
+    }
+    if changes.is_empty() {
+        return Ok(());
+    }
+    let (validate_only, replace) = (request.dry_run, false);
+    let command = ControllerCommand::AlterConfigs { changes, validate_only, replace };
+    let ControllerReply::Configs(results) = service.node().controller_request(command).await?
+    else {
+        return Ok(());
+    };
+    let refusal = results.into_iter().find_map(|result| result.error);
+    refusal.map_or(Ok(()), |error| Err(BackupError::Invalid(error.message)))
 }
 
 /// Returns whether the topic `name` exists because `saved` was restored.
@@ -217,9 +265,8 @@ async fn restore_cluster(
     }
     let (settings, random) =
         (Box::new(settings.clone()), service.deps.env.random.next_u64() as u32);
-    service
-        .command(StorageCommand::ImportSettings { cluster: source.cluster, settings, random })
-        .await?;
+    let (cluster, point) = (source.cluster, source.point);
+    service.command(StorageCommand::ImportSettings { cluster, settings, random, point }).await?;
     // Offsets come first, so that no consumer finds a topic without them.
     offsets::commit(service, &groups, &missing).await?;
     create(service, &missing, false).await?;
@@ -237,23 +284,20 @@ async fn restore_cluster(
 /// Refuses a cluster that is in use. Returns whether its restore has created every topic.
 fn check_target(image: &Image, source: &Source) -> Result<bool> {
     let conflict = |reason: String| Err(BackupError::Conflict(reason));
-    let begun = image.topics().filter_map(|topic| Some(&topic.restore.as_ref()?.source));
-    let points = Vec::from_iter(begun.filter(|s| s.cluster == source.cluster).map(|s| s.point));
-    let last = image.last_operation(OperationKind::ClusterRestore, &source.cluster.to_string());
-    let is_canceled = last.is_some_and(|operation| operation.step.phase == Phase::Canceled);
+    let point = image.storage().imported_point;
     match image.storage().imported_cluster {
         Some(cluster) if cluster != source.cluster => {
             return conflict(format!("this cluster was already restored from cluster {cluster}"));
         }
-        Some(_) if !points.is_empty() && !points.contains(&source.point) => {
-            let option = points[0].and_then(ObjectId::point_ms);
+        Some(_) if point != source.point => {
+            let option = point.and_then(ObjectId::point_ms);
             let option = option.map_or("without --at".to_owned(), |ms| format!("with --at {ms}"));
             return conflict(format!(
                 "this cluster's restore began at another restore point; repeat it {option}, or \
                  start over with a new cluster"
             ));
         }
-        Some(_) if image.storage().is_import_finished && !is_canceled => return Ok(true),
+        Some(_) if image.storage().is_import_finished => return Ok(true),
         _ => {}
     }
     let is_resumed = image.storage().imported_cluster.is_some();

@@ -68,7 +68,10 @@ pub(crate) async fn start(
         Ok(report) => return Ok(RestoreReport { operation: run.id, ..report }),
         Err(error) => error,
     };
-    run.report(error.clone().into()).await;
+    // The run that this one has taken over may have created the topics, and then they are copied.
+    if !run.operation().is_some_and(|operation| has_created(&service.node().image(), &operation)) {
+        run.report(error.clone().into()).await;
+    }
     Err(match (error, run.id) {
         (BackupError::Unavailable(reason), Some(id)) => unavailable(format!(
             "{reason}; the cluster keeps trying; watch it with: headrace operation watch {id}"
@@ -91,6 +94,13 @@ async fn plan(
     Ok(report)
 }
 
+fn has_created(image: &Image, operation: &Operation) -> bool {
+    match operation.task.kind {
+        OperationKind::TopicRestore => image.restored_by(operation.id).next().is_some(),
+        _ => image.storage().is_import_finished,
+    }
+}
+
 async fn begin_copying(service: &Service, run: &Run) -> Result<()> {
     let image = service.node().image();
     let topics = run.id.into_iter().flat_map(|id| image.restored_by(id));
@@ -110,13 +120,8 @@ pub(crate) async fn supervise(service: Arc<Service>) {
 }
 
 async fn resume(service: &Arc<Service>, run: &Run, operation: Operation) -> Result<()> {
-    let (id, is_topic) = (operation.id, operation.task.kind == OperationKind::TopicRestore);
-    let has_topics = |image: &Image| image.restored_by(id).next().is_some();
     if operation.step.phase == Phase::Planning {
-        let image = service.current_image().await?;
-        let is_created =
-            if is_topic { has_topics(&image) } else { image.storage().is_import_finished };
-        if !is_created {
+        if !has_created(&*service.current_image().await?, &operation) {
             let request = serde_json::from_value(operation.task.arguments.clone());
             let request = request.map_err(unavailable)?;
             let (_, source) = open(service, &request).await?;
@@ -125,10 +130,8 @@ async fn resume(service: &Arc<Service>, run: &Run, operation: Operation) -> Resu
         begin_copying(service, run).await?;
     }
     let image = service.image_where(|image| image.unfinished_topics(&operation).is_empty()).await;
-    match is_topic && !has_topics(&image) {
-        true => Err(BackupError::Conflict("the topic was deleted during the restore".to_owned())),
-        false => Ok(()),
-    }
+    let deleted = || BackupError::Conflict("the topic was deleted during the restore".to_owned());
+    has_created(&image, &operation).then_some(()).ok_or_else(deleted)
 }
 
 pub(crate) async fn progress(service: &Service, operation: u64) -> Progress {

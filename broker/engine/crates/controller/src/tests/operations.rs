@@ -62,6 +62,18 @@ fn only_the_latest_run_advances_an_operation() {
 }
 
 #[test]
+fn a_plan_is_not_taken_over_with_other_options() {
+    let (mut cluster, mut other) = (Cluster::with_racks(&["-"]), start("orders", 2));
+    if let ControllerCommand::Operation(OperationCommand::Start { task, .. }) = &mut other {
+        task.arguments = "other".into();
+    }
+    cluster.ok(start("orders", 1));
+    assert!(cluster.run(other.clone()).is_err());
+    cluster.ok(advance(1, Phase::Failed));
+    cluster.ok(other);
+}
+
+#[test]
 fn a_canceled_restore_leaves_only_its_complete_topics() {
     let mut cluster = Cluster::with_racks(&["-"]);
     cluster.ok(start("first", 1));

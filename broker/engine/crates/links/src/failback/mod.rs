@@ -12,6 +12,7 @@ mod promoted;
 mod report;
 pub(crate) mod unmirrored;
 
+pub use operation::check_fence;
 pub(crate) use operation::{backlog, resync, start, supervise};
 pub use report::{
     Divergence, FailbackError, FailbackPlan, FailbackRequest, FailbackWarning, WarningCause,

@@ -94,6 +94,20 @@ async fn await_fence(deps: &ServiceDeps, run: &Run, link: &str) -> Result<()> {
     Ok(run.enter(Phase::Saving, None).await?)
 }
 
+/// Fails unless a topic has been read-only since it got this fence.
+///
+/// # Errors
+/// `Refused`.
+pub fn check_fence(image: &Image, topic: &str, fence: &str) -> Result<()> {
+    let is_fenced = image.topic(topic).is_some_and(|topic| fence_id(topic) == fence);
+    is_fenced.then_some(()).ok_or_else(|| {
+        FailbackError::Refused(format!(
+            "topic {topic:?} has changed since this command made it read-only, because the failback \
+             was canceled or another command has finished it; see: headrace operation list"
+        ))
+    })
+}
+
 /// Replaces mirror topics with empty ones. `fences` are those of the records that were saved.
 pub(crate) async fn resync(
     deps: &ServiceDeps,
@@ -103,13 +117,8 @@ pub(crate) async fn resync(
 ) -> Result<()> {
     for (topic, source_id) in topics {
         let image = deps.node.image();
+        fences.get(&topic.name).map_or(Ok(()), |fence| check_fence(&image, &topic.name, fence))?;
         let old = image.topic(&topic.name);
-        if fences.get(&topic.name).is_some_and(|id| old.is_some_and(|old| fence_id(old) != *id)) {
-            return Err(FailbackError::Refused(format!(
-                "topic {:?} has changed since its records were saved; repeat the failback",
-                topic.name
-            )));
-        }
         let avoid = image.nodes().map(|node| node.id).filter(|&id| !deps.node.is_alive(id));
         let (replaces, avoid) = (old.map(|old| old.id), avoid.collect());
         let change = OwnershipChange::Resync { replaces, topic, source_id, avoid };

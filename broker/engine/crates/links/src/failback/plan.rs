@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use headrace_cluster::controller::links::{LinkMode, LinkSettings, Takeover};
+use headrace_cluster::controller::links::{LinkMode, LinkSettings, Mirror, Takeover};
 use headrace_cluster::image::Topic;
 use headrace_coordinators::ServiceDeps;
 
@@ -36,7 +36,14 @@ impl Draft {
         let (promoted, mut takeovers) = (Promoted::read(&image, &source).await?, Vec::new());
         for takeover in &promoted.link.topics {
             let Some(topic) = image.topic(&takeover.topic) else { continue };
-            takeovers.extend(takeover.applied_to(topic).map_err(|reason| {
+            let fence = topic.mirror.as_ref().filter(|_| topic.awaits_failback());
+            let applied = match fence.filter(|mirror| mirror.source_id == takeover.topic_id) {
+                Some(Mirror { link, .. }) if *link != request.name => Err(format!(
+                    "the failback of link {link:?} has begun; repeat it with that name"
+                )),
+                _ => takeover.applied_to(topic),
+            };
+            takeovers.extend(applied.map_err(|reason| {
                 FailbackError::Refused(format!("topic {:?} cannot fail back: {reason}", topic.name))
             })?);
         }

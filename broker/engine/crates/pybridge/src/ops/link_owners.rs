@@ -6,7 +6,7 @@ use headrace_cluster::controller::links::{Fork, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::access;
 use headrace_cluster::ControllerCommand;
 use headrace_links::exports::{Document, ExportedAccess, ExportedLink};
-use headrace_links::failback::{FailbackError, FailbackPlan, FailbackRequest};
+use headrace_links::failback::{check_fence, FailbackError, FailbackPlan, FailbackRequest};
 use headrace_links::GroupSyncReport;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -128,6 +128,8 @@ pub struct Unmirrored {
     /// Without it, the page has the deleted keys.
     fork: Option<Fork>,
     offset: i64,
+    /// From the plan of a failback. A topic with another fence is refused.
+    fence: Option<String>,
 }
 
 /// Bytes are in base64.
@@ -156,6 +158,9 @@ pub async fn unmirrored(context: &Context, args: Unmirrored) -> Outcome<Unmirror
         Some(fork) => context.links.read_unmirrored(partition, fork, args.offset).await,
         None => context.links.read_deletions(partition, args.offset).await,
     };
+    if let Some(fence) = &args.fence {
+        check_fence(&context.node.image(), &args.topic, fence)?;
+    }
     let page = page.map_err(|error| {
         Failure::new(
             Code::NoLeader,
