@@ -117,7 +117,8 @@ fn salvage_stops_at_a_read_error() {
     sim.disk.remove_file(&segments(&sim)[2]).unwrap();
     let (mut store, _) = open(&sim);
     let quarantined = sim.disk.files(&log_dir());
-    let last = quarantined.iter().rfind(|path| path.extension().is_some_and(|e| e == "aside"));
+    let mut files = quarantined.iter().filter(|path| !path.ends_with("unrepaired.aside"));
+    let last = files.rfind(|path| path.extension().is_some_and(|e| e == "aside"));
     sim.disk.set_unreadable(last.map(|path| path.as_path()));
     assert!(matches!(store.salvage(LOG, &Markers::new(), 0), Err(StoreError::Io { .. })));
     assert_eq!(store.damage(LOG), Some(END));
