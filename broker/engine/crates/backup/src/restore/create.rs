@@ -112,7 +112,8 @@ async fn reconfigure(
                 changes.push(ConfigChange { resource: ConfigResource::Topic(name.into()), ops });
             }
             (Some(ConfigOp { key, .. }), None) => warnings.push(format!(
-                "topic '{name}' is complete and keeps its {key}; change it with: headrace topic alter"
+                "topic '{name}' is complete and keeps its {key}; change it with: headrace topic \
+                 alter"
             )),
         }
     }

@@ -102,8 +102,9 @@ pub fn check_fence(image: &Image, topic: &str, fence: &str) -> Result<()> {
     let is_fenced = image.topic(topic).is_some_and(|topic| fence_id(topic) == fence);
     is_fenced.then_some(()).ok_or_else(|| {
         FailbackError::Refused(format!(
-            "topic {topic:?} has changed since this command made it read-only, because the failback \
-             was canceled or another command has finished it; see: headrace operation list"
+            "topic {topic:?} has changed since this command made it read-only, because the \
+             failback was canceled or another command has finished it; see: headrace operation \
+             list"
         ))
     })
 }
@@ -131,7 +132,8 @@ pub(crate) async fn supervise(registry: Arc<Registry>) {
     let deps = registry.deps.clone();
     let resume = move |run: Arc<Run>, operation| {
         let deps = deps.clone();
-        async move { resume(&deps, &run, operation).await.map_err(|e| Failure::Retry(e.to_string())) }
+        let retry = |error: FailbackError| Failure::Retry(error.to_string());
+        async move { resume(&deps, &run, operation).await.map_err(retry) }
     };
     registry.operations.clone().supervise(&[OperationKind::Failback], resume).await;
 }
