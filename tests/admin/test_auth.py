@@ -15,6 +15,9 @@ from headrace.settings import Settings
 ANN = ("ann", "päss:word")
 OPEN = {"/v1/status/ready", "/v1/status/live", "/v1/status/caught_up"}
 SUPERUSER_ONLY = {
+    # The fake engine's operation is a restore.
+    ("GET", "/v1/operations/{operation_id}"),
+    ("POST", "/v1/operations/{operation_id}/cancel"),
     ("PUT", "/v1/storage"),
     ("DELETE", "/v1/storage"),
     ("GET", "/v1/storage/history"),
@@ -33,7 +36,13 @@ def routes() -> list[tuple[str, str]]:
 def path_of(template: str) -> str:
     """Fill a path template with the names of existing resources."""
     values = {"ns": "kafka", "topic": "flights", "partition": "0", "node_id": "0"}
-    values |= {"name": "ann", "group_id": "7", "group": "billing", "role": "ops"}
+    values |= {
+        "name": "ann",
+        "group_id": "7",
+        "group": "billing",
+        "role": "ops",
+        "operation_id": "1",
+    }
     return template.format(**values)
 
 

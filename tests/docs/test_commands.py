@@ -155,6 +155,10 @@ TESTED_ELSEWHERE = {
         "the audit log is empty",
         "clients/test_access.py::test_audit_log_records_principal_and_operation",
     ),
+    "operations.md: ": (
+        "needs a running restore",
+        "storage/test_operations.py::test_canceled_restore_can_be_repeated",
+    ),
     "tiered-storage.md: ": (
         "needs a bucket and a second cluster",
         "storage/test_restore.py::test_destroyed_cluster_is_restored",

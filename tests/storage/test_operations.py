@@ -75,7 +75,7 @@ def put_back(files: dict) -> None:
         path.write_bytes(data)
 
 
-def test_canceled_restore_keeps_complete_topics_and_can_be_repeated(old, bucket, start_cluster):
+def test_canceled_restore_can_be_repeated(old, bucket, start_cluster):
     (records, point_ms), new = old, Operator(start_cluster(1))
     objects = {path: path.read_bytes() for path in bucket.glob("*/topics/*/0/objects/*/*")}
     objects = {path: data for path, data in objects.items() if b"value-99" in data}

@@ -97,12 +97,12 @@ def wait_until_the_child_exits() -> None:
     eventually(lambda: has_exited(int(Path("child").read_text())), "the step's child exits")
 
 
-def test_all_steps_share_one_fresh_seed_and_105_minutes(gate, monkeypatch):
+def test_all_steps_share_one_fresh_seed_and_109_minutes(gate, monkeypatch):
     monkeypatch.delenv("PROPTEST_RNG_SEED")
     monkeypatch.setenv("FUZZ", "raft")
     status, output = gate()
     assert (status, summary(output)) == (0, dict.fromkeys(STEPS, "passed"))
-    assert sum(map(float, re.findall(r"\(([\d.]+) min after", output))) == 105
+    assert sum(map(float, re.findall(r"\(([\d.]+) min after", output))) == 109
     seed = re.search(r"PROPTEST_RNG_SEED=(\d+)", output)[1]
     options = f"--first-seed {seed} --out build/gate/{{}} seed={seed}".format
     assert calls("sim-nodes") == [
