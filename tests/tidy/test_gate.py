@@ -110,6 +110,7 @@ def test_all_steps_share_one_fresh_seed_and_109_minutes(gate, monkeypatch):
         f"sim-nodes search --seconds 2100 {options('nodes')}",
         f"sim-nodes search link --seconds 480 {options('links')}",
         f"sim-nodes age {seed} 13 seed={seed}",
+        f"sim-nodes age-bucket {seed} 52 seed={seed}",
     ]
     assert calls("fuzz")[-1] == f"fuzz  seed={seed} 840"
     assert calls()[-2] == f"make build seed={seed}"
