@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 async def find(submission: Submission, versions: list[Version]) -> Version | None:
     """Return the version that release 0.2 stored for this request.
 
-    That release dropped `enableAt` and the Protobuf options that a file defines itsubmission. It
+    That release dropped `enableAt` and the Protobuf options that a file defines itself. It
     also treated empty metadata and rule sets as omitted.
     """
     metadata, rules = submission.own_contract
