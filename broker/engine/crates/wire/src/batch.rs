@@ -77,6 +77,7 @@ pub enum BatchError {
     Inconsistent(&'static str),
 }
 
+#[inline]
 fn be<const N: usize>(data: &[u8], position: usize) -> [u8; N] {
     let mut out = [0; N];
     out.copy_from_slice(&data[position..position + N]);
@@ -88,6 +89,8 @@ impl BatchHeader {
     ///
     /// # Errors
     /// [`BatchError`] for an invalid length, magic or field combination. The CRC is not verified.
+    // Each layer parses a produced batch for a few fields. Inlining drops the reads of the others.
+    #[inline]
     pub fn parse(data: &[u8]) -> Result<Self, BatchError> {
         if data.len() < HEADER_BYTES {
             return Err(BatchError::Truncated { have: data.len(), need: HEADER_BYTES });
@@ -123,6 +126,7 @@ impl BatchHeader {
         Ok(header)
     }
 
+    #[inline]
     fn check(&self) -> Result<(), BatchError> {
         if self.record_count < 0 {
             return Err(BatchError::Inconsistent("negative record count"));
