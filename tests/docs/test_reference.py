@@ -25,6 +25,12 @@ def test_cli_reference_is_current() -> None:
         assert f"## `{name}`\n" in text
 
 
+def test_cli_reference_has_balanced_brackets_and_whole_ranges() -> None:
+    for line in cli_reference.page().splitlines():
+        assert line.count("[") == line.count("]"), line
+        assert "Range: None" not in line, line
+
+
 def test_every_tuner_is_documented() -> None:
     text = guide("tuning.md")
     for tuner in tuners():

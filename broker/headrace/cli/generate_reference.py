@@ -163,7 +163,7 @@ def _command_section(name: str, command: Any) -> Section:
 def _syntax(parameter: Any) -> str:
     """Format a parameter with a placeholder for its value, such as `--num, -n N`."""
     if parameter.param_type_name == "argument":
-        return str(parameter.metavar).strip("[]")
+        return re.sub(r"^\[(.*)]$", r"\1", str(parameter.metavar))
     flags = ", ".join([*parameter.opts, *parameter.secondary_opts])
     return flags if parameter.is_flag else f"{flags} {parameter.metavar or _placeholder(parameter)}"
 
@@ -181,7 +181,7 @@ def _placeholder(option: Any) -> str:
 
 def _describe(parameter: Any, *, with_default: bool = True) -> str:
     text, default = str(parameter.help), parameter.default
-    if parameter.max is not None:
+    if parameter.min is not None and parameter.max is not None:
         text += f" Range: {parameter.min} to {parameter.max}."
     if isinstance(parameter.show_default, str):
         return f"{text} Default: {parameter.show_default}."

@@ -47,7 +47,7 @@ def history(
 
 def verify(
     topics: Annotated[
-        list[str] | None, typer.Argument(metavar="[TOPIC]...", help="Default: all topics.")
+        list[str] | None, typer.Argument(metavar="[TOPIC...]", help="Default: all topics.")
     ] = None,
     at: AtOption = None,
     url: UrlOption = None,
