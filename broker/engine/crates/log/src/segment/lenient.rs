@@ -152,7 +152,7 @@ impl LenientReader {
     }
 
     /// Returns the first unreadable index, or the end index if there is none.
-    pub(crate) fn first_gap(mut self) -> u64 {
+    pub(crate) fn first_gap(&mut self) -> u64 {
         let mut next = self.walker.index();
         while let Some((index, header, _)) = self.next() {
             if index != next {

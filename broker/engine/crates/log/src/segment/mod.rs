@@ -342,10 +342,14 @@ impl Segment {
         segment.indexed_len.store(indexed_len, Ordering::Release);
         segment.dirty.store(!synced, Ordering::Release);
         segment.synced_changes.store(synced.into(), Ordering::Release);
-        let opened = match synced {
+        let mut opened = match synced {
             true => ScanResult::default(),
             false => segment.scan(file_len, &terms())?,
         };
+        if opened.reason.is_some() {
+            segment.forget_corrupt_end(disk)?;
+            opened.torn_bytes = file_len - segment.len();
+        }
         if is_closed {
             segment.share_descriptor();
         }

@@ -233,6 +233,36 @@ fn journal_entries_survive_the_quarantine_of_a_segment_that_starts_with_them() {
 }
 
 #[test]
+fn zeros_across_the_end_of_the_index_file_take_no_journaled_entry_with_them() {
+    const INDEXED: u64 = 3;
+    const JOURNALED: u64 = 8;
+    for first_zeroed in 1..=INDEXED + 1 {
+        let sim = SimEnv::new(1);
+        let (mut store, _) = open(&sim);
+        store.create_log(LOG, LogMeta::default(), LogConfig::default()).unwrap();
+        for index in 1..=JOURNALED {
+            let hard = HardState { term: TERM, vote: 1, commit: index - 1 };
+            store.stage(LOG, vec![entry(index, 2 * (index as i64 - 1))], Some(hard)).unwrap();
+            round(&mut store);
+            if index == INDEXED {
+                store.flush_and_close().unwrap();
+                store = open(&sim).0;
+            }
+        }
+        drop(store);
+        sim.disk.kill();
+        let path = &segments(&sim)[0];
+        let [from, upto] = [first_zeroed - 1, INDEXED].map(|n| epoch_at(&sim, path, n as usize));
+        overwrite(&sim, path, from - 12, &vec![0; (upto - from + 100) as usize]);
+        let (mut store, report) = open(&sim);
+        assert_eq!(report.damaged.len(), usize::from(first_zeroed <= INDEXED), "{first_zeroed}");
+        store.salvage(LOG, &Markers::new(), 0).unwrap();
+        let is_lost = |index| (first_zeroed..=INDEXED).contains(&index) || index > JOURNALED;
+        assert_eq!(records(&store), all_but(is_lost), "{first_zeroed}");
+    }
+}
+
+#[test]
 fn a_discarded_log_keeps_its_quarantined_files() {
     let sim = populated_env();
     cut(&sim, segments(&sim).last().unwrap(), 100);
