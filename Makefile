@@ -54,7 +54,7 @@ up: ## create three Linux hosts with Pulumi and install a cluster on them with A
 	@tools/setup build
 	@# Plain `make`, because `make -n` would execute a line that uses the MAKE variable.
 	@make --no-print-directory -j2 $(DEB) $(if $(wildcard $(DEB)),setup-up,machines)
-	$(call heading,cluster (2 minutes))
+	$(call heading,cluster)
 	@$(PY) -m headrace_infra.up --package $(DEB)
 
 setup-up:
@@ -62,7 +62,7 @@ setup-up:
 
 # On the first run, the hosts are created while the engine compiles.
 machines: setup-up
-	$(call heading,hosts (1 minute))
+	$(call heading,hosts)
 	@$(PY) -m headrace_infra.up --machines-only
 
 down: ## remove the hosts of `make up`, their network and their state
@@ -225,7 +225,7 @@ test-machines: build deb ## install, patch and reboot a virtual machine, emulate
 	$(call heading,pytest: virtual machines)
 	$(PY) -m pytest tests/e2e -m 'hosts and long'
 
-test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster (root, 20 minutes)
+test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster (root)
 	@tools/setup kube
 	@packaging/image/build dist/headrace-image-here.tar $$(dpkg --print-architecture)
 	$(call heading,pytest: kube)
@@ -233,7 +233,7 @@ test-kube: build ## test the Helm chart on a local five-node Kubernetes cluster 
 	@# Repeat two tests on IPv6-only hosts.
 	HEADRACE_KUBE_IPV6=1 $(PY) -m pytest tests/kube -k 'default_values or deleted_pods'
 
-test-long: build ## run long fault tests, randomized tests with a fresh seed and fuzzing (hours)
+test-long: build ## run long fault tests, randomized tests with a fresh seed and fuzzing
 	@tools/setup test
 	@export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}; \
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
@@ -247,7 +247,7 @@ test-long: build ## run long fault tests, randomized tests with a fresh seed and
 .PHONY: gate
 GATE :=
 GATE_MINUTES :=
-gate: setup-checks ## run the release gate (2 hours); GATE="STEP ..." selects steps, GATE_MINUTES=N scales them
+gate: setup-checks ## run the release gate; GATE="STEP ..." selects steps, GATE_MINUTES=N scales them
 	@CARGO_TEST='$(CARGO_TEST)' $(PY) tools/gate.py --minutes='$(GATE_MINUTES)' $(GATE)
 
 fuzz: setup ## fuzz the parsers and log recovery; FUZZ=TARGET selects one, FUZZ_SECONDS=60 for each
@@ -357,7 +357,7 @@ release: wheel repo airgap image dev-image chart collection tables ## build ever
 build/stage.done: $(PACKAGED)
 	@MAKEFLAGS= make --no-print-directory build
 	@tools/setup deb
-	$(call heading,package contents (1 minute))
+	$(call heading,package contents)
 	@rm -rf build/stage && mkdir -p build && MAKEFLAGS= packaging/stage build/stage.new
 	@mv build/stage.new build/stage && touch $@
 
