@@ -32,9 +32,9 @@ pub fn replicate(machines: &[Machine], min_factor: usize) {
 /// Ends any maintenance, and describes a routine operation that is still in progress.
 pub fn finish(machines: &[Machine]) -> Option<String> {
     let image = ready_machine(machines)?.image();
-    let node = image.nodes().find(|node| node.maintenance || node.decommissioning)?;
-    if node.maintenance {
+    for node in image.nodes().filter(|node| node.maintenance) {
         submit(machines, ControllerCommand::SetMaintenance { node_id: node.id, on: false });
     }
-    Some(format!("{node:?}"))
+    let busy = image.nodes().find(|node| node.maintenance || node.decommissioning);
+    busy.map(|node| format!("{node:?}"))
 }
