@@ -1,9 +1,9 @@
 //! Forces the recovery of offline groups, as docs/troubleshoot/recovery.md advises. The history
 //! must show no loss afterward.
 //!
-//! It does so only beyond the promise: if two replicas are damaged, empty or gone, if a new voter
-//! had not finished joining when the replica that it replaces was gone, or if a voter was damaged
-//! during a reassignment from or to fewer than three replicas.
+//! It does so only beyond the promise: if two replicas are damaged, restored, empty or gone, if a
+//! new voter had not finished joining when the replica that it replaces was gone, or if a voter was
+//! damaged during a reassignment from or to fewer than three replicas.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -62,10 +62,16 @@ impl Operator {
             (self.unlucky_disk.files(Path::new(DATA_DIR)), format!("lost-log-{group}"));
         let is_joining = files.iter().any(|path| path.ends_with(&marker));
         let is_replacing = is_joining && replicas.iter().any(|id| !node.is_alive(*id));
-        let is_harmed = |id: &&NodeId| logs.get(id).is_none_or(|log| log.is_damaged);
+        let image = node.image();
+        let partition = image.group(group).map(|(.., partition)| partition);
+        // The end of a new replica is unknown too, but it has lost nothing.
+        let is_new = |id| partition.is_some_and(|partition| partition.adding.contains(&id));
+        let is_restored = |id, log: &RecoverableLog| !log.is_end_known && !is_new(id);
+        let is_harmed =
+            |id: &NodeId| logs.get(id).is_none_or(|log| log.is_damaged || is_restored(*id, log));
         // A reassignment ends for the controller before it does for every replica.
-        let was_reassigned = node.image().group(group).is_some_and(|g| g.2.target_version > 0);
-        replicas.iter().filter(is_harmed).count() >= 2
+        let was_reassigned = partition.is_some_and(|partition| partition.target_version > 0);
+        replicas.iter().filter(|id| is_harmed(id)).count() >= 2
             || is_replacing
             || (self.has_harmed_small_groups && was_reassigned)
     }
