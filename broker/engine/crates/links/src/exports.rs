@@ -4,8 +4,9 @@
 use std::collections::BTreeSet;
 
 use headrace_cluster::controller::access::{Acl, Roles};
-use headrace_cluster::controller::links::{Link, Takeover};
-use headrace_cluster::Image;
+use headrace_cluster::controller::command::LinkCommand;
+use headrace_cluster::controller::links::{Link, Takeover, OWNERS_SINCE_LEVEL};
+use headrace_cluster::{ControllerCommand, ControllerError, Image, Node};
 use schemars::JsonSchema;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -41,6 +42,11 @@ pub struct ExportedLink {
     pub retired: BTreeSet<String>,
 }
 
+/// The links as of the request. A failback acts on them once, so unlike a link that polls, it must
+/// not miss a switch that has just completed.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct CurrentLinks(pub Vec<ExportedLink>);
+
 impl Document for ExportedAccess {
     const SECTION: i8 = 0;
     const LEGACY_KEY: &'static str = "headrace.link.access";
@@ -60,6 +66,15 @@ impl Document for Vec<ExportedLink> {
     }
 }
 
+impl Document for CurrentLinks {
+    const SECTION: i8 = 2;
+    const LEGACY_KEY: &'static str = Vec::<ExportedLink>::LEGACY_KEY;
+
+    fn of(image: &Image) -> CurrentLinks {
+        CurrentLinks(Vec::of(image))
+    }
+}
+
 fn export_link(image: &Image, name: &str, link: &Link) -> ExportedLink {
     let topics = || image.mirrors(name).map(|(topic, _)| topic);
     let mirrored = topics().filter(|topic| topic.active_mirror().is_some());
@@ -76,11 +91,24 @@ fn export_link(image: &Image, name: &str, link: &Link) -> ExportedLink {
     }
 }
 
+/// Brings the node's metadata up to date if the section requires that.
+///
+/// # Errors
+/// If the controller is unavailable.
+pub async fn prepare(node: &Node, section: i8) -> Result<(), ControllerError> {
+    // Below that level, no failback is possible, and a node might not know the command.
+    if section == CurrentLinks::SECTION && node.image().feature_level() >= OWNERS_SINCE_LEVEL {
+        node.controller_request(ControllerCommand::Link(LinkCommand::Report(Vec::new()))).await?;
+    }
+    Ok(())
+}
+
 /// Returns a section's JSON, or `None` for an unknown section.
 pub fn document(image: &Image, section: i8) -> Option<String> {
     match section {
         ExportedAccess::SECTION => serde_json::to_string(&ExportedAccess::of(image)).ok(),
         Vec::<ExportedLink>::SECTION => serde_json::to_string(&Vec::<ExportedLink>::of(image)).ok(),
+        CurrentLinks::SECTION => serde_json::to_string(&CurrentLinks::of(image)).ok(),
         _ => None,
     }
 }

@@ -9,7 +9,7 @@ use headrace_wire::messages::DescribeAclsRequest;
 
 use super::report::{FailbackError, Result};
 use crate::error::LinkError;
-use crate::exports::ExportedLink;
+use crate::exports::{CurrentLinks, ExportedLink};
 use crate::imports;
 use crate::source::Source;
 
@@ -31,7 +31,8 @@ impl Promoted {
         let own_id = image.cluster_uuid().map(|uuid| BASE64_URL_SAFE_NO_PAD.encode(uuid));
         let metadata = source.metadata(&BTreeSet::new()).await.map_err(invalid)?;
         let cluster_id = metadata.cluster_id.map(|id| id.to_string());
-        let mut links: Option<Vec<ExportedLink>> = imports::read(source).await.map_err(invalid)?;
+        let current = imports::read(source).await.map_err(invalid)?;
+        let mut links = current.map(|CurrentLinks(links)| links);
         links.iter_mut().for_each(|links| links.retain(|link| link.source_cluster_id == own_id));
         let reason = match links {
             _ if cluster_id == own_id => {

@@ -70,8 +70,7 @@ pub fn run(world: &mut World, action: Transition, times: Times) -> Result<String
     }
     world.deliver_delayed_writes()?;
     // The roles are restored without copying anything again.
-    world.wait("no switch back", |w| primary.take_over(w, Transition::SwitchWithoutReverse))?;
-    finish_takeover(world, &primary)?;
+    switch_back(world, &primary)?;
     let plan = rejoin(world, &standby, MirrorState::Mirroring)?;
     catch_up(world, &standby, &plan)?;
     let audits = [SOURCE, TARGET]
@@ -139,6 +138,26 @@ fn fork(
     world.recorder.end_faults();
     world.wait("the clusters did not recover", World::unhealthy_node)?;
     world.wait_for_clients(&running).map(|()| faults)
+}
+
+/// The first server of the next failback may have heard only of the first topic's switch.
+fn switch_back(world: &mut World, primary: &Operator) -> Result<(), String> {
+    let action = Transition::SwitchWithoutReverse;
+    let mut routes = Vec::new();
+    if one_in(2) {
+        world.wait("no switch of one topic", |world| {
+            primary.transition(world, TABLE, action);
+            let mirror = primary.mirror(world, TABLE);
+            (!mirror.as_ref().is_some_and(|m| m.state.is_final())).then(|| format!("{mirror:?}"))
+        })?;
+        world.idle(500);
+        routes.extend(SOURCE.skip(1).flat_map(|peer| [(SOURCE.start, peer), (peer, SOURCE.start)]));
+    }
+    routes.iter().for_each(|&route| world.network.cut(route));
+    world.wait("no switch back", |world| primary.take_over(world, action))?;
+    finish_takeover(world, primary)?;
+    routes.iter().for_each(|&route| world.network.restore(route));
+    Ok(())
 }
 
 fn finish_takeover(world: &mut World, owner: &Operator) -> Result<Vec<Takeover>, String> {
