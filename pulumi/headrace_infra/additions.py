@@ -1,6 +1,6 @@
 """Carry what an operator added to a generated hosts.yml over to the next version of the file."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 # The variables that only the stack sets, by group. They disappear when it no longer sets them.
@@ -21,11 +21,25 @@ _HOST_VARIABLES = (
     "headrace_data_devices",
     "headrace_data_mount",
 )
+_SECTIONS = ("children", "hosts", "vars")
 
 
 def keep(new: dict[str, Any], old: Mapping[str, Any]) -> None:
     """Add the variables, groups and hosts of `old` to `new`, which wins where both have a value."""
     _keep_groups(new, old, _stack_hosts(old) - _stack_hosts(new))
+
+
+def lost(new: Mapping[str, Any], old: Mapping[str, Any]) -> list[str]:
+    """Name the hosts and variables of `old` that `new` lacks or gives another value."""
+    return sorted(set(_differences(new, old)))
+
+
+def _differences(new: Mapping[str, Any], old: Mapping[str, Any]) -> Iterator[str]:
+    for name, value in old.items():
+        if isinstance(value, dict) and (name in _SECTIONS or isinstance(new.get(name), dict)):
+            yield from _differences(_section(new, name), value)
+        elif name not in new or value not in (None, new[name]):
+            yield str(name)
 
 
 def _stack_hosts(document: Mapping[str, Any]) -> set[str]:

@@ -58,7 +58,8 @@ class Inventory(Resource, module="headrace", name="Inventory"):
             if inventory.is_handwritten(directory):
                 pulumi.log.warn(f"{name} has hosts that this stack did not write; left unchanged")
                 return
-            inventory.write(outputs.parse(exports), directory, default=paths.newest_package())
+            stack, package = outputs.parse(exports), paths.newest_package()
+            inventory.write(stack, directory, default=package, warn=pulumi.log.warn)
             stacks.inventory_directory(_LINK).symlink_to(self._stack)
         except (OSError, ValueError) as error:
             # The hosts exist, and Ansible now has no default inventory that could mislead it.

@@ -10,7 +10,7 @@ import re
 import shlex
 import shutil
 import sys
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -31,6 +31,8 @@ _SIGNATURE = "# Written by headrace_infra.inventory"
 _HEADER = f"{_SIGNATURE} from the outputs of a Pulumi stack: do not edit.\n"
 _HOSTS_HEADER = f"{_SIGNATURE}. To override a variable, set it in group_vars/headrace.yml.\n"
 _PACKAGE = "headrace_package_file"
+# Hidden, so that Ansible does not load it.
+_PREVIOUS = ".hosts.yml.previous"
 
 
 class _Dumper(yaml.SafeDumper):
@@ -160,8 +162,17 @@ def known_hosts_text(stack: Outputs) -> str:
     return "".join(lines)
 
 
+def _warn(message: str) -> None:
+    sys.stderr.write(f"warning: {message}\n")
+
+
 def write(
-    stack: Outputs, directory: Path, package: Path | None = None, *, default: Path | None = None
+    stack: Outputs,
+    directory: Path,
+    package: Path | None = None,
+    *,
+    default: Path | None = None,
+    warn: Callable[[str], None] = _warn,
 ) -> Path:
     """Write hosts.yml, ssh_config and known_hosts, and return the path of hosts.yml.
 
@@ -183,6 +194,13 @@ def write(
     if not previous:
         _broker_variables(document)["headrace_strict"] = True
     additions.keep(document, previous)
+    if lost := [name for name in additions.lost(document, previous) if name != _PACKAGE]:
+        shutil.copy(directory / "hosts.yml", directory / _PREVIOUS)
+        warn(
+            f"the stack changed or removed {', '.join(lost)} in hosts.yml. If you set any of these "
+            f"by hand, move them from {directory / _PREVIOUS} to group_vars/ or host_vars/ "
+            "before you run a playbook"
+        )
     text = yaml.dump(document, Dumper=_Dumper, sort_keys=False, explicit_start=True, width=96)
     _write_atomically(directory / "hosts.yml", _HOSTS_HEADER + text)
     return directory / "hosts.yml"
@@ -276,7 +294,8 @@ def write_cluster(stack: Outputs, node_ids: dict[str, int], directory: Path) -> 
 
 def remove(directory: Path, *, keep_credentials: bool = False) -> None:
     """Delete the generated files and credentials, leaving any other files."""
-    for name in ("hosts.yml", "ssh_config", "known_hosts", "known_hosts.old", "cluster.json"):
+    ssh_files = ("ssh_config", "known_hosts", "known_hosts.old")
+    for name in ("hosts.yml", _PREVIOUS, "cluster.json", *ssh_files):
         (directory / name).unlink(missing_ok=True)
     if not keep_credentials:
         shutil.rmtree(directory / PRIVATE, ignore_errors=True)

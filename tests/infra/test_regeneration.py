@@ -72,6 +72,30 @@ def test_what_the_stack_drops_is_dropped(tmp_path):
     assert write(tmp_path, after) == write(tmp_path / "fresh", after)
 
 
+def test_an_edit_that_the_stack_overrides_is_named_and_saved(tmp_path):
+    warnings: list[str] = []
+    write(tmp_path, package=tmp_path / "first.deb")
+    groups = write(tmp_path, package=tmp_path / "second.deb", warn=warnings.append)
+    groups["headrace"]["vars"]["headrace_topics"] = {"flights": {}}
+    groups["rack_a"]["hosts"]["hr-a1"] = None
+    save(tmp_path, groups)
+    write(tmp_path, warn=warnings.append)
+    assert warnings == []
+    groups["headrace"]["vars"] |= {"headrace_security": True, "headrace_storage_url": "s3://b"}
+    groups["headrace"]["vars"]["headrace_node_properties"]["min_insync_replicas"] = 3
+    groups["headrace_connect"] = {"hosts": {"worker": {"headrace_advertised_address": "10.0.0.9"}}}
+    save(tmp_path, groups)
+    edited = (tmp_path / "hosts.yml").read_text()
+    write(tmp_path, warn=warnings.append)
+    write(tmp_path, warn=warnings.append)
+    (warning,) = warnings
+    names = "headrace_connect, headrace_security, headrace_storage_url, min_insync_replicas"
+    assert f"removed {names} in hosts.yml" in warning
+    assert (tmp_path / ".hosts.yml.previous").read_text() == edited
+    inventory.remove(tmp_path)
+    assert not tmp_path.exists()
+
+
 def test_only_a_new_inventory_becomes_strict(tmp_path):
     assert write(tmp_path)["headrace"]["vars"]["headrace_strict"] is True
     groups = write(tmp_path)
