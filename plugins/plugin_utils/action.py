@@ -44,6 +44,11 @@ class Action(ActionBase):  # type: ignore[misc]
             self._remove_tmp_path(self._connection._shell.tmpdir)  # noqa: SLF001 - no public name
 
     @property
+    def extra_variables(self) -> set[str]:
+        """The names that were passed with `-e`."""
+        return set(map(str, self._task.get_variable_manager().extra_vars))
+
+    @property
     def settings(self) -> Settings:
         return Settings.from_facts(self._facts("headrace_settings"))
 

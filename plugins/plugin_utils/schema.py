@@ -113,7 +113,7 @@ def check(
     errors: dict[str, list[str]] = {}
     warnings: dict[str, list[str]] = {}
     for host, variables in hosts.items():
-        for name in sorted(filter(_is_ours, {*variables.raw, *play_names})):
+        for name in sorted(n for n in {*variables.raw, *play_names} if _is_ours(str(n), types)):
             if name not in types:
                 if name not in findings.unknown:
                     findings.unknown[name] = nearest(name, types)
@@ -129,14 +129,24 @@ def check(
     return findings
 
 
-def _is_ours(name: Any) -> bool:
-    return str(name).lower().startswith(PREFIX)
+def _is_ours(name: str, types: Mapping[str, str]) -> bool:
+    """Return whether the name has our prefix, or is a valid one with a misspelled prefix."""
+    first, rest = _split(name)
+    return name.lower().startswith(PREFIX) or (
+        PREFIX + rest in types and bool(difflib.get_close_matches(first, [PREFIX], cutoff=0.8))
+    )
+
+
+def _split(name: str) -> tuple[str, str]:
+    """Return the first word of a name, and the rest."""
+    first, _, rest = name.lower().replace("-", "_").partition("_")
+    return first, rest
 
 
 def nearest(name: str, types: Mapping[str, str]) -> str:
     """Return the valid name that is most like `name`, or an empty string."""
     names = [known.removeprefix(PREFIX) for known, kind in types.items() if kind != "output"]
-    matches = difflib.get_close_matches(name.lower().removeprefix(PREFIX), names, n=1)
+    matches = difflib.get_close_matches(_split(name)[1], names, n=1)
     return PREFIX + matches[0] if matches else ""
 
 

@@ -11,6 +11,7 @@ from ansibleplugins import load, variables
 from playbooks import ROOT, encrypt, play
 
 schema, settings = load("plugin_utils.schema"), load("plugin_utils.settings")
+unread = load("plugin_utils.unread")
 TYPES = schema.load(ROOT / "roles")
 
 
@@ -34,6 +35,66 @@ def test_an_unknown_variable_is_reported_with_the_nearest_name(typo, name):
     findings = check(a={typo: 1})
     assert findings.warnings == [f"unknown variable headrace_{typo}; did you mean headrace_{name}?"]
     assert findings.errors == []
+
+
+@pytest.mark.parametrize("prefix", ["headrce_", "hedarace_", "headraces_", "headrace-", "header_"])
+def test_a_misspelled_prefix_is_reported(prefix):
+    host = load("plugin_utils.variables").Variables({f"{prefix}absent_users": ["leaver"]})
+    expected = {} if prefix == "header_" else {f"{prefix}absent_users": "headrace_absent_users"}
+    assert schema.check(TYPES, {"a": host}, ["a"]).unknown == expected
+
+
+@pytest.mark.parametrize(
+    ("names", "ignored"),
+    [
+        (["group_vars/headrace.yml", "group_vars/headrace/vault.yml"], "group_vars/headrace.yml"),
+        (["group_vars/all.yml", "group_vars/all.yaml"], "group_vars/all.yaml"),
+        (["host_vars/a.example.yml", "host_vars/a.example/disk.yml"], "host_vars/a.example.yml"),
+        (["group_vars/headrce.yml"], "group_vars/headrce.yml"),
+        (["group_vars/headrace-connect/main.yml"], "group_vars/headrace-connect"),
+        (["group_vars/headrace.yml", "group_vars/headrace.yml~", "group_vars/headrace2"], None),
+        (["group_vars/headrace_monitoring.yml", "host_vars/removed.yml"], None),
+    ],
+)
+def test_a_file_that_ansible_skips_is_reported(tmp_path, names, ignored):
+    for name in names:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).touch()
+    findings = unread.files(tmp_path, ["all", "headrace", "headrace_connect"], ["a.example"])
+    expected = [f"Ansible ignores {tmp_path / ignored}"] if ignored else []
+    assert [finding.partition(",")[0] for finding in findings] == expected
+
+
+@pytest.mark.parametrize(
+    ("name", "is_reported"),
+    [
+        ("headrace_conect", True),
+        ("headrace_connectors", True),
+        ("headrace_monitor", True),
+        ("headrace_connect_eu", False),
+        ("headrace_seeds", False),
+    ],
+)
+def test_a_misspelled_group_is_reported(name, is_reported):
+    assert any(unread.group_names({"headrace": ["a"], name: ["b"]})) == is_reported
+
+
+@pytest.mark.parametrize(
+    ("broker", "other", "is_reported"),
+    [
+        ({"connectors": {"shop": {"state": "absent"}}}, {}, True),
+        ({"monitoring_retention": "1y"}, {}, True),
+        ({"quotas": {"client:app": {}}}, {}, True),
+        ({"absent_users": ["leaver"], "security": "no"}, {}, True),
+        ({"connect_port": 1, "monitoring_receivers": [{}]}, {"connect_port": 2}, False),
+        ({"absent_users": ["leaver"], "security": True}, {}, False),
+        ({"users": {}}, {}, False),
+    ],
+)
+def test_a_variable_that_no_role_reads_there_is_reported(broker, other, is_reported):
+    hosts = {"a": variables(**broker), "b": variables(**other)}
+    groups = {"headrace_connect": ["b"], "headrace_monitoring": ["b"]}
+    assert any(unread.variables(hosts, ["a"], groups)) == is_reported
 
 
 def test_a_finding_names_the_hosts_unless_it_applies_to_all():
@@ -141,18 +202,21 @@ def run(tmp_path):
     return run
 
 
-def test_findings_stop_every_host_only_with_the_strict_setting(run):
+def test_findings_stop_every_host_only_with_the_strict_setting(run, tmp_path):
+    (tmp_path / "group_vars/headrce").mkdir(parents=True)
     values = {"absent_user": ["leaver"], "security": "{{ enable_security }}"}
     values["dns_names"] = ["a", "{{ typo }}"]
     options = {"play_vars": {"headrace_storage_uri": "x"}, **values}
-    lenient = run("-e", "headrace_rak=1", **options).must_pass().one_line
-    strict = run("-e", "headrace_rak=1", strict=True, **options).must_fail().one_line
+    lenient = run("-e", "headrace_rak=1 a", **options).must_pass().one_line
+    strict = run("-e", "headrace_rak=1 a", strict=True, **options).must_fail().one_line
     for output in (lenient, strict):
         assert "did you mean headrace_absent_users?" in output
         assert "did you mean headrace_storage_url?" in output
         assert "did you mean headrace_rack?" in output
         assert "headrace_security refers to an undefined variable" in output
         assert "headrace_dns_names refers to an undefined variable" in output
+        assert "a value ends at its first space" in output
+        assert "which matches no group" in output
     assert "continued" not in strict
 
 

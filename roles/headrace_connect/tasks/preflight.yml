@@ -28,18 +28,6 @@
     msg: "WARNING: {{ item }}"
   loop: "{{ __headrace_connect_inspected.stdout | regex_findall('^warning: ([^\\r\\n]*)', multiline=true) }}"
 
-- name: Warn about settings that only the brokers have
-  ansible.builtin.debug:
-    msg: >-
-      WARNING: {{ __headrace_connect_misplaced | join(', ') }} has no effect in the brokers'
-      variables; move it to group_vars/headrace_connect
-  vars:
-    __headrace_connect_misplaced: >-
-      {{ __headrace_connect_cluster | select('match', 'headrace_connect(_|ors$)')
-         | reject('in', hostvars[inventory_hostname]) }}
-  when: __headrace_connect_misplaced | length > 0
-  run_once: true
-
 - name: Verify the requirements of the Connect host
   ansible.builtin.assert:
     that: __headrace_connect_problems | length == 0

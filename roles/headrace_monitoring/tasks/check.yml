@@ -1,17 +1,6 @@
 ---
 # Prometheus, Alertmanager and Grafana have no command that checks their command line.
 
-- name: Warn about settings that only the brokers have
-  ansible.builtin.debug:
-    msg: >-
-      WARNING: {{ __headrace_monitoring_misplaced | join(', ') }} has no effect in the brokers'
-      variables; move it to group_vars/headrace_monitoring
-  vars:
-    __headrace_monitoring_misplaced: >-
-      {{ __headrace_monitoring_cluster | select('match', 'headrace_monitoring_(?!receivers$|node_exporter$)')
-         | reject('in', hostvars[inventory_hostname]) }}
-  when: __headrace_monitoring_misplaced | length > 0
-
 - name: Verify the retention
   ansible.builtin.assert:
     that: >-
