@@ -31,19 +31,20 @@
   become: true
   gather_facts: false
   any_errors_fatal: true
-  vars:
-    # An incomplete request must not import a file instead, which would overwrite offsets.
-    __headrace_restore_uses_bucket: >-
-      {{ headrace_restore_from is defined or headrace_restore_cluster_id is defined
-         or headrace_restore_at is defined }}
   tasks:
+    - name: Choose between a bucket and a file
+      headrace_restore_source:
+        unknown: "{{ __headrace_ansible_inventory.unknown }}"
+      register: __headrace_restore_source
+      run_once: true
+
     - name: Restore from a bucket
       ansible.builtin.include_role:
         name: headrace_restore
-      when: __headrace_restore_uses_bucket
+      when: __headrace_restore_source.is_bucket
 
     - name: Import the backup
       ansible.builtin.include_role:
         name: headrace_restore
         tasks_from: file
-      when: not __headrace_restore_uses_bucket
+      when: not __headrace_restore_source.is_bucket

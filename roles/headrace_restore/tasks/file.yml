@@ -2,30 +2,13 @@
 - name: Import the backup through one node
   run_once: true
   block:
-    - name: Refuse to import a file in place of a misspelled request
-      # This applies without headrace_strict too.
-      ansible.builtin.fail:
-        msg: >-
-          Nothing was changed: {{ item.key }} is not a variable of this playbook. To restore from a
-          bucket, pass -e headrace_restore_from=URL; to import a file, remove that variable
-      loop: "{{ __headrace_ansible_inventory.unknown | default({}) | dict2items }}"
-      when: "'restor' in item.key | lower or item.value == 'headrace_restore_from'"
-
-    - name: Refuse to import the default folder in place of a misspelled one
-      ansible.builtin.fail:
-        msg: >-
-          Nothing was changed: {{ item.key }} is not a variable of this playbook. Name the backup
-          with -e headrace_backup_folder=FOLDER
-      loop: "{{ __headrace_ansible_inventory.unknown | default({}) | dict2items }}"
-      when: headrace_backup_folder is not defined and item.value == 'headrace_backup_folder'
-
     - name: List the cluster's topics
       ansible.builtin.command:
         argv: [headrace, topic, list, --format=json]
       register: __headrace_restore_topics
       changed_when: false
       check_mode: false
-      when: headrace_backup_folder is not defined
+      when: not __headrace_restore_is_named
 
     - name: Refuse to overwrite a cluster with a backup that was not named
       ansible.builtin.fail:
@@ -34,7 +17,7 @@
           -e headrace_backup_folder=FOLDER for the output of backup.yml, or
           -e headrace_restore_from=URL for a bucket
       when:
-        - headrace_backup_folder is not defined
+        - not __headrace_restore_is_named
         - __headrace_restore_user_topics | length > 0
 
     - name: Import the backup

@@ -1,0 +1,1 @@
+../../../plugins/plugin_utils/from_roles_path.py
