@@ -11,7 +11,7 @@ from ..plugin_utils.variables import InventoryError, Variables
 
 class ActionModule(Action):
     def perform(self) -> dict[str, Any]:
-        types = schema.load(Path(self.variables.text("role_path")).parent)
+        roles = Path(self.variables.text("role_path")).parent
         brokers = self.group(self.variables.text("headrace_preflight_group", "headrace"))
         hosts = dict(brokers)
         for group in unread.SERVICE_GROUPS:
@@ -20,7 +20,8 @@ class ActionModule(Action):
             hosts[host] = self.variables_of(host)
         # A play's own variables are not in hostvars.
         play_names = self.task_vars.keys() - self.variables_of(self.host).raw.keys()
-        findings = schema.check(types, hosts, list(brokers), play_names)
+        findings = schema.check(schema.load(roles), hosts, list(brokers), play_names)
+        findings.errors += schema.check_choices(roles, hosts)
         findings.warnings += self._unread(hosts, list(brokers))
         if findings.errors:
             raise InventoryError("\n".join(findings.errors + findings.warnings))

@@ -2,12 +2,15 @@
 
 import difflib
 from collections.abc import Collection, Iterator, Mapping
+from contextlib import suppress
 from dataclasses import dataclass, field
+from functools import cache
 from pathlib import Path
 from typing import Any
 
 import yaml
 from ansible.errors import AnsibleError
+from ansible.module_utils.common.arg_spec import ArgumentSpecValidator
 
 from . import settings
 from .variables import TYPES, InventoryError, UnresolvedError, Variables
@@ -85,15 +88,23 @@ class Findings:
     unknown: dict[str, str] = field(default_factory=dict)
 
 
-def load(roles: Path) -> dict[str, str]:
-    """Return the type of every variable that the roles in a directory and the playbooks read."""
+@cache
+def _options(roles: Path) -> dict[str, dict[str, Any]]:
     loader = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
-    # An option that holds secrets beside names has `no_log: false`.
-    types = {
-        name: "secret" if "no_log" in option else option.get("type", "str")
+    return {
+        name: option
         for file in roles.glob("headrace_*/meta/argument_specs.yml")
         for entry in yaml.load(file.read_bytes(), loader)["argument_specs"].values()  # noqa: S506
         for name, option in (entry.get("options") or {}).items()
+    }
+
+
+def load(roles: Path) -> dict[str, str]:
+    """Return the type of every variable that the roles in a directory and the playbooks read."""
+    # An option that holds secrets beside names has `no_log: false`.
+    types = {
+        name: "secret" if "no_log" in option else option.get("type", "str")
+        for name, option in _options(roles).items()
     }
     shared = CLUSTER_WIDE | PER_HOST | OUTPUTS
     return types | {PREFIX + name: kind for name, kind in shared.items()}
@@ -127,6 +138,21 @@ def check(
     findings.warnings = [_with_hosts(text, names, len(hosts)) for text, names in warnings.items()]
     findings.warnings += _scope_problems(hosts, brokers)
     return findings
+
+
+def check_choices(roles: Path, hosts: Mapping[str, Variables]) -> list[str]:
+    """Check the variables that take one of a few words. Other roles than their own read some."""
+    errors: dict[str, list[str]] = {}
+    for name, option in _options(roles).items():
+        if "choices" not in option:
+            continue
+        validator = ArgumentSpecValidator({name: {k: option[k] for k in ("type", "choices")}})
+        for host, variables in hosts.items():
+            with suppress(AnsibleError, UnresolvedError):
+                if (value := variables.value(name)) is not None:
+                    for error in validator.validate({name: value}).error_messages:
+                        errors.setdefault(error, []).append(host)
+    return [_with_hosts(text, names, len(hosts)) for text, names in errors.items()]
 
 
 def _is_ours(name: str, types: Mapping[str, str]) -> bool:

@@ -141,6 +141,20 @@ def test_a_value_of_the_wrong_type_is_an_error(values, error):
     assert error in found
 
 
+@pytest.mark.parametrize(
+    ("values", "is_valid"),
+    [
+        ({"roll_reboot": False}, False),
+        ({"roll_reboot": "nevr"}, False),
+        ({"secrets_replace": ["ca", "pasword"]}, False),
+        ({"roll_reboot": "never", "secrets_replace": "ca,password"}, True),
+        ({"access_authorization": True, "storage_filesystem": None}, True),
+    ],
+)
+def test_a_word_that_is_not_among_the_choices_is_an_error(values, is_valid):
+    assert (schema.check_choices(ROOT / "roles", {"a": variables(**values)}) == []) == is_valid
+
+
 def test_a_cluster_wide_variable_must_reach_every_broker():
     (differs,) = check("ab", a={}, b={"absent_users": ["leaver"]}).warnings
     assert "headrace_absent_users differs between a and b" in differs
