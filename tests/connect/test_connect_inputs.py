@@ -175,3 +175,20 @@ def test_malformed_offsets_are_refused(tmp_path, text):
     (tmp_path / "offsets.json").write_text(text)
     with pytest.raises(InputError, match="expected"):
         manifest.read_offsets(tmp_path / "offsets.json")
+
+
+@pytest.mark.parametrize(
+    ("properties", "warns"),
+    [
+        ({}, False),
+        ({"transforms": "unwrap"}, True),
+        ({"value.converter": "AvroConverter"}, True),
+        ({"transforms": "unwrap", "heartbeat.interval.ms": 0}, False),
+        ({"transforms": "unwrap", "connector.class": "JdbcSinkConnector"}, False),
+    ],
+)
+def test_a_heartbeat_is_not_omitted_silently(tmp_path, properties, warns):
+    connectors = {"shop": {"connector.class": "PostgresConnector", **properties}}
+    request = {"group": "g", "salt": "s", "client": {}, "connectors": connectors}
+    result = run_cli("connect", "prepare", tmp_path, stdin=json.dumps(request))
+    assert bool(json.loads(result.stdout)["warnings"]) == warns

@@ -66,6 +66,16 @@ def with_defaults(name: str, config: dict[str, str], client: dict[str, str]) -> 
     return config
 
 
+def warnings(name: str, config: dict[str, str]) -> Iterator[str]:
+    """Yield the risks of a completed configuration that its author has not chosen."""
+    if "slot.name" in config and "heartbeat.interval.ms" not in config:
+        yield (
+            f"connector {name} has no heartbeat, so PostgreSQL keeps its log while the tables are "
+            "quiet, and no alert reports it. Set heartbeat.interval.ms to 10000 if its transforms "
+            "and converters accept heartbeats, or else to 0"
+        )
+
+
 def externalize(
     config: dict[str, str], secret_keys: Collection[str], directory: Path, salt: str
 ) -> tuple[dict[str, str], dict[str, str]]:

@@ -49,6 +49,14 @@
       {{ ansible_check_mode and (__headrace_connect_prepared is changed
          or __headrace_connect_settings is changed or __headrace_connect_extras_differ) }}
   block:
+    - name: Warn about the connectors
+      ansible.builtin.debug:
+        msg: "WARNING: {{ item }}"
+      loop: "{{ __headrace_connect_plan.warnings | default([]) }}"
+      loop_control:
+        label: headrace_connectors
+      run_once: true
+
     - name: Validate the connectors
       headrace_connector: &connector
         name: "{{ item }}"

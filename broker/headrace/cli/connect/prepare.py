@@ -35,6 +35,7 @@ def prepare(file: Path, directory: Path, *, prune: bool, dry_run: bool) -> dict[
     request = validate(Request, document)
     connectors, roles, absent, secrets = [], {}, [], {}
     slots: dict[str, str] = {}
+    warnings: list[str] = []
     for name, entry in request.connectors.items():
         if not NAME.fullmatch(name):
             reason = "use up to 100 letters, digits, '.', '_' and '-'"
@@ -48,6 +49,7 @@ def prepare(file: Path, directory: Path, *, prune: bool, dry_run: bool) -> dict[
             slot = [config.get(key) for key in ("slot.name", "database.hostname", "database.port")]
             if slot[0] and (owner := slots.setdefault(str(slot), name)) != name:
                 raise document.error(f"{owner} uses the slot {slot[0]}; set slot.name", name)
+            warnings += provision.warnings(name, config)
             rules = [*provision.topic_acls(config), *entry.acls]
             if request.user and not rules:
                 reason = "cannot tell which topics it uses; list `acls` such as write topic:NAME"
@@ -63,4 +65,5 @@ def prepare(file: Path, directory: Path, *, prune: bool, dry_run: bool) -> dict[
         for name, files in secrets.items()
         if provision.store(directory / name, files, prune=prune, dry_run=dry_run)
     ]
-    return {"changes": changes, "connectors": connectors, "roles": roles, "absent": absent}
+    plan = {"changes": changes, "connectors": connectors, "roles": roles, "absent": absent}
+    return plan | {"warnings": warnings}
