@@ -1,6 +1,5 @@
 """Decide whether restore.yml restores from a bucket or imports a file."""
 
-from dataclasses import asdict
 from typing import Any
 
 from ..plugin_utils import restore
@@ -13,4 +12,4 @@ class ActionModule(Action):
         # Those of a play, or of a playbook that imports this one.
         in_play = {name for name in self.task_vars.keys() - stored if name.startswith("headrace_")}
         unknown = self.args.mapping("unknown")
-        return asdict(restore.source(self.extra_variables | in_play, stored, unknown))
+        return {"is_bucket": restore.is_bucket(self.extra_variables | in_play, stored, unknown)}

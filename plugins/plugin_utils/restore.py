@@ -1,7 +1,6 @@
 """Decide what restore.yml restores. An unclear request is refused, even without headrace_strict."""
 
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
 from difflib import get_close_matches
 
 from . import unread
@@ -13,15 +12,8 @@ BUCKET = {f"{PREFIX}from", f"{PREFIX}cluster_id", f"{PREFIX}at"}
 ADVICE = f"Pass -e {PREFIX}from=URL for a bucket, or -e {FOLDER}=FOLDER for a backup file"
 
 
-@dataclass(frozen=True)
-class Source:
-    is_bucket: bool
-    # Only a backup that the operator has named may overwrite a cluster that has topics.
-    is_named: bool
-
-
-def source(passed: Collection[str], stored: Collection[str], unknown: Mapping[str, str]) -> Source:
-    """Choose between a bucket and a file. Raises InventoryError.
+def is_bucket(passed: Collection[str], stored: Collection[str], unknown: Mapping[str, str]) -> bool:
+    """Return whether to restore from a bucket, and not a file. Raises InventoryError.
 
     `passed` has the variables of this run, and `stored` those of the inventory. `unknown` maps each
     unknown variable to the nearest valid name.
@@ -38,11 +30,4 @@ def source(passed: Collection[str], stored: Collection[str], unknown: Mapping[st
             problems.append(f"{name} is not a variable of this playbook")
     if problems:
         raise InventoryError(f"Nothing was changed: {'. '.join(problems)}. {ADVICE}")
-    if not BUCKET.isdisjoint(passed) or FOLDER in passed:
-        return Source(is_bucket=not BUCKET.isdisjoint(passed), is_named=True)
-    if not BUCKET.isdisjoint(stored):
-        return Source(is_bucket=True, is_named=True)
-    # The inventory's folder is where backup.yml writes. A run that passes anything but connection
-    # settings may have been meant for another source.
-    is_bare = all(name.startswith("ansible_") for name in passed)
-    return Source(is_bucket=False, is_named=FOLDER in stored and is_bare)
+    return not BUCKET.isdisjoint(defined)

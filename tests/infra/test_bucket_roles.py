@@ -129,8 +129,6 @@ def test_a_file_is_imported_only_if_it_is_named_and_can_be_applied_whole(
     assert "no backup is named" in run(cluster, "restore.yml").must_fail().one_line
     typo = run(cluster, "restore.yml", restore_url="file:///backup", **named).must_fail()
     assert "headrace_restore_url is not a variable" in typo.one_line
-    other = run(cluster, "restore.yml", "-e", "headrace_storage_url=file:///backup", **named)
-    assert "no backup is named" in other.must_fail().one_line
     named["backup_hour"] = 3  # An inventory's own variable is no obstacle.
     preview = run(cluster, "restore.yml", "--check", **named).must_pass().one_line
     assert "retention.ms=7654321" in preview

@@ -10,15 +10,13 @@ restore, schema = load("plugin_utils.restore"), load("plugin_utils.schema")
 InventoryError = load("plugin_utils.variables").InventoryError
 TYPES = schema.load(ROOT / "roles")
 FROM, FOLDER = "headrace_restore_from", "headrace_backup_folder"
-BUCKET = restore.Source(is_bucket=True, is_named=True)
-FILE = restore.Source(is_bucket=False, is_named=True)
-UNNAMED_FILE = restore.Source(is_bucket=False, is_named=False)
+BUCKET, FILE = True, False
 
 
 def source(passed, stored):
     ours = [name for name in (*passed, *stored) if name.startswith("headrace_")]
     unknown = {name: schema.nearest(name, TYPES) for name in ours if name not in TYPES}
-    return restore.source(passed, stored, unknown)
+    return restore.is_bucket(passed, stored, unknown)
 
 
 @pytest.mark.parametrize(
@@ -29,17 +27,14 @@ def source(passed, stored):
         (["headrace_restore_skip_damaged"], [FROM, FOLDER], BUCKET),
         ([FROM], ["headrace_backup_hour", "headrace_backup_timeout_seconds"], BUCKET),
         (["restore_from"], [FROM], BUCKET),
-        ([FOLDER], [FROM], FILE),
+        ([FOLDER], [FROM], BUCKET),
         ([FOLDER, "vault_password"], [], FILE),
         (["ansible_user"], [FOLDER, "headrace_backup_hour"], FILE),
-        ([], [], UNNAMED_FILE),
-        (["headrace_storage_url"], [FOLDER], UNNAMED_FILE),
-        (["headrace_restore_storage_url"], [FOLDER], UNNAMED_FILE),
-        (["headrace_backup_foldr"], [FOLDER], UNNAMED_FILE),
-        (["from"], [FOLDER], UNNAMED_FILE),
+        ([], [], FILE),
+        (["headrace_backup_foldr"], [FOLDER], FILE),
     ],
 )
-def test_the_run_takes_precedence_over_the_inventory(passed, stored, expected):
+def test_any_bucket_variable_selects_the_bucket(passed, stored, expected):
     assert source(passed, stored) == expected
 
 

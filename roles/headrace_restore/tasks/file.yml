@@ -8,7 +8,7 @@
       register: __headrace_restore_topics
       changed_when: false
       check_mode: false
-      when: not __headrace_restore_is_named
+      when: headrace_backup_folder is not defined
 
     - name: Refuse to overwrite a cluster with a backup that was not named
       ansible.builtin.fail:
@@ -17,7 +17,7 @@
           -e headrace_backup_folder=FOLDER for the output of backup.yml, or
           -e headrace_restore_from=URL for a bucket
       when:
-        - not __headrace_restore_is_named
+        - headrace_backup_folder is not defined
         - __headrace_restore_user_topics | length > 0
 
     - name: Import the backup

@@ -19,8 +19,6 @@ __headrace_restore_setting: "{{ headrace_backup_folder | default('headrace-backu
 __headrace_restore_folder: >-
   {{ [playbook_dir if [playbook_dir, __headrace_restore_setting] | path_join is exists
       else '.' | realpath, __headrace_restore_setting | expanduser] | path_join }}
-__headrace_restore_is_named: >-
-  {{ __headrace_restore_source.is_named | default(headrace_backup_folder is defined) }}
 __headrace_restore_user_topics: >-
   {{ (__headrace_restore_topics.stdout | from_json).topics | map(attribute='name') | reject('match', '_')
      | reject('eq', headrace_verify_topic | default('headrace-verify')) }}
