@@ -120,6 +120,24 @@ def test_recovery_after_losing_two_of_three_nodes(start_cluster):
         later.wait_for(10)
 
 
+def test_an_empty_node_refers_to_the_nodes_with_data(start_cluster):
+    cluster = start_cluster(3)
+    cluster.down()
+    for node in (0, 1):
+        shutil.rmtree(Path(cluster.node(node)["dir"]) / "data")
+    with pytest.raises(AssertionError, match="not ready"):
+        headrace("dev", "up", "--dir", str(cluster.folder), "--timeout", "1")
+
+    def output(arguments: str) -> str:
+        admin = cluster.node(0)["admin"]
+        return run_cli("partition", "recover", *arguments.split(), "--admin", admin).stderr
+
+    advice = "on a node that still has its data"
+    eventually(lambda: advice in output(CONTROLLER), "the empty node responds", 120)
+    assert advice in output("--all --dry-run")
+    assert advice in output(f"{CONTROLLER} --from 0")
+
+
 def test_all_partitions_are_recovered_after_losing_a_majority(start_cluster):
     cluster = start_cluster(3)
     make_topic(cluster.bootstrap, TOPIC, 40)

@@ -152,6 +152,10 @@ class Recovery:
     async def _leader_and_replicas(self) -> tuple[int | None, list[int]]:
         topic, index = self._group
         if topic is None:
+            if (await self._cluster.nodes.cluster_info())["node_uuid"] is None:
+                reason = "this node has not joined a cluster"
+                message = f"{reason}; run the command on a node that still has its data"
+                raise RefusedError("refused", message)
             health = await self._cluster.nodes.health()
             return health["controller_id"], health["all_nodes"]
         partitions = await self._cluster.partitions.states(topic)
