@@ -21,7 +21,7 @@ class ActionModule(Action):
         # A play's own variables are not in hostvars.
         play_names = self.task_vars.keys() - self.variables_of(self.host).raw.keys()
         findings = schema.check(schema.load(roles), hosts, list(brokers), play_names)
-        findings.errors += schema.check_choices(roles, hosts)
+        findings.warnings += schema.check_choices(roles, hosts)
         findings.warnings += self._unread(hosts, list(brokers))
         if findings.errors:
             raise InventoryError("\n".join(findings.errors + findings.warnings))

@@ -141,8 +141,8 @@ def check(
 
 
 def check_choices(roles: Path, hosts: Mapping[str, Variables]) -> list[str]:
-    """Check the variables that take one of a few words. Other roles than their own read some."""
-    errors: dict[str, list[str]] = {}
+    """Check the variables that take one of a few words, even if their role does not run."""
+    problems: dict[str, list[str]] = {}
     for name, option in _options(roles).items():
         if "choices" not in option:
             continue
@@ -151,8 +151,8 @@ def check_choices(roles: Path, hosts: Mapping[str, Variables]) -> list[str]:
             with suppress(AnsibleError, UnresolvedError):
                 if (value := variables.value(name)) is not None:
                     for error in validator.validate({name: value}).error_messages:
-                        errors.setdefault(error, []).append(host)
-    return [_with_hosts(text, names, len(hosts)) for text, names in errors.items()]
+                        problems.setdefault(error, []).append(host)
+    return [_with_hosts(text, names, len(hosts)) for text, names in problems.items()]
 
 
 def _is_ours(name: str, types: Mapping[str, str]) -> bool:

@@ -151,7 +151,7 @@ def test_a_value_of_the_wrong_type_is_an_error(values, error):
         ({"access_authorization": True, "storage_filesystem": None}, True),
     ],
 )
-def test_a_word_that_is_not_among_the_choices_is_an_error(values, is_valid):
+def test_a_word_that_is_not_among_the_choices_is_reported(values, is_valid):
     assert (schema.check_choices(ROOT / "roles", {"a": variables(**values)}) == []) == is_valid
 
 
@@ -219,7 +219,7 @@ def run(tmp_path):
 def test_findings_stop_every_host_only_with_the_strict_setting(run, tmp_path):
     (tmp_path / "group_vars/headrce").mkdir(parents=True)
     values = {"absent_user": ["leaver"], "security": "{{ enable_security }}"}
-    values["dns_names"] = ["a", "{{ typo }}"]
+    values |= {"dns_names": ["a", "{{ typo }}"], "roll_reboot": "nevr"}
     options = {"play_vars": {"headrace_storage_uri": "x"}, **values}
     lenient = run("-e", "headrace_rak=1 a", **options).must_pass().one_line
     strict = run("-e", "headrace_rak=1 a", strict=True, **options).must_fail().one_line
@@ -229,9 +229,18 @@ def test_findings_stop_every_host_only_with_the_strict_setting(run, tmp_path):
         assert "did you mean headrace_rack?" in output
         assert "headrace_security refers to an undefined variable" in output
         assert "headrace_dns_names refers to an undefined variable" in output
+        assert "headrace_roll_reboot must be one of" in output
         assert "a value ends at its first space" in output
         assert "which matches no group" in output
     assert "continued" not in strict
+
+
+@pytest.mark.parametrize("policy", ["nevr", False])
+def test_an_unknown_reboot_policy_stops_patching_of_connect_hosts(tmp_path, policy):
+    workers = {"hosts": {"a": {"headrace_roll_reboot": policy, "ansible_connection": "local"}}}
+    (tmp_path / "hosts.yml").write_text(yaml.safe_dump({"headrace_connect": workers}))
+    run = play(ROOT / "ansible/roll-patch.yml", tmp_path / "hosts.yml", "--check")
+    assert "must be if_needed, always or never" in run.must_fail().one_line
 
 
 def test_the_check_needs_neither_facts_nor_the_vault_password(run, tmp_path):

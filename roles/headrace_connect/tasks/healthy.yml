@@ -1,4 +1,9 @@
 ---
+- name: Refuse an unknown reboot policy
+  ansible.builtin.fail:
+    msg: headrace_roll_reboot must be if_needed, always or never, not {{ __headrace_connect_reboot }}
+  when: __headrace_connect_reboot not in ['if_needed', 'always', 'never']
+
 - name: Check the worker's health
   ansible.builtin.shell:
     cmd: |
