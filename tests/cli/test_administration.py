@@ -197,6 +197,19 @@ def test_commands_outlast_a_dead_node_and_report_its_partitions(start_cluster):
     assert "exclude node 0" in run("topic list --size").stderr
 
 
+def test_the_topic_list_reports_a_partition_with_fewer_replicas(start_cluster):
+    cluster = start_cluster(2)
+
+    def run(line):
+        return run_cli(*line.split(), "-b", cluster.bootstrap)
+
+    assert run("topic create t -p 2 -r 2").returncode == 0
+    assert run("topic list").stderr == ""
+    moved = run_cli("cluster", "reassign", "t", "0", "0", "--admin", cluster.node(0)["admin"])
+    assert moved.returncode == 0, moved.stderr
+    eventually(lambda: "t have 1 to 2 replicas" in run("topic list").stderr, "the warning")
+
+
 def test_shell_completes_names_that_need_no_quoting(cli, brokers, topic, unique):
     def complete(line):
         words = {"COMP_WORDS": f"headrace {line}", "COMP_CWORD": str(len(line.split()))}

@@ -123,15 +123,18 @@ def list_(
     """List topics with partition count and replication factor."""
     admin = Session(brokers, timeout).admin()
     metadata = admin.run(admin.kafka.metadata())
-    topics: list[dict[str, Any]] = [
-        {
-            "name": topic["name"],
-            "partitions": len(topic["partitions"]),
-            "replicas": max((len(p["replica_nodes"]) for p in topic["partitions"]), default=0),
-        }
-        for topic in sorted(metadata["topics"], key=lambda topic: topic["name"])
+    replicas = {
+        topic["name"]: [len(partition["replica_nodes"]) for partition in topic["partitions"]]
+        for topic in metadata["topics"]
         if internal or not is_internal(topic["name"])
+    }
+    topics: list[dict[str, Any]] = [
+        {"name": name, "partitions": len(counts), "replicas": max(counts, default=0)}
+        for name, counts in sorted(replicas.items())
     ]
+    for name, counts in sorted(replicas.items()):
+        if len(set(counts)) > 1:
+            note(f"warning: the partitions of {name} have {min(counts)} to {max(counts)} replicas")
     headers, rows = ["NAME", "PARTITIONS", "REPLICAS"], [list(topic.values()) for topic in topics]
     if size:
         sizes, unreachable = admin.run(admin.topics.sizes([topic["name"] for topic in topics]))
