@@ -68,19 +68,20 @@ impl Segment {
         self.append_located(rest)
     }
 
-    /// Adds corrupt batches of the last index interval to the torn tail after them. A bad sector
-    /// does not stop where the index file ends, and readers could not find what recovery appends
-    /// behind it.
+    /// Extends a torn tail backward until the last index interval is intact. A bad sector does not
+    /// stop where the index file ends, and readers could not find what recovery appends behind it.
     pub(super) fn forget_corrupt_end(&self, disk: &dyn Disk) -> Result<(), StoreError> {
-        let end = self.next_index();
-        let mut reader = LenientReader::for_segment(self).exact_from(end);
-        let gap = reader.first_gap();
-        reader.check_io()?;
-        if gap < end {
+        loop {
+            let end = self.next_index();
+            let mut reader = LenientReader::for_segment(self).exact_from(end);
+            let gap = reader.first_gap();
+            reader.check_io()?;
+            if gap >= end {
+                return Ok(());
+            }
             let Prefix { kept, .. } = self.prepare_truncation(disk, gap)?;
             *self.body.write().expect("lock poisoned") = kept;
         }
-        Ok(())
     }
 
     fn append_located(&self, batches: Vec<LocatedBatch>) -> Result<(), StoreError> {

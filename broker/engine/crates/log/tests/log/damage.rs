@@ -234,12 +234,13 @@ fn journal_entries_survive_the_quarantine_of_a_segment_that_starts_with_them() {
 
 #[test]
 fn zeros_across_the_end_of_the_index_file_take_no_journaled_entry_with_them() {
-    const INDEXED: u64 = 3;
-    const JOURNALED: u64 = 8;
+    // The zeros cover up to three index intervals.
+    const INDEXED: u64 = 6;
+    const JOURNALED: u64 = 9;
     for first_zeroed in 1..=INDEXED + 1 {
         let sim = SimEnv::new(1);
         let (mut store, _) = open(&sim);
-        store.create_log(LOG, LogMeta::default(), LogConfig::default()).unwrap();
+        store.create_log(LOG, LogMeta::default(), config()).unwrap();
         for index in 1..=JOURNALED {
             let hard = HardState { term: TERM, vote: 1, commit: index - 1 };
             store.stage(LOG, vec![entry(index, 2 * (index as i64 - 1))], Some(hard)).unwrap();
