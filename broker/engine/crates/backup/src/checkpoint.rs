@@ -23,8 +23,8 @@ use crate::catalog::{Catalog, SAVE_INTERVAL, VANISHED};
 use crate::error::{unavailable, BackupError, Result};
 use crate::messages::{CoordinatorHorizon, Flushed, Positions, Request};
 use crate::service::{backoff, millis, Checkpoints, Service};
-use crate::sweep;
 use crate::tracking::is_uploaded;
+use crate::{flush, sweep};
 
 pub(crate) const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const COORDINATOR_CHANGED: &str = "a transaction coordinator has changed";
@@ -189,7 +189,7 @@ async fn checkpoint(
     };
     let mut coverages = image.topics().filter(|t| is_uploaded(t)).map(coverage).collect();
     let vanished = catalog.lock().await.vanished;
-    await_uploads(service, ends, vanished, &mut coverages).await?;
+    await_uploads(service, ends, &epochs, vanished, &mut coverages).await?;
     let mut catalog = catalog.lock().await;
     if catalog.vanished != vanished {
         return Err(unavailable(VANISHED));
@@ -265,20 +265,21 @@ async fn later_horizons(service: &Service, earlier: &Horizons) -> Result<Horizon
 async fn high_watermarks(service: &Service, image: &Image) -> Result<Watermarks> {
     let responses = service.ask_all::<Positions>(|_| Request::Positions).await;
     let mut terms: BTreeMap<(ReplicaGroupId, NodeId), i32> = BTreeMap::new();
-    let (mut led, mut paused) = (Vec::new(), BTreeMap::new());
+    let (mut led, mut manifests) = (Vec::new(), BTreeMap::new());
     for (node, positions) in responses {
         let positions = positions.unwrap_or_default();
         terms.extend(positions.epochs.into_iter().map(|(group, term)| ((group, node), term)));
-        led.extend(positions.led);
-        paused.extend(positions.paused);
+        led.extend(positions.led.into_iter().map(|position| (node, position)));
+        manifests.extend(positions.paused.into_iter().map(|(group, id)| ((group, node), id)));
     }
-    led.sort_by_key(|&(_, epoch, ..)| epoch);
-    let (mut ends, mut epochs) = (Ends::new(), BTreeMap::new());
-    for (group, epoch, end, voters) in led {
+    led.sort_by_key(|&(_, (_, epoch, ..))| epoch);
+    let (mut ends, mut epochs, mut paused) = (Ends::new(), BTreeMap::new(), BTreeMap::new());
+    for (leader, (group, epoch, end, voters)) in led {
         let agreeing = voters.iter().filter(|&&node| terms.get(&(group, node)) == Some(&epoch));
         if agreeing.count() > voters.len() / 2 {
             ends.insert(group, end);
             epochs.insert(group, epoch);
+            paused.extend(manifests.get(&(group, leader)).map(|&id| (group, id)));
         }
     }
     let mut needed = image.topics().filter(|topic| is_uploaded(topic)).flat_map(|t| &t.partitions);
@@ -294,6 +295,7 @@ async fn high_watermarks(service: &Service, image: &Image) -> Result<Watermarks>
 async fn await_uploads(
     service: &Service,
     mut waiting: Ends,
+    epochs: &BTreeMap<ReplicaGroupId, i32>,
     vanished: Option<ObjectId>,
     coverages: &mut BTreeMap<Uuid, Coverage>,
 ) -> Result<()> {
@@ -306,13 +308,11 @@ async fn await_uploads(
         waiting.retain(|&group, &mut end| end > 0 && is_needed(group));
         let Some(&first) = waiting.keys().next() else { break };
         let targets = waiting.iter().map(|(&group, &end)| (group, end)).collect();
-        let request = Request::Upload { targets, vanished };
-        let responses = service.ask_all::<Vec<Flushed>>(|_| request.clone()).await;
+        let mut progress = flush::ask_leaders(service, Request::Upload { targets, vanished }).await;
+        progress.retain(|(epoch, flushed)| Some(epoch) >= epochs.get(&flushed.group));
         let mut obstacle =
             format!("{} is uploading (partitions left: {})", name(&image, first), waiting.len());
-        for Flushed { group, is_done, compacted, manifest, error, .. } in
-            responses.into_values().flatten().flatten()
-        {
+        for (_, Flushed { group, is_done, compacted, manifest, error, .. }) in progress {
             let Some((topic, index, _)) = image.group(group) else { continue };
             if let Some(coverage) = coverages.get_mut(&topic.id).filter(|_| is_done) {
                 is_overtaken |= compacted.is_some_and(|head| !coverage.accepts(index, &head));

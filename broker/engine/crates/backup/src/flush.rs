@@ -34,8 +34,7 @@ pub(crate) async fn save_tails(service: &Service, topics: &[Uuid]) {
         sleep(Duration::from_millis((10 << polls.min(5)) - 10)).await;
         let request =
             Request::Upload { targets: waiting.clone().into_iter().collect(), vanished: None };
-        let responses = service.ask_all::<Vec<Flushed>>(|_| request.clone()).await;
-        for flushed in responses.into_values().flatten().flatten() {
+        for (_, flushed) in ask_leaders(service, request).await {
             needs_checkpoint |= flushed.is_done && flushed.has_commits;
             if flushed.is_done || flushed.error.is_some() {
                 waiting.remove(&flushed.group);
@@ -48,6 +47,19 @@ pub(crate) async fn save_tails(service: &Service, topics: &[Uuid]) {
         let Ok(progress) = flush(service, ticket).await else { return };
         (needs_checkpoint, ticket) = (!progress.is_done, progress.ticket);
     }
+}
+
+/// Returns the upload progress that each partition's leader reports, with its epoch. A replica that
+/// has been deposed, or overruled by a forced recovery, would report an obsolete manifest.
+pub(crate) async fn ask_leaders(service: &Service, request: Request) -> Vec<(i32, Flushed)> {
+    let mut progress = Vec::new();
+    for (node, response) in service.ask_all::<Vec<Flushed>>(|_| request.clone()).await {
+        progress.extend(response.into_iter().flatten().filter_map(|flushed| {
+            let info = service.node().leader(flushed.group).filter(|info| info.leader == node)?;
+            Some((info.epoch, flushed))
+        }));
+    }
+    progress
 }
 
 /// Forwards a flush to the controller.
