@@ -110,7 +110,8 @@ impl Segment {
             kept.terms = body.terms.iter().filter(|t| t.index < mark.index).copied().collect();
         }
         let walk = |kept: &SegmentState| {
-            let cursor = LogCursor { index: kept.next_index, ..LogCursor::default() };
+            let (index, offset) = (kept.next_index, Some(kept.next_offset));
+            let cursor = LogCursor { index, offset, ..LogCursor::default() };
             Walker::new(&self.path, self.file.clone(), kept.len, body.len, 256 << 10)
                 .with_cursor(cursor)
         };
