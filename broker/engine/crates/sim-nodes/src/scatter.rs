@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use headrace_cluster::ReplicaGroupId;
+use headrace_env::Disk;
 use headrace_sim_runtime::system::{pick, sample};
 
 use crate::damage::{self, ClosedSegment, Damage};
@@ -29,9 +30,17 @@ impl ScatteredDamage {
     }
 
     fn has_copy(&self, machines: &[Machine], node: usize, segment: &ClosedSegment) -> bool {
+        let disk = &machines[node].sim.disk;
+        // A segment grows again if the later ones are quarantined, and its corruption then hides
+        // the new batches up to the next index entry.
+        let end_offset = |damaged: &ClosedSegment| {
+            let closed = ClosedSegment::all(disk).into_iter().find(|now| now.path == damaged.path);
+            let active = disk.exists(&damaged.path).then_some(i64::MAX);
+            closed.map(|now| now.end_offset).or(active).unwrap_or(0).max(damaged.end_offset)
+        };
         // Entries without records can be on either side of a boundary.
         let overlaps = |damaged: &ClosedSegment| {
-            damaged.base_offset <= segment.end_offset && segment.base_offset <= damaged.end_offset
+            damaged.base_offset <= segment.end_offset && segment.base_offset <= end_offset(damaged)
         };
         machines[node].keeps_records(segment.group, segment.end_offset, machines)
             && !self.0.get(&(node, segment.group)).into_iter().flatten().any(overlaps)
