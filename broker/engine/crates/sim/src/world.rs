@@ -252,7 +252,11 @@ impl World {
         }
         if let Err(reason) = self.converge() {
             let is_beyond_promise = self.plan.may_lose_last_copy && self.needs_operator();
-            return if is_beyond_promise { Ok(()) } else { Err(reason) };
+            return if is_beyond_promise || self.lacks_second_voter() {
+                Ok(())
+            } else {
+                Err(reason)
+            };
         }
         let end_ms = self.now_ms + self.plan.idle_ms;
         while self.now_ms < end_ms {
@@ -304,6 +308,31 @@ impl World {
             let logs = self.nodes.iter_mut().filter_map(|node| node.log_position(group));
             !has_leader
                 && logs.filter(|log| log.in_doubt || log.health != Health::Whole).count() > 1
+        })
+    }
+
+    /// Whether a power loss has taken the cached entries of one of two voters during a
+    /// reassignment. The partition then needs an operator, but the other voter must have every
+    /// acknowledged record.
+    fn lacks_second_voter(&mut self) -> bool {
+        (1..self.plan.groups).any(|group| {
+            let batches = self.clients[group as usize].acknowledged.values();
+            let end = batches.map(|&(offset, count)| offset + i64::from(count)).max().unwrap_or(0);
+            let (mut is_in_doubt, mut has_all) = (false, false);
+            for node in &mut self.nodes {
+                let Some(log) = node.log_position(group) else { continue };
+                let shared = node.shard.as_ref().and_then(|shard| shard.shared(group));
+                let Some(offsets) = shared.map(|shared| shared.offsets()) else { continue };
+                if offsets.is_leader {
+                    return false;
+                }
+                is_in_doubt |= log.in_doubt;
+                has_all |= (log.health, log.in_doubt, log.voters.len())
+                    == (Health::Whole, false, 2)
+                    && log.completed_version != log.assigned_version
+                    && offsets.log_end >= end;
+            }
+            is_in_doubt && has_all
         })
     }
 
