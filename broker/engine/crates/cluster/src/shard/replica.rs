@@ -215,7 +215,7 @@ pub(crate) struct Replica {
     pub eager_until_ms: i64,
     pub limits: InflightLimits,
     pub health: Health,
-    /// The leader's tombstone horizon when the log last had no value that is deleted below it.
+    /// The leader's tombstone horizon when the log was last empty.
     pub copied_horizon: i64,
     pub throttle_state: ReplicaThrottle,
 }

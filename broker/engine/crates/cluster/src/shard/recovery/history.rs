@@ -64,8 +64,7 @@ impl Shard {
             (true, _) => Observation::Divergence,
             (false, _) if replica.raft.lacks_state_for(message) => Observation::UncoveredRanges,
             (false, &Body::Append { horizon: horizon @ 1.., .. }) => {
-                let damage = self.store.borrow().damage(group).map_or(0, |end| end.offset);
-                Observation::Horizon { reached: replica.reached(message, horizon, damage), horizon }
+                Observation::Horizon { reached: replica.reached(message, horizon), horizon }
             }
             _ => return false,
         };
@@ -165,13 +164,10 @@ impl Replica {
     }
 
     /// Returns the offset below which this log reflects all deletions.
-    fn reached(&mut self, append: &RaftMessage, horizon: i64, damage_offset: i64) -> i64 {
+    fn reached(&mut self, append: &RaftMessage, horizon: i64) -> i64 {
         let log = &self.log;
-        // A member had compacted its log up to the horizon, even if damage has shortened it since.
-        // That does not hold for entries that the journal has restored.
-        let was_member = damage_offset.max(self.app.borrow().horizon) >= horizon;
-        let is_empty = log.end_offset() == log.start_offset();
-        if is_empty || (was_member && log.compacted_offset() >= log.end_offset()) {
+        if log.end_offset() == log.start_offset() {
+            // A copy that begins now has none of the values that are deleted below the horizon.
             self.copied_horizon = horizon;
         }
         let replaced = self.raft.first_replaced(append);
