@@ -308,8 +308,10 @@ async fn await_uploads(
         waiting.retain(|&group, &mut end| end > 0 && is_needed(group));
         let Some(&first) = waiting.keys().next() else { break };
         let targets = waiting.iter().map(|(&group, &end)| (group, end)).collect();
-        let mut progress = flush::ask_leaders(service, Request::Upload { targets, vanished }).await;
-        progress.retain(|(epoch, flushed)| Some(epoch) >= epochs.get(&flushed.group));
+        let progress = flush::ask_leaders(service, Request::Upload { targets, vanished }).await;
+        if progress.iter().any(|(epoch, flushed)| Some(epoch) < epochs.get(&flushed.group)) {
+            return Err(unavailable("a partition's leader has changed"));
+        }
         let mut obstacle =
             format!("{} is uploading (partitions left: {})", name(&image, first), waiting.len());
         for (_, Flushed { group, is_done, compacted, manifest, error, .. }) in progress {
