@@ -250,13 +250,10 @@ impl World {
         if self.plan.blackout {
             self.black_out()?;
         }
-        if let Err(reason) = self.converge() {
-            let is_beyond_promise = self.plan.may_lose_last_copy && self.needs_operator();
-            return if is_beyond_promise || self.lacks_second_voter() {
-                Ok(())
-            } else {
-                Err(reason)
-            };
+        if !self.converge()? {
+            let timeout_ms = self.plan.converge_timeout_ms;
+            let reason = || format!("not converged after {timeout_ms} ms");
+            return self.is_beyond_promise().then_some(()).ok_or_else(reason);
         }
         let end_ms = self.now_ms + self.plan.idle_ms;
         while self.now_ms < end_ms {
@@ -284,20 +281,21 @@ impl World {
         Ok(())
     }
 
-    /// Stops all faults and runs until clients finish and replicas catch up.
-    fn converge(&mut self) -> Result<(), String> {
+    /// Stops all faults and runs until clients finish and replicas catch up. Returns false if that
+    /// times out, and fails if an invariant is violated.
+    fn converge(&mut self) -> Result<bool, String> {
         self.network.heal();
         self.nodes.iter_mut().for_each(|node| node.set_free_space(FreeSpace::Sufficient));
         (self.plan.loss, self.plan.duplicates) = (0, 0);
         let end_ms = self.now_ms + self.plan.converge_timeout_ms;
         while !self.has_converged() {
             if self.now_ms >= end_ms {
-                return Err(format!("not converged after {} ms", self.plan.converge_timeout_ms));
+                return Ok(false);
             }
             self.restart_due_nodes(true)?;
             self.step(false)?;
         }
-        Ok(())
+        Ok(true)
     }
 
     /// Whether a partition without a leader has two incomplete replicas. See `sim-nodes`.
@@ -311,29 +309,35 @@ impl World {
         })
     }
 
+    /// Whether the faults allow the partitions that have not converged to wait for an operator.
+    fn is_beyond_promise(&mut self) -> bool {
+        let groups = 0..self.plan.groups;
+        let busy = groups.filter(|&group| !self.clients[group as usize].is_idle());
+        let (busy, mut all) = (Vec::from_iter(busy), 1..self.plan.groups);
+        (self.plan.may_lose_last_copy && self.needs_operator())
+            || (all.any(|group| self.lacks_second_voter(group))
+                && busy.into_iter().all(|group| self.lacks_second_voter(group)))
+    }
+
     /// Whether a power loss has taken the cached entries of one of two voters during a
-    /// reassignment. The partition then needs an operator, but the other voter must have every
-    /// acknowledged record.
-    fn lacks_second_voter(&mut self) -> bool {
-        (1..self.plan.groups).any(|group| {
-            let batches = self.clients[group as usize].acknowledged.values();
-            let end = batches.map(|&(offset, count)| offset + i64::from(count)).max().unwrap_or(0);
-            let (mut is_in_doubt, mut has_all) = (false, false);
-            for node in &mut self.nodes {
-                let Some(log) = node.log_position(group) else { continue };
-                let shared = node.shard.as_ref().and_then(|shard| shard.shared(group));
-                let Some(offsets) = shared.map(|shared| shared.offsets()) else { continue };
-                if offsets.is_leader {
-                    return false;
-                }
-                is_in_doubt |= log.in_doubt;
-                has_all |= (log.health, log.in_doubt, log.voters.len())
-                    == (Health::Whole, false, 2)
-                    && log.completed_version != log.assigned_version
-                    && offsets.log_end >= end;
+    /// reassignment. The other voter must have every acknowledged record.
+    fn lacks_second_voter(&mut self, group: ReplicaGroupId) -> bool {
+        let batches = self.clients[group as usize].acknowledged.values();
+        let end = batches.map(|&(offset, count)| offset + i64::from(count)).max().unwrap_or(0);
+        let (mut is_in_doubt, mut has_all) = (false, false);
+        for node in &mut self.nodes {
+            let Some(log) = node.log_position(group) else { continue };
+            let shared = node.shard.as_ref().and_then(|shard| shard.shared(group));
+            let Some(offsets) = shared.map(|shared| shared.offsets()) else { continue };
+            if offsets.is_leader {
+                return false;
             }
-            is_in_doubt && has_all
-        })
+            is_in_doubt |= log.in_doubt;
+            has_all |= (log.health, log.in_doubt, log.voters.len()) == (Health::Whole, false, 2)
+                && log.completed_version != log.assigned_version
+                && offsets.log_end >= end;
+        }
+        is_in_doubt && has_all
     }
 
     /// Returns the distinct log start offsets of a group's replicas.

@@ -72,7 +72,7 @@ impl World {
             }
         }
         let times = (led_until_ms - since_ms, self.now_ms - since_ms);
-        self.converge()?;
+        self.converge()?.then_some(()).ok_or("not converged")?;
         self.final_checks()?;
         Ok((times.0 as f64 / ELECTION_MS as f64, times.1 as f64 / ELECTION_MS as f64))
     }
