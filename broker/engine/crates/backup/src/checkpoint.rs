@@ -23,8 +23,8 @@ use crate::catalog::{Catalog, SAVE_INTERVAL, VANISHED};
 use crate::error::{unavailable, BackupError, Result};
 use crate::messages::{CoordinatorHorizon, Flushed, Positions, Request};
 use crate::service::{backoff, millis, Checkpoints, Service};
+use crate::sweep;
 use crate::tracking::is_uploaded;
-use crate::{flush, sweep};
 
 pub(crate) const LEADERSHIP_POLL: Duration = Duration::from_millis(500);
 const COORDINATOR_CHANGED: &str = "a transaction coordinator has changed";
@@ -291,6 +291,19 @@ async fn high_watermarks(service: &Service, image: &Image) -> Result<Watermarks>
     }
 }
 
+/// Returns the upload progress that each partition's leader reports, with its epoch. A replica that
+/// has been deposed, or overruled by a forced recovery, would report an obsolete manifest.
+pub(crate) async fn ask_leaders(service: &Service, request: Request) -> Vec<(i32, Flushed)> {
+    let mut progress = Vec::new();
+    for (node, response) in service.ask_all::<Vec<Flushed>>(|_| request.clone()).await {
+        progress.extend(response.into_iter().flatten().filter_map(|flushed| {
+            let info = service.node().leader(flushed.group).filter(|info| info.leader == node)?;
+            Some((info.epoch, flushed))
+        }));
+    }
+    progress
+}
+
 /// Drops the coverage of topics that were paused or deleted meanwhile. They keep their last one.
 async fn await_uploads(
     service: &Service,
@@ -308,7 +321,7 @@ async fn await_uploads(
         waiting.retain(|&group, &mut end| end > 0 && is_needed(group));
         let Some(&first) = waiting.keys().next() else { break };
         let targets = waiting.iter().map(|(&group, &end)| (group, end)).collect();
-        let progress = flush::ask_leaders(service, Request::Upload { targets, vanished }).await;
+        let progress = ask_leaders(service, Request::Upload { targets, vanished }).await;
         if progress.iter().any(|(epoch, flushed)| Some(epoch) < epochs.get(&flushed.group)) {
             return Err(unavailable("a partition's leader has changed"));
         }

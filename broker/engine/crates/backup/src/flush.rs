@@ -6,9 +6,9 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
-use crate::checkpoint::LEADERSHIP_POLL;
+use crate::checkpoint::{ask_leaders, LEADERSHIP_POLL};
 use crate::error::{unavailable, BackupError, Result};
-use crate::messages::{FlushProgress, FlushTicket, Flushed, Positions, Request};
+use crate::messages::{FlushProgress, FlushTicket, Positions, Request};
 use crate::service::{Checkpoints, Service};
 use crate::tracking::is_uploaded;
 
@@ -47,19 +47,6 @@ pub(crate) async fn save_tails(service: &Service, topics: &[Uuid]) {
         let Ok(progress) = flush(service, ticket).await else { return };
         (needs_checkpoint, ticket) = (!progress.is_done, progress.ticket);
     }
-}
-
-/// Returns the upload progress that each partition's leader reports, with its epoch. A replica that
-/// has been deposed, or overruled by a forced recovery, would report an obsolete manifest.
-pub(crate) async fn ask_leaders(service: &Service, request: Request) -> Vec<(i32, Flushed)> {
-    let mut progress = Vec::new();
-    for (node, response) in service.ask_all::<Vec<Flushed>>(|_| request.clone()).await {
-        progress.extend(response.into_iter().flatten().filter_map(|flushed| {
-            let info = service.node().leader(flushed.group).filter(|info| info.leader == node)?;
-            Some((info.epoch, flushed))
-        }));
-    }
-    progress
 }
 
 /// Forwards a flush to the controller.
