@@ -12,3 +12,4 @@ mod seeds;
 mod shared_journal;
 mod start;
 mod suspect;
+mod truncation_damage;
