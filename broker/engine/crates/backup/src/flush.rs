@@ -23,8 +23,10 @@ pub(crate) async fn save_tails(service: &Service, topics: &[Uuid]) {
         return;
     }
     let positions = service.ask_all::<Positions>(|_| Request::Positions).await;
-    let led = positions.into_values().flatten().flat_map(|positions| positions.led);
-    let mut waiting: BTreeMap<_, _> = led.map(|(group, _, end, _)| (group, end)).collect();
+    let mut led: Vec<_> = positions.into_values().flatten().flat_map(|all| all.led).collect();
+    // A deposed leader may answer too, and the last entry of a partition wins.
+    led.sort_by_key(|&(_, epoch, ..)| epoch);
+    let mut waiting = BTreeMap::from_iter(led.into_iter().map(|(group, _, end, _)| (group, end)));
     waiting.retain(|&group, &mut end| {
         let topic = image.group(group).map(|(topic, ..)| topic);
         end > 0 && topic.is_some_and(|topic| topics.contains(&topic.id) && is_uploaded(topic))
