@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import gc
+import inspect
 import itertools
 import os
 import signal
@@ -12,6 +13,7 @@ from collections import Counter
 from functools import partial
 from typing import TYPE_CHECKING
 
+import httpx
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
 from devcluster import DevCluster
@@ -81,6 +83,9 @@ def pytest_configure(config: pytest.Config) -> None:
     settings.load_profile("stable")
     # Hypothesis ignores a seed of 0 unless it is a string.
     config.option.hypothesis_seed = config.option.hypothesis_seed or str(SEED)
+    # All of httpx shares this default of five seconds, which a node on busy cores can exceed.
+    timeout = inspect.signature(httpx.request).parameters["timeout"].default
+    timeout.connect = timeout.read = timeout.write = timeout.pool = ADMIN_SECONDS
     # A developer's profile would direct the tests' commands to a real cluster.
     os.environ.pop("HEADRACE_PROFILE", None)
     os.environ["HEADRACE_PROFILES_FILE"] = "/dev/null/profiles.json"

@@ -59,7 +59,7 @@ def cluster(tmp_path: Path) -> Iterator[DevCluster]:
 def readiness(admin: str) -> tuple[int, str]:
     """Return the status and body of `/v1/status/ready`."""
     try:
-        with urllib.request.urlopen(f"http://{admin}/v1/status/ready", timeout=5) as response:
+        with urllib.request.urlopen(f"http://{admin}/v1/status/ready", timeout=60) as response:
             return response.status, response.read().decode()
     except urllib.error.HTTPError as error:
         return error.code, error.read().decode()

@@ -1,8 +1,9 @@
-"""A deadlock in native code fails its test instead of blocking the suite."""
+"""Time limits: a deadlock in native code fails its test, and a slow response does not."""
 
 import subprocess
 import sys
 
+import httpx
 from devcluster import ROOT
 
 # PyDLL keeps the GIL, and a signal does not interrupt a wait for a mutex.
@@ -35,3 +36,8 @@ def test_a_deadlocked_test_is_reported_and_the_rest_run(tmp_path):
     )
     assert "1 failed, 1 passed" in completed.stdout
     assert "line 9 in test_deadlock" in completed.stderr
+
+
+def test_http_requests_outlast_busy_cores_by_default():
+    with httpx.Client() as client:
+        assert client.timeout == httpx.Timeout(60)
