@@ -85,7 +85,7 @@ def resources() -> dict[str, dict]:
                 if kind == "PlacementGroup":
                     # Pulumi generates this required argument.
                     inputs["name"] = resource.name
-                if kind == "BucketServerSideEncryptionConfiguration":
+                if "rules" in inputs:
                     # Pulumi pluralizes the names of repeated blocks.
                     inputs["rule"] = inputs.pop("rules")
                 translated.setdefault(type_, {})[f"{variant}_{resource.name}"] = translate(inputs)
