@@ -99,7 +99,8 @@ def run(host, directory):
 
 def grafana_environment(host) -> list[str]:
     pid = host.run("systemctl", "show", "--value", "-pMainPID", "grafana-server").strip()
-    return host.run("cat", f"/proc/{pid}/environ").split("\0")
+    # In a container, root lacks the capability to inspect another user's process.
+    return host.run("runuser", "-u", "grafana", "--", "cat", f"/proc/{pid}/environ").split("\0")
 
 
 def test_check_mode_on_a_bare_host_changes_nothing(host, run, directory):
