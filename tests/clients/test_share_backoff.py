@@ -73,6 +73,9 @@ def test_without_backoff_an_outage_produces_dead_letters(start_cluster):
 
 def test_waiting_records_are_shown_outlast_their_leader_and_end_with_a_reset(start_cluster):
     cluster = start_cluster(3)
+    # A leader that moves after the restart would deliver its acquired records again.
+    setting = "auto.leader.rebalance.enable=false"
+    headrace("cluster", "config", "--set", setting, "--admin", cluster.node(0)["admin"])
     create_queue(cluster.bootstrap, "jobs", 5_000, {"share.retry.backoff.ms": "3600000"})
     assert work(cluster.bootstrap, "jobs", 4_995, 0, 1_000).accepted == 4_995
 
