@@ -89,8 +89,9 @@ def pytest_configure(config: pytest.Config) -> None:
     # A developer's profile would direct the tests' commands to a real cluster.
     os.environ.pop("HEADRACE_PROFILE", None)
     os.environ["HEADRACE_PROFILES_FILE"] = "/dev/null/profiles.json"
-    # A shell's background job ignores SIGINT, and child processes would inherit that.
+    # A shell's background job ignores these signals, and child processes would inherit that.
     signal.signal(signal.SIGINT, signal.default_int_handler)
+    signal.signal(signal.SIGQUIT, signal.SIG_DFL)
 
 
 @pytest.hookimpl(wrapper=True)
