@@ -17,7 +17,9 @@ import subprocess, time
 
 def test_detach():
     subprocess.run("sleep 300 & echo $! >new && mv new pid", shell=True, start_new_session=True)
-    time.sleep(300)
+    # Python handles a signal that arrives just before a sleep only after that sleep.
+    for _ in range(3000):
+        time.sleep(0.1)
 """
 MISPLACED_TESTS = """
 import subprocess, pytest
