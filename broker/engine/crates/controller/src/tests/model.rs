@@ -170,7 +170,7 @@ fn measure(name: &str, step: impl FnOnce() -> usize) -> usize {
 }
 
 #[test]
-#[ignore = "prints the figures for docs/plan/sizing.md"]
+#[ignore = "measures the planner: docs/plan/sizing.md"]
 fn a_million_partitions() {
     let mut fixture = Fixture::new(&["a", "b", "c"].repeat(333));
     let mut topics = Vec::new();
