@@ -68,29 +68,30 @@ class Cost:
         return {f"{name} cpu_s_per_gb": value / gigabytes for name, value in seconds.items()}
 
 
+def cpu_times(cluster: Cluster, java: JavaClient, idle: Sequence[int] = ()) -> CpuTimes:
+    """Return the CPU time used so far.
+
+    The clients are `java` and the child processes that have exited. `idle` has the process IDs of
+    the other systems, unless they are suspended.
+    """
+    return CpuTimes(
+        brokers_jit=cluster.jit_seconds(),
+        clients_jit=sum(map(jit_seconds, java.pids)),
+        brokers=cluster.cpu_seconds(),
+        clients=machine.client_cpu_seconds() + sum(map(cpu_seconds, java.pids)),
+        unrelated=time.process_time() + sum(map(cpu_seconds, idle)),
+        machine=machine.busy_seconds(),
+    )
+
+
 def measure(
     load: Callable[[], LoadStats], cluster: Cluster, java: JavaClient, idle: Sequence[int] = ()
 ) -> Cost:
-    """Run a load that returns its `bytes` and `seconds`, and then sync the cluster's file system.
-
-    The clients are `java` and the child processes that exit during the load. `idle` has the
-    process IDs of the other systems, unless they are suspended.
-    """
-
-    def cpu_times() -> CpuTimes:
-        return CpuTimes(
-            brokers_jit=cluster.jit_seconds(),
-            clients_jit=sum(map(jit_seconds, java.pids)),
-            brokers=cluster.cpu_seconds(),
-            clients=machine.client_cpu_seconds() + sum(map(cpu_seconds, java.pids)),
-            unrelated=time.process_time() + sum(map(cpu_seconds, idle)),
-            machine=machine.busy_seconds(),
-        )
-
+    """Run a load that returns its `bytes` and `seconds`, then sync the cluster's file system."""
     # The previous load's writeback would count toward this one.
     machine.sync_file_system(cluster.data_dirs[0])
-    before = cpu_times()
+    before = cpu_times(cluster, java, idle)
     stats = load()
     acknowledged = time.monotonic()
     machine.sync_file_system(cluster.data_dirs[0])
-    return Cost(stats, time.monotonic() - acknowledged, cpu_times() - before)
+    return Cost(stats, time.monotonic() - acknowledged, cpu_times(cluster, java, idle) - before)

@@ -29,6 +29,7 @@ from confluent_kafka import KafkaException
 import broker_cost
 import cloud_volume
 import coordinator
+import cost
 import loads
 import peer
 import recovery
@@ -280,9 +281,11 @@ class Bench:
                 run = Run(cluster, side, self.plan)
                 measured: Metrics = {}
                 with self.recording_failure(f"{name}: {side.name}"):
-                    measured = {
-                        f"{name} {figure}": value for figure, value in workload(run).items()
-                    }
+                    before = cost.cpu_times(cluster, self.plan.java)
+                    figures = workload(run)
+                    cpu = cost.cpu_times(cluster, self.plan.java) - before
+                    figures["jit_percent"] = cpu.jit_percent()
+                    measured = {f"{name} {figure}": value for figure, value in figures.items()}
                     run.clean()
                 targets = (
                     [other.name for other in sides] if name in ONCE_PER_SYSTEM else [side.name]
