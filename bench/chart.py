@@ -14,17 +14,20 @@ CHART = ROOT / "docs/plan/performance.png"
 # Each panel's title, and the label of each of its metrics.
 PANELS = {
     "Throughput (higher is better)": {
-        "throughput 64 partitions mb_s": "librdkafka producer, 64 partitions",
-        "throughput 1 partitions mb_s": "librdkafka producer, 1 partition",
-        "throughput java produce mb_s": "Java producer, 64 partitions",
+        "throughput 64 partitions mb_s": "librdkafka producer, 64 partitions, three nodes",
+        "throughput 1 partitions mb_s": "librdkafka producer, 1 partition, three nodes",
+        "throughput java produce mb_s": "Java producer, 64 partitions, three nodes",
         "one_node produce 16 KB mb_s": "Produce of 16 KB batches, one node",
-        "fetch cached 128 KB mb_s": "Fetch from the page cache, one node",
+        "fetch cached 128 KB mb_s": "Fetch of recent records, one node",
+        "fetch unverified 128 KB mb_s": "Fetch of older cached records, one node",
         "fetch from disk 128 KB mb_s": "Fetch from disk, one node",
     },
     "Cost (lower is better)": {
-        "ladder 30% of {pair} ack p99_ms": "p99 produce latency at 30% load",
-        "throughput 64 partitions machine cpu_s_per_gb": "CPU per GB, librdkafka producer",
-        "throughput 64 partitions rss_mib": "Resident memory",
+        "ladder 30% of {pair} ack p99_ms": "p99 produce latency at 30% load, three nodes",
+        "cloud paced p50_ms": "Median produce latency, cloud volume, one node",
+        "throughput 64 partitions machine cpu_s_per_gb": "CPU per GB produced, three nodes",
+        "fetch from disk 128 KB machine cpu_s_per_gb": "CPU per GB fetched from disk, one node",
+        "throughput 64 partitions rss_mib": "Resident memory, three nodes",
     },
 }
 # The legend and color of each ratio.
@@ -63,7 +66,7 @@ def draw(report: dict[str, Any], path: Path) -> None:
     rows = {row["figure"]: row for row in report["rows"]}
     heights = [len(metrics) for metrics in PANELS.values()]
     figure, panels = plt.subplots(
-        len(PANELS), figsize=(9, 5.4), sharex=True, height_ratios=heights, layout="constrained"
+        len(PANELS), figsize=(9.6, 6.4), sharex=True, height_ratios=heights, layout="constrained"
     )
     for axes, (title, metrics) in zip(panels, PANELS.items(), strict=True):
         draw_panel(axes, metrics, rows)
