@@ -180,5 +180,5 @@ def require_warm(jit_percent: dict[str, list[float]]) -> None:
         if (percent := statistics.median(repetitions)) > MAX_JIT_PERCENT:
             raise RuntimeError(
                 f"{side} was not warm: JIT compilation used {percent:.0f}% of the CPU time of its "
-                "brokers or its client; raise --warm-up-seconds"
+                "brokers or its client; for a raw-protocol workload, raise --warm-up-seconds"
             )

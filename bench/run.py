@@ -10,6 +10,7 @@ from __future__ import annotations
 
 import argparse
 import contextlib
+import itertools
 import os
 import platform
 import shutil
@@ -36,11 +37,13 @@ import recovery
 import report as reports
 from machine import autogroup_disabled, cpu_ticks, delay_syncs, prefaulted_memory
 from raw import RawPlan, Results
+from rounds import require_warm
 from systems import BEFORE_VARIABLE, FIRST_TOPIC, SIDES, Cluster, Side, exit_on_signals, running
 from workloads import (
     LONG,
     ONCE_PER_SYSTEM,
     STANDARD,
+    WARM_JIT_FRACTION,
     Curves,
     Metrics,
     Plan,
@@ -55,6 +58,8 @@ if TYPE_CHECKING:
 
 ROOT = Path(__file__).resolve().parents[1]
 SETTLE_SECONDS = 5
+MAX_REHEARSALS = 10
+JIT = "jit_percent"
 # These measurements start and stop their own clusters.
 FAILOVER, COORDINATOR, START, RESTART = "failover", "coordinator", "start", "restart"
 RESTART_RECORD_BYTES = 10_000
@@ -148,6 +153,9 @@ class Bench:
                     with self.recording_failure(f"{system}, startup"):
                         measure_startup(system, base / f"{system}-startup")
                 save()
+        # The long workloads are not rehearsed.
+        if not self.options.long:
+            self.check_warm()
 
     def run_raw(self, base: Path, save: Callable[[], object]) -> None:
         """Run the raw-protocol workloads, which start their own nodes, saving after each."""
@@ -189,18 +197,41 @@ class Bench:
             return
         # The ladder's rates depend on every system, so rehearsals come last.
         for cluster in clusters:
-            with cluster.resumed():
-                self.rehearse(cluster)
+            self.rehearse(cluster)
 
     def rehearse(self, cluster: Cluster) -> None:
-        """Run every workload once without recording it, so that the JIT compiles its code."""
-        for name, workload in self.workloads.items():
-            for side in self.sides_of(cluster.system):
-                log(f"  rehearsing {name}: {side.name}")
-                run = Run(cluster, side, self.plan)
-                with self.recording_failure(f"rehearsal of {name}: {side.name}"):
-                    workload(run)
-                    run.clean()
+        """Repeat each workload without recording it, until the JIT has compiled its code."""
+        sides, names = self.sides_of(cluster.system), list(self.workloads)
+        for _ in range(MAX_REHEARSALS):
+            compiling = set()
+            # Resuming runs other code, which makes the JVM discard compiled methods.
+            with cluster.resumed():
+                for name, side in itertools.product(names, sides):
+                    with self.recording_failure(f"rehearsal of {name}: {side.name}"):
+                        percent = self.run_workload(name, Run(cluster, side, self.plan))[JIT]
+                        log(f"  rehearsing {name}: {side.name}, compiling {percent:.0f}%")
+                        if percent >= 100 * WARM_JIT_FRACTION:
+                            compiling.add(name)
+            if not (names := [name for name in names if name in compiling]):
+                return
+
+    def run_workload(self, name: str, run: Run) -> Metrics:
+        """Return a workload's metrics and its share of JIT compilation, and delete its topics."""
+        before = cost.cpu_times(run.cluster, self.plan.java)
+        metrics = self.workloads[name](run)
+        cpu = cost.cpu_times(run.cluster, self.plan.java) - before
+        run.clean()
+        return metrics | {JIT: cpu.jit_percent()}
+
+    def check_warm(self) -> None:
+        """Report each workload as failed in which a side was still compiling."""
+        for name in self.workloads:
+            key = f"{name} {JIT}"
+            shares = {
+                side: [run[key] for run in runs if key in run] for side, runs in self.runs.items()
+            }
+            with self.recording_failure(name):
+                require_warm({side: values for side, values in shares.items() if values})
 
     @contextlib.contextmanager
     def recording_failure(self, label: str) -> Iterator[None]:
@@ -275,18 +306,14 @@ class Bench:
         metrics: dict[str, Metrics] = {side.name: {} for side in sides}
         curves: dict[str, Curves] = defaultdict(dict)
         stolen, ticks = cpu_ticks()
-        for name, workload in self.workloads.items():
+        for name in self.workloads:
             for side in sides[:1] if name in ONCE_PER_SYSTEM else sides:
                 log(f"  {name}: {side.name}")
                 run = Run(cluster, side, self.plan)
                 measured: Metrics = {}
                 with self.recording_failure(f"{name}: {side.name}"):
-                    before = cost.cpu_times(cluster, self.plan.java)
-                    figures = workload(run)
-                    cpu = cost.cpu_times(cluster, self.plan.java) - before
-                    figures["jit_percent"] = cpu.jit_percent()
+                    figures = self.run_workload(name, run)
                     measured = {f"{name} {figure}": value for figure, value in figures.items()}
-                    run.clean()
                 targets = (
                     [other.name for other in sides] if name in ONCE_PER_SYSTEM else [side.name]
                 )

@@ -10,12 +10,14 @@ import run
 import workloads
 
 
-def compiling_cluster(system):
-    """Return a cluster that spends a quarter of its CPU time on JIT compilation."""
+def cluster_of(system, compiling=()):
+    """Return a cluster whose successive workloads have these JIT percentages, and then 0."""
+    # The clocks are read before and after each workload.
+    steps = itertools.chain(*((0, percent) for percent in compiling), itertools.repeat(0))
     return MagicMock(
         system=system,
-        jit_seconds=itertools.count(100).__next__,
-        cpu_seconds=itertools.count(100, 4).__next__,
+        jit_seconds=itertools.accumulate(steps).__next__,
+        cpu_seconds=itertools.count(0, 100).__next__,
     )
 
 
@@ -39,7 +41,7 @@ def started(monkeypatch):
 
 def test_the_rehearsal_runs_the_measured_ladder_loads(started):
     bench = run.Bench(run.parse_args())
-    clusters = [compiling_cluster(system) for system in bench.systems]
+    clusters = [cluster_of(system) for system in bench.systems]
 
     bench.prepare(clusters)
     rehearsed = started.copy()
@@ -52,9 +54,24 @@ def test_the_rehearsal_runs_the_measured_ladder_loads(started):
 
 
 @pytest.mark.usefixtures("started")
-def test_each_workload_reports_its_share_of_jit_compilation():
+@pytest.mark.parametrize(
+    ("compiling", "rehearsals"), [([], 1), ([30, 3, 3, 12, 3, 3], 3), ([30] * 100, 10)]
+)
+def test_the_rehearsal_repeats_while_either_side_compiles(compiling, rehearsals):
+    cluster = cluster_of("kafka", compiling)
+
+    run.Bench(run.parse_args()).rehearse(cluster)
+
+    assert cluster.resumed.call_count == rehearsals
+
+
+@pytest.mark.usefixtures("started")
+def test_a_workload_fails_if_a_side_was_still_compiling():
     bench = run.Bench(run.parse_args())
 
-    bench.measure(compiling_cluster("kafka"))
+    bench.measure(cluster_of("kafka", [3, 25]))
+    bench.check_warm()
 
-    assert bench.runs["kafka"] == [{"ladder jit_percent": 25}]
+    assert bench.runs["kafka"] == [{"ladder jit_percent": 3}]
+    [failure] = bench.failed
+    assert failure.startswith("ladder: kafka_fsync was not warm: JIT compilation used 25%")
