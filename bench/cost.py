@@ -10,7 +10,7 @@ import machine
 from systems import cpu_seconds, jit_seconds
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable, Collection
 
     from java_client import JavaClient
     from loads import LoadStats
@@ -68,30 +68,32 @@ class Cost:
         return {f"{name} cpu_s_per_gb": value / gigabytes for name, value in seconds.items()}
 
 
-def cpu_times(cluster: Cluster, java: JavaClient, idle: Sequence[int] = ()) -> CpuTimes:
+def cpu_times(cluster: Cluster, java: JavaClient, running: Collection[Cluster]) -> CpuTimes:
     """Return the CPU time used so far.
 
-    The clients are `java` and the child processes that have exited. `idle` has the process IDs of
-    the other systems, unless they are suspended.
+    The clients are `java` and the child processes that have exited. All `running` clusters other
+    than `cluster` are idle.
     """
+    idle = sum(other.cpu_seconds() for other in running if other is not cluster)
     return CpuTimes(
         brokers_jit=cluster.jit_seconds(),
         clients_jit=sum(map(jit_seconds, java.pids)),
         brokers=cluster.cpu_seconds(),
         clients=machine.client_cpu_seconds() + sum(map(cpu_seconds, java.pids)),
-        unrelated=time.process_time() + sum(map(cpu_seconds, idle)),
+        unrelated=time.process_time() + idle,
         machine=machine.busy_seconds(),
     )
 
 
 def measure(
-    load: Callable[[], LoadStats], cluster: Cluster, java: JavaClient, idle: Sequence[int] = ()
+    load: Callable[[], LoadStats], cluster: Cluster, java: JavaClient, running: Collection[Cluster]
 ) -> Cost:
     """Run a load that returns its `bytes` and `seconds`, then sync the cluster's file system."""
     # The previous load's writeback would count toward this one.
     machine.sync_file_system(cluster.data_dirs[0])
-    before = cpu_times(cluster, java, idle)
+    before = cpu_times(cluster, java, running)
     stats = load()
     acknowledged = time.monotonic()
     machine.sync_file_system(cluster.data_dirs[0])
-    return Cost(stats, time.monotonic() - acknowledged, cpu_times(cluster, java, idle) - before)
+    sync_seconds = time.monotonic() - acknowledged
+    return Cost(stats, sync_seconds, cpu_times(cluster, java, running) - before)

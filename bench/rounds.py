@@ -27,8 +27,6 @@ MAX_JIT_PERCENT = 10
 # The size of Kafka's rehearsals, relative to a measured round.
 REHEARSAL_SCALE = 1 / 4
 EXERCISE_SECONDS, EXERCISE_PARTITIONS, MAX_EXERCISE_LOADS = 10, 12, 200
-# Kafka would otherwise remove deleted topics a minute later, during another measurement.
-PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "0"}
 # A system's space on the volume without topics. Headrace needs most, for journals and a reserve.
 SYSTEM_MIB = 1024
 
@@ -79,7 +77,7 @@ class Comparison:
         is_kafka = system == "kafka"
         listener = encryption.kafka_settings if is_kafka else encryption.headrace_settings
         tls = listener(certificates, BASE_PORTS[system]) if self.tls else {}
-        return (PROMPT_DELETION if is_kafka else self.headrace) | tls
+        return tls if is_kafka else self.headrace | tls
 
 
 @dataclass
@@ -142,9 +140,7 @@ class Round:
         return loads.raw(address, topic, ca=self.bed.plan.directory / "ca.crt", **options)
 
     def measure(self, load: Callable[[], loads.LoadStats]) -> cost.Cost:
-        others = [other for other in self.bed.clusters.values() if other is not self.cluster]
-        idle = [pid for other in others for pid in other.pids]
-        result = cost.measure(load, self.cluster, self.java, idle)
+        result = cost.measure(load, self.cluster, self.java, self.bed.clusters.values())
         self.cpu += result.cpu
         return result
 

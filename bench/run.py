@@ -128,16 +128,13 @@ class Bench:
     def run_libraries(self, base: Path, save: Callable[[], object]) -> None:
         """Run all repetitions of the client libraries' workloads, saving after each.
 
-        The clusters are reused because a JVM takes long to warm up. Those not being measured are
-        suspended.
+        The clusters are reused because a JVM takes long to warm up. The idle ones keep running:
+        a suspended Kafka cluster would lose its sessions and have to recover.
         """
         with contextlib.ExitStack() as stack:
             stack.callback(self.plan.java.close)
             clusters = [stack.enter_context(running(name, base / name)) for name in self.systems]
-            for cluster in clusters:
-                # A suspended process cannot shut down.
-                stack.callback(cluster.thaw)
-                cluster.freeze()
+            self.plan.clusters = clusters
             # The start, restart and failover measurements need no warm-up.
             if self.workloads:
                 self.prepare(clusters)
@@ -147,8 +144,7 @@ class Bench:
                 for cluster in clusters:
                     system = cluster.system
                     log(f"repetition {repetition + 1} of {self.options.repeat}: {system}")
-                    with cluster.resumed():
-                        self.measure(cluster)
+                    self.measure(cluster)
                     measure_startup = self.restart if self.options.long else self.start
                     with self.recording_failure(f"{system}, startup"):
                         measure_startup(system, base / f"{system}-startup")
@@ -185,11 +181,10 @@ class Bench:
         rates = self.calibrated
         for cluster in clusters:
             log(f"warming up: {cluster.system}")
-            with cluster.resumed():
-                log(f"  warm at {warm_up(cluster, self.plan, log):.0f} records/s")
-                if "ladder" in self.workloads:
-                    for side in self.sides_of(cluster.system):
-                        rates[side.name] = calibrate(cluster, side, self.plan)
+            log(f"  warm at {warm_up(cluster, self.plan, log):.0f} records/s")
+            if "ladder" in self.workloads:
+                for side in self.sides_of(cluster.system):
+                    rates[side.name] = calibrate(cluster, side, self.plan)
         for ours, theirs in reports.PAIRS:
             if ours in rates and theirs in rates:
                 self.plan.sustained[f"{ours}/{theirs}"] = min(rates[ours], rates[theirs])
@@ -204,22 +199,20 @@ class Bench:
         sides, names = self.sides_of(cluster.system), list(self.workloads)
         for _ in range(MAX_REHEARSALS):
             compiling = set()
-            # Resuming runs other code, which makes the JVM discard compiled methods.
-            with cluster.resumed():
-                for name, side in itertools.product(names, sides):
-                    with self.recording_failure(f"rehearsal of {name}: {side.name}"):
-                        percent = self.run_workload(name, Run(cluster, side, self.plan))[JIT]
-                        log(f"  rehearsing {name}: {side.name}, compiling {percent:.0f}%")
-                        if percent >= 100 * WARM_JIT_FRACTION:
-                            compiling.add(name)
+            for name, side in itertools.product(names, sides):
+                with self.recording_failure(f"rehearsal of {name}: {side.name}"):
+                    percent = self.run_workload(name, Run(cluster, side, self.plan))[JIT]
+                    log(f"  rehearsing {name}: {side.name}, compiling {percent:.0f}%")
+                    if percent >= 100 * WARM_JIT_FRACTION:
+                        compiling.add(name)
             if not (names := [name for name in names if name in compiling]):
                 return
 
     def run_workload(self, name: str, run: Run) -> Metrics:
         """Return a workload's metrics and its share of JIT compilation, and delete its topics."""
-        before = cost.cpu_times(run.cluster, self.plan.java)
+        before = cost.cpu_times(run.cluster, self.plan.java, self.plan.clusters)
         metrics = self.workloads[name](run)
-        cpu = cost.cpu_times(run.cluster, self.plan.java) - before
+        cpu = cost.cpu_times(run.cluster, self.plan.java, self.plan.clusters) - before
         run.clean()
         return metrics | {JIT: cpu.jit_percent()}
 

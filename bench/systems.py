@@ -1,4 +1,4 @@
-"""Start, suspend and monitor the Headrace and Apache Kafka clusters under test."""
+"""Start and monitor the Headrace and Apache Kafka clusters under test."""
 
 from __future__ import annotations
 
@@ -44,12 +44,12 @@ HEADRACE_BASE_PORT = 28092
 BASE_PORTS = {"headrace": HEADRACE_BASE_PORT, "before": 27092, "kafka": peer.KafkaPeer.base_port}
 # Points to the built checkout that `headrace_before` runs.
 BEFORE_VARIABLE = "BEFORE"
-# Added to the ports of a temporary cluster that runs while the main ones are suspended.
+# Added to the ports of a temporary cluster that runs beside the main ones.
 SECONDARY_PORT_OFFSET = 500
-# Longer than the failure detection timeout of either system.
-WAKE_SECONDS = 10
 # Use the production default instead of the dev cluster's smaller journal.
 HEADRACE_SETTINGS = {"headrace.journal_bytes": "134217728"}
+# Kafka would otherwise remove deleted topics a minute later, during another measurement.
+PROMPT_DELETION = {"log.segment.delete.delay.ms": "500", "log.initial.task.delay.ms": "0"}
 
 
 @dataclass(frozen=True)
@@ -135,37 +135,6 @@ class Cluster:
         # Keep a reference: destroying the client cancels its requests.
         admin = self.admin()
         admin.delete_topics([name], operation_timeout=60)[name].result(CREATE_SECONDS)
-
-    def freeze(self) -> None:
-        """Suspend the nodes, so that they use no CPU."""
-        for pid in self.pids:
-            os.kill(pid, signal.SIGSTOP)
-
-    def thaw(self) -> None:
-        """Resume the nodes."""
-        for pid in self.pids:
-            os.kill(pid, signal.SIGCONT)
-
-    @contextlib.contextmanager
-    def resumed(self) -> Iterator[None]:
-        """Resume the cluster, wait until it is healthy, and suspend it again on exit."""
-        self.thaw()
-        # Let the timeouts that expired during the suspension fire first.
-        time.sleep(WAKE_SECONDS)
-        deadline = time.monotonic() + LEADERS_SECONDS
-        while True:
-            try:
-                self.create("awake", len(self.pids), {})
-                break
-            except KafkaException:
-                if time.monotonic() > deadline:
-                    raise
-                time.sleep(1)
-        self.delete("awake")
-        try:
-            yield
-        finally:
-            self.freeze()
 
     def leader_of(self, topic: str, partition: int = 0) -> int:
         """Return the index of the node that leads a partition."""
@@ -315,7 +284,7 @@ def running(
     """Run a cluster in `directory`.
 
     `keep` reuses and preserves its data. `secondary` selects ports that do not conflict with the
-    suspended main clusters. `settings` override the system's node settings.
+    main clusters. `settings` override the system's node settings.
     """
     start = _kafka if system == "kafka" else partial(_headrace, system=system)
     base_port = BASE_PORTS[system] + (SECONDARY_PORT_OFFSET if secondary else 0)
@@ -381,7 +350,8 @@ def _kafka(
     directory: Path, nodes: int, keep: bool, base_port: int, settings: dict[str, str]
 ) -> Iterator[Cluster]:
     cluster = peer.KafkaPeer(directory, peer.assemble(peer.cache_dir()), nodes, base_port)
-    cluster.extra_properties = tuple(f"{name}={value}" for name, value in settings.items())
+    properties = PROMPT_DELETION | settings
+    cluster.extra_properties = tuple(f"{name}={value}" for name, value in properties.items())
     if not (keep and directory.exists()):
         cluster.format()
     try:

@@ -50,6 +50,8 @@ class Plan:
     # The records per second that both sides sustain, by pair name.
     sustained: dict[str, float] = field(default_factory=dict)
     java: JavaClient = field(default_factory=JavaClient)
+    # They all keep running while one is measured.
+    clusters: list[Cluster] = field(default_factory=list)
 
 
 @dataclass
@@ -80,6 +82,9 @@ class Run:
         options = {"seconds": plan.seconds, "warm_seconds": plan.warm_seconds, **options}
         return self.load("write", topic, **options)
 
+    def measure(self, load: Callable[[], loads.LoadStats]) -> cost.Cost:
+        return cost.measure(load, self.cluster, self.plan.java, self.plan.clusters)
+
     def costed_write(self, topic: str, **options: float) -> Metrics:
         """Like `write`, but return the throughput and the resources that it took."""
         # The CPU time and the final sync include the warm-up, so the bytes must too.
@@ -90,7 +95,7 @@ class Run:
             return {"bytes": rate * seconds, "seconds": seconds}
 
         with self.cluster.sampled() as usage:
-            result = cost.measure(load, self.cluster, self.plan.java)
+            result = self.measure(load)
         return result.produce_rates() | result.cpu_per_gb() | {"rss_mib": usage["rss_mib"]}
 
     def open(self, topic: str, rate: float, **options: float) -> loads.LoadStats:
@@ -105,10 +110,7 @@ class Run:
         return {f"{metric} {name}_ms": value for name, value in stats["ms"].items()}
 
     def clean(self) -> None:
-        """Delete the workload's topics.
-
-        Evict them from the page cache first, because Kafka keeps deleted files for a minute.
-        """
+        """Evict the workload's topics from the page cache and delete them."""
         evict_page_cache(self.cluster.data_dirs)
         while self.topics:
             self.cluster.delete(self.topics.pop())
@@ -138,10 +140,8 @@ MANY_PARTITIONS = 1000
 def java(run: Run, topic: str, records: int) -> Metrics:
     """Measure the Java producer's throughput."""
     client, records = run.plan.java, max(records, STEP_RECORDS)
-    result = cost.measure(
-        lambda: client.produce(run.cluster.bootstrap, topic, records, JAVA_PRODUCER),
-        run.cluster,
-        client,
+    result = run.measure(
+        lambda: client.produce(run.cluster.bootstrap, topic, records, JAVA_PRODUCER)
     )
     return {f"java produce {name}": rate for name, rate in result.produce_rates().items()}
 

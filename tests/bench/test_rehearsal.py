@@ -6,6 +6,7 @@ from unittest.mock import MagicMock
 import pytest
 
 import loads
+import machine
 import run
 import workloads
 
@@ -62,7 +63,8 @@ def test_the_rehearsal_repeats_while_either_side_compiles(compiling, rehearsals)
 
     run.Bench(run.parse_args()).rehearse(cluster)
 
-    assert cluster.resumed.call_count == rehearsals
+    # Each rehearsal creates one topic per side.
+    assert cluster.create.call_count == 2 * rehearsals
 
 
 @pytest.mark.usefixtures("started")
@@ -75,3 +77,15 @@ def test_a_workload_fails_if_a_side_was_still_compiling():
     assert bench.runs["kafka"] == [{"ladder jit_percent": 3}]
     [failure] = bench.failed
     assert failure.startswith("ladder: kafka_fsync was not warm: JIT compilation used 25%")
+
+
+@pytest.mark.usefixtures("started")
+def test_the_idle_cluster_is_not_charged_to_the_measured_one(monkeypatch):
+    monkeypatch.setattr(machine, "sync_file_system", lambda _: None)
+    monkeypatch.setattr("time.process_time", lambda: 0)
+    bench = run.Bench(run.parse_args())
+    measured, _ = bench.plan.clusters = [cluster_of("headrace"), cluster_of("kafka")]
+
+    cpu = workloads.Run(measured, bench.sides[0], bench.plan).measure(dict).cpu
+
+    assert (cpu.brokers, cpu.unrelated) == (100, 100)
