@@ -1,4 +1,4 @@
-"""Draw the README's chart from the published reports: `python bench/chart.py`."""
+"""Draw the README's chart from the published report: `python bench/chart.py`."""
 
 from __future__ import annotations
 
@@ -9,8 +9,7 @@ from typing import Any
 from matplotlib import pyplot as plt
 
 ROOT = Path(__file__).resolve().parents[1]
-# A later report supersedes the same metrics in an earlier one.
-REPORTS = [ROOT / f"bench/results/{name}.json" for name in ("release", "cloud", "clients")]
+REPORT = ROOT / "bench/results/release.json"
 CHART = ROOT / "docs/plan/performance.png"
 # Each panel's title, and the label of each of its metrics.
 PANELS = {
@@ -62,9 +61,9 @@ def draw_panel(axes: Any, metrics: dict[str, str], rows: dict[str, Any]) -> None
     axes.spines[["top", "right"]].set_visible(False)
 
 
-def draw(reports: list[dict[str, Any]], path: Path) -> None:
-    """Write the chart. Raises `KeyError` if the reports lack one of its metrics."""
-    rows = {row["figure"]: row for report in reports for row in report["rows"]}
+def draw(report: dict[str, Any], path: Path) -> None:
+    """Write the chart. Raises `KeyError` if the report lacks one of its metrics."""
+    rows = {row["figure"]: row for row in report["rows"]}
     heights = [len(metrics) for metrics in PANELS.values()]
     figure, panels = plt.subplots(
         len(PANELS), figsize=(9.6, 6.4), sharex=True, height_ratios=heights, layout="constrained"
@@ -76,7 +75,7 @@ def draw(reports: list[dict[str, Any]], path: Path) -> None:
     legend = dict(zip(labels, handles, strict=True))
     panels[0].legend(legend.values(), legend.keys(), loc="upper left", framealpha=1)
     panels[-1].set_xlabel(
-        f"Headrace relative to Apache Kafka {reports[0]['kafka_version']}, "
+        f"Headrace relative to Apache Kafka {report['kafka_version']}, "
         "with 95% confidence intervals"
     )
     figure.savefig(path, dpi=120)
@@ -84,4 +83,4 @@ def draw(reports: list[dict[str, Any]], path: Path) -> None:
 
 
 if __name__ == "__main__":
-    draw([json.loads(report.read_text(encoding="utf-8")) for report in REPORTS], CHART)
+    draw(json.loads(REPORT.read_text(encoding="utf-8")), CHART)
