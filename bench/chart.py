@@ -23,8 +23,8 @@ PANELS = {
         "fetch from disk 128 KB mb_s": "Fetch from disk, one node",
     },
     "Cost (lower is better)": {
-        "ladder 30% of {pair} ack p99_ms": "p99 produce latency at 30% load, three nodes",
-        "cloud paced p50_ms": "Median produce latency, cloud volume, one node",
+        "ladder 30% of {pair} ack p99_ms": "p99 produce latency, three nodes short of CPU",
+        "cloud paced p50_ms": "Median produce latency, 1 ms volume, one node",
         "throughput 64 partitions machine cpu_s_per_gb": "CPU per GB produced, three nodes",
         "fetch from disk 128 KB machine cpu_s_per_gb": "CPU per GB fetched from disk, one node",
         "throughput 64 partitions rss_mib": "Resident memory, three nodes",
