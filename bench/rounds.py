@@ -69,9 +69,7 @@ class Comparison:
                     metrics = Round(bed, side).run()
                     jit_percent[side.name].append(metrics["jit_percent"])
                     yield side, repetition, metrics
-        # A capped volume leaves the cores mostly idle, so compilation takes no time from the load.
-        if not self.volume_latency_ms:
-            require_warm(jit_percent)
+        require_warm(jit_percent)
 
     def settings(self, system: str, certificates: Path) -> dict[str, str]:
         is_kafka = system == "kafka"
