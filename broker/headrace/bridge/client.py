@@ -28,6 +28,9 @@ if TYPE_CHECKING:
 
 # Timers wake even an idle shard, so a shard that has not run for this long is stalled.
 STALL_MS = 30_000
+# The last part of a call's timeout has its own timer. An event loop that was blocked or paused
+# beyond the timeout thus reads the engine's response before the call expires.
+GRACE_FRACTION = 0.1
 
 
 def stall_reason(status: dict[str, Any]) -> str | None:
@@ -92,12 +95,23 @@ class Engine(EngineApi):
         audit.add_operation(op, arguments or {})
         future: asyncio.Future[Any] = self._loop.create_future()
         self._pending[request_id] = future
+        grace_s = timeout_s * GRACE_FRACTION
+        timer: asyncio.TimerHandle
+
+        def begin_grace() -> None:
+            nonlocal timer
+            timer = self._loop.call_later(grace_s, expire)
+
+        def expire() -> None:
+            if not future.done():
+                message = f"{op} timed out after {timeout_s:g} s"
+                future.set_exception(DeadlineError("timed_out", message))
+
+        timer = self._loop.call_later(timeout_s - grace_s, begin_grace)
         try:
-            async with asyncio.timeout(timeout_s):
-                return await future
-        except TimeoutError:
-            raise DeadlineError("timed_out", f"{op} timed out after {timeout_s:g} s") from None
+            return await future
         finally:
+            timer.cancel()
             self._pending.pop(request_id, None)
 
     def status(self) -> dict[str, Any]:
