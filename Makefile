@@ -37,10 +37,9 @@ TESTS :=
 PART :=
 # pybridge has no tests. It selects the features with which the dependencies are already compiled.
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
-# Tests of live clusters mostly wait, so there are more workers than cores.
-WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 3 ? 4 * cores : 12)))
+WORKERS ?= $(shell $(PY) tools/count_workers.py 4)
 # Each of these also runs a JVM or a browser.
-INTEGRATION_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 3 * cores : 12)))
+INTEGRATION_WORKERS ?= $(shell $(PY) tools/count_workers.py 3)
 # A playbook keeps more than one core busy.
 HOST_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 2 : cores < 12 ? cores / 2 : 6)))
 PYTEST = $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
@@ -74,6 +73,8 @@ down: ## remove the hosts of `make up`, their network and their state
 setup: ## install the build dependencies
 	@tools/setup build
 
+# Lets the next new clone reuse the crates that have been compiled so far.
+record_sources = @$(PY) tools/claim_target.py $(CARGO_TARGET_DIR)
 # Every build and release of the engine writes this one file, and Cargo does not notice that another
 # has replaced it. The stamp records which build wrote it, and when.
 LIBRARY := $(CARGO_TARGET_DIR)/release/lib_engine.so
@@ -83,6 +84,7 @@ define build_engine
 	rm -f $(CARGO_TARGET_DIR)/release/deps/lib_engine.so
 cd $(ENGINE) && $(CARGO) build $(1) --release --locked --package headrace-pybridge
 @$(library_stamp) >$(LIBRARY).stamp
+$(record_sources)
 @cmp -s $(LIBRARY) broker/headrace/_engine.abi3.so || \
 	install -m 0755 $(LIBRARY) broker/headrace/_engine.abi3.so
 @$(PY) -m compileall -q broker/headrace
@@ -180,7 +182,7 @@ lint-python: setup-checks
 	$(call heading,Python lints and types)
 	ruff format --check -q . && ruff check -q .
 	mypy broker/headrace broker/headrace_tables pulumi/headrace_infra plugins bench examples \
-		roles/*/files/*.py tools/gate.py ansible/inventory_plugins
+		roles/*/files/*.py tools/{claim_target,count_workers,gate}.py ansible/inventory_plugins
 	PYTHONPATH=broker lint-imports --no-cache
 
 lint-infra: setup-checks
@@ -198,6 +200,7 @@ lint-clients: test-tools
 build-tests: setup
 	$(call heading,Rust test programs)
 	cd $(ENGINE) && $(CARGO_TEST) $(DEVELOPMENT) $(CRATES) --no-run
+	$(record_sources)
 
 test-rust: setup ## run the Rust tests and the simulation; CRATE=cluster and FILTER=NAME select some
 	$(call heading,cargo test)

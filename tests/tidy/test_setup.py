@@ -58,17 +58,3 @@ def test_refusals_name_the_remedy(setup, changes, message):
     process = setup(**changes)
     assert process.returncode == 1
     assert message in process.stderr
-
-
-def test_crates_of_another_clone_are_compiled_again(setup, tmp_path):
-    setup()
-    ours, dependency = (
-        tmp_path / "target/release/.fingerprint" / n for n in ("headrace-log-1", "a")
-    )
-    ours.mkdir(parents=True)
-    dependency.mkdir()
-    setup()
-    assert ours.exists()
-    (tmp_path / "target/checkout").write_text("/another/clone\n")
-    setup()
-    assert (ours.exists(), dependency.exists()) == (False, True)
