@@ -73,8 +73,8 @@ down: ## remove the hosts of `make up`, their network and their state
 setup: ## install the build dependencies
 	@tools/setup build
 
-# Lets the next new clone reuse the crates that have been compiled so far.
-record_sources = @$(PY) tools/claim_target.py $(CARGO_TARGET_DIR)
+# Lets the next new clone reuse the crates that this make has compiled.
+mark_reusable = @$(PY) tools/claim_target.py --built $(CARGO_TARGET_DIR)
 # Every build and release of the engine writes this one file, and Cargo does not notice that another
 # has replaced it. The stamp records which build wrote it, and when.
 LIBRARY := $(CARGO_TARGET_DIR)/release/lib_engine.so
@@ -84,7 +84,7 @@ define build_engine
 	rm -f $(CARGO_TARGET_DIR)/release/deps/lib_engine.so
 cd $(ENGINE) && $(CARGO) build $(1) --release --locked --package headrace-pybridge
 @$(library_stamp) >$(LIBRARY).stamp
-$(record_sources)
+$(mark_reusable)
 @cmp -s $(LIBRARY) broker/headrace/_engine.abi3.so || \
 	install -m 0755 $(LIBRARY) broker/headrace/_engine.abi3.so
 @$(PY) -m compileall -q broker/headrace
@@ -200,7 +200,7 @@ lint-clients: test-tools
 build-tests: setup
 	$(call heading,Rust test programs)
 	cd $(ENGINE) && $(CARGO_TEST) $(DEVELOPMENT) $(CRATES) --no-run
-	$(record_sources)
+	$(mark_reusable)
 
 test-rust: setup ## run the Rust tests and the simulation; CRATE=cluster and FILTER=NAME select some
 	$(call heading,cargo test)

@@ -10,8 +10,8 @@ import time
 
 WORKERS_MAX = 12
 WORKERS_PER_SLOW_CORE = 2
-# The loop takes about 0.13 s on a recent AMD EPYC core, and 0.45 s on a 2 GHz server core.
-SLOW_CORE_SECONDS = 0.25
+# The loop takes 0.23 to 0.5 s on a 2 GHz server core. Too few workers only make the run longer.
+SLOW_CORE_SECONDS = 0.18
 
 started = time.process_time()
 total = 0

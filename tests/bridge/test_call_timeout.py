@@ -1,4 +1,4 @@
-"""A call to the engine times out only if the engine is late, not if the event loop is."""
+"""Timeouts of calls to the engine, with a responsive and with a blocked event loop."""
 
 import asyncio
 import select

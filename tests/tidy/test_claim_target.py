@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from devcluster import ROOT
@@ -33,8 +34,8 @@ class Clone:
             path.parent.mkdir(parents=True, exist_ok=True)
             path.write_text(text)
 
-    def claim(self):
-        command = [sys.executable, ROOT / "tools/claim_target.py", self.target]
+    def claim(self, *options):
+        command = [sys.executable, ROOT / "tools/claim_target.py", self.target, *options]
         subprocess.run(command, cwd=self.root, check=True)
 
     def cargo(self):
@@ -51,7 +52,7 @@ class Clone:
     def make(self):
         self.claim()
         result = self.cargo()
-        self.claim()
+        self.claim("--built")
         return result
 
 
@@ -109,3 +110,44 @@ def test_checkout_that_has_been_built_keeps_its_modification_times(clone):
     modified_ns = source.stat().st_mtime_ns
     assert second.make() == ("one", BOTH)
     assert source.stat().st_mtime_ns == modified_ns
+
+
+def test_crates_that_another_clone_compiled_without_make_are_not_reused(clone):
+    first = clone("a")
+    first.make()
+    assert clone("b", EDITED).cargo()[0] == "two"
+    first.make()
+    assert clone("c").make()[0] == "one"
+
+
+def test_file_that_was_moved_into_place_is_compiled(clone):
+    first = clone("a", {"new.rs": EDITED[LIBRARY]})
+    first.make()
+    (first.root / "broker/engine/new.rs").rename(first.root / "broker/engine" / LIBRARY)
+    first.claim()
+    assert clone("b", EDITED).make()[0] == "two"
+
+
+def test_engine_library_is_never_reused(clone):
+    bridge = {
+        "lib/Cargo.toml": PACKAGE.format("pybridge") + '[lib]\nname = "headrace_lib"\n',
+        "app/Cargo.toml": FILES["app/Cargo.toml"].replace("headrace-lib", "headrace-pybridge"),
+    }
+    clone("a", bridge).make()
+    assert clone("b", bridge).make() == ("one", BOTH)
+
+
+def test_truncated_record_makes_a_clone_compile_everything(clone):
+    first = clone("a")
+    first.make()
+    (first.target / "sources.json").write_text("")
+    assert clone("b").make() == ("one", BOTH)
+
+
+def test_parallel_make_targets_can_claim_at_once(clone):
+    first = clone("a")
+    for number in range(500):
+        (first.target / f"release/.fingerprint/headrace-{number}").mkdir(parents=True)
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(Clone.claim, [first] * 4))
+    assert not list(first.target.glob("release/.fingerprint/*"))

@@ -95,19 +95,18 @@ class Engine(EngineApi):
         audit.add_operation(op, arguments or {})
         future: asyncio.Future[Any] = self._loop.create_future()
         self._pending[request_id] = future
-        grace_s = timeout_s * GRACE_FRACTION
         timer: asyncio.TimerHandle
 
         def begin_grace() -> None:
             nonlocal timer
-            timer = self._loop.call_later(grace_s, expire)
+            timer = self._loop.call_later(timeout_s * GRACE_FRACTION, expire)
 
         def expire() -> None:
             if not future.done():
                 message = f"{op} timed out after {timeout_s:g} s"
                 future.set_exception(DeadlineError("timed_out", message))
 
-        timer = self._loop.call_later(timeout_s - grace_s, begin_grace)
+        timer = self._loop.call_later(timeout_s * (1 - GRACE_FRACTION), begin_grace)
         try:
             return await future
         finally:
