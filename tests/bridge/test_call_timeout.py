@@ -7,11 +7,11 @@ import time
 import pytest
 import uvloop
 from freeport import free_port
+from nodesettings import small_node
 
 from headrace.bridge.client import Engine
 from headrace.errors import DeadlineError, UnavailableError
 from headrace.node.engine_config import engine_config_json
-from headrace.settings import Settings
 
 TIMEOUT_S = 0.2
 
@@ -25,17 +25,10 @@ def run(request):
 @pytest.fixture
 def engine(run, tmp_path):
     """Yield a node that never becomes ready, because its seed does not exist."""
-    node = {
-        "data_directory": str(tmp_path),
-        "rpc_server": {"address": "127.0.0.1", "port": free_port()},
-        "kafka_api": [{"name": "a", "address": "127.0.0.1", "port": free_port()}],
-        "seed_servers": [{"host": "127.0.0.1", "port": free_port()}],
-        "journal_bytes": 1 << 20,
-        "shards": 1,
-    }
+    settings = small_node(tmp_path, seed_servers=[{"host": "127.0.0.1", "port": free_port()}])
 
     async def create():
-        return Engine(engine_config_json(Settings.model_validate({"headrace": node})))
+        return Engine(engine_config_json(settings))
 
     engine = run(create())
     run(engine.start())

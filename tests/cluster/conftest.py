@@ -3,13 +3,12 @@
 import asyncio
 
 import pytest
-from freeport import free_port
+from nodesettings import small_node
 
 from headrace.bridge.client import Engine
 from headrace.cluster.api import Cluster, KafkaAdmin
 from headrace.cluster.kafka import Kafka, User
 from headrace.node.engine_config import engine_config_json
-from headrace.settings import Settings
 
 ROOT = User(("User:root",), "127.0.0.1")
 
@@ -22,16 +21,10 @@ def run():
 
 @pytest.fixture(scope="module")
 def engine(run, tmp_path_factory):
-    node = {
-        "data_directory": str(tmp_path_factory.mktemp("data")),
-        "rpc_server": {"address": "127.0.0.1", "port": free_port()},
-        "kafka_api": [{"name": "a", "address": "127.0.0.1", "port": free_port()}],
-        "journal_bytes": 1 << 20,
-        "shards": 1,
-    }
+    settings = small_node(tmp_path_factory.mktemp("data"))
 
     async def create():
-        return Engine(engine_config_json(Settings.model_validate({"headrace": node})))
+        return Engine(engine_config_json(settings))
 
     engine = run(create())
     run(engine.start())

@@ -14,6 +14,7 @@ from typing import Any
 import pytest
 from fakeengine import FakeEngine
 from freeport import free_port
+from nodesettings import small_node
 
 from headrace import __version__
 from headrace.bridge.client import Engine, load_engine
@@ -80,19 +81,7 @@ def bounds() -> list[tuple[str, int]]:
 
 @pytest.fixture
 def settings(tmp_path) -> Settings:
-    """A node on free ports of 127.0.0.1."""
-    return Settings.model_validate(
-        {
-            "headrace": {
-                "data_directory": str(tmp_path / "data"),
-                "rpc_server": {"address": "127.0.0.1", "port": free_port()},
-                "kafka_api": [{"name": "a", "address": "127.0.0.1", "port": free_port()}],
-                "admin": {"address": "127.0.0.1", "port": free_port()},
-                "journal_bytes": 1 << 20,
-                "shards": 1,
-            }
-        }
-    )
+    return small_node(tmp_path / "data")
 
 
 class TestEngineConfig:

@@ -2,6 +2,7 @@
 
 import shutil
 import subprocess
+import sys
 
 import pytest
 from devcluster import ROOT
@@ -25,7 +26,9 @@ def setup(tmp_path):
         programs.mkdir(parents=True)
         for name in REAL:
             (programs / name).symlink_to(shutil.which(name))
-        for name, script in (STAND_INS | {"python": "", "uv": ""} | changes).items():
+        for name, script in (
+            STAND_INS | {"python": f'exec "{sys.executable}" "$@"', "uv": ""} | changes
+        ).items():
             if script is not None:
                 (programs / name).write_text(f"#!/bin/sh\n{script}\n")
                 (programs / name).chmod(0o755)
@@ -58,3 +61,17 @@ def test_refusals_name_the_remedy(setup, changes, message):
     process = setup(**changes)
     assert process.returncode == 1
     assert message in process.stderr
+
+
+def test_crates_of_another_clone_are_compiled_again(setup, tmp_path):
+    setup()
+    ours, dependency = (
+        tmp_path / "target/release/.fingerprint" / n for n in ("headrace-log-1", "a")
+    )
+    ours.mkdir(parents=True)
+    dependency.mkdir()
+    setup()
+    assert ours.exists()
+    (tmp_path / "target/checkout").write_text("/another/clone\n")
+    setup()
+    assert (ours.exists(), dependency.exists()) == (False, True)
