@@ -73,7 +73,7 @@ down: ## remove the hosts of `make up`, their network and their state
 setup: ## install the build dependencies
 	@tools/setup build
 
-# Lets the next new clone reuse the crates that this make has compiled.
+# Lets the next CI checkout reuse the crates that this make has compiled.
 mark_reusable = @$(PY) tools/claim_target.py --built $(CARGO_TARGET_DIR)
 # Every build and release of the engine writes this one file, and Cargo does not notice that another
 # has replaced it. The stamp records which build wrote it, and when.

@@ -1,56 +1,69 @@
 """Prepare the shared Cargo target directory for the checkout in the current directory.
 
-Cargo compares modification times and ignores the checkout's path. It would therefore recompile
-everything for a new clone, and take another clone's crates for up to date in an older one.
+Cargo compares modification times and ignores the checkout's path, so it would take the crates of
+another clone for up to date. A change of checkout therefore discards them. Dependencies stay.
 
-Each call records the content and modification time of every source file. A new clone receives the
-recorded time for each file with the same content, so Cargo judges those files as it would have in
-the previous clone. It inherits only the crates that were compiled between a call and the next one
-with `--built`, because nothing says from which source the others came. Dependencies stay shared.
+Only a disposable checkout, with CI=true, inherits crates: those that were compiled between a call
+and the next one with `--built`. Each call records since when every source file has been unchanged.
+The inheriting checkout's files get those times if their content is the same.
 """
 
 import argparse
+import contextlib
 import fcntl
 import hashlib
 import json
 import os
 import shutil
+import time
 from pathlib import Path
 from typing import NamedTuple
 
 ENGINE = Path("broker/engine")
-# Other builds may rely on the modification times in a checkout that has one of these.
-BUILD_OUTPUT = (Path("broker/headrace/_engine.abi3.so"), ENGINE / "target")
 # A file in a crate's fingerprint directory, valid for as long as it is the newest one there.
 MARKER = "reusable"
 
-# The SHA-256 digest and the modification time in nanoseconds, by path.
-Sources = dict[str, tuple[str, int]]
+
+class Source(NamedTuple):
+    digest: str
+    # Unlike the modification time, this also changes with `mv` and `cp -p`.
+    ctime_ns: int
+    unchanged_since_ns: int
 
 
-class Record(NamedTuple):
-    sources: Sources
-    written_ns: int
-
-
-def read_sources() -> Sources:
+def read_sources(record: dict[str, Source], *, inherit: bool) -> dict[str, Source]:
+    """Return the new record. With `inherit`, also set the files' modification times from it."""
     sources = {}
     for directory, subdirectories, names in os.walk(ENGINE):
         if Path(directory) == ENGINE and "target" in subdirectories:
             subdirectories.remove("target")
         for path in filter(Path.is_file, (Path(directory, name) for name in names)):
-            # Cargo does not track this variable, which makes the location part of the content.
-            content = path.read_bytes().replace(b"CARGO_MANIFEST_DIR", bytes(path.absolute()))
-            # Read the time last: a concurrent edit must not pair new content with an old time.
-            sources[str(path)] = hashlib.sha256(content).hexdigest(), path.stat().st_mtime_ns
+            with contextlib.suppress(FileNotFoundError):  # Editors create short-lived files.
+                sources[str(path)] = read_source(path, record.get(str(path)), inherit=inherit)
     return sources
 
 
-def read_record(file: Path) -> Record | None:
+def read_source(path: Path, recorded: Source | None, *, inherit: bool) -> Source:
+    # Cargo does not track this variable, which makes the location part of the content.
+    content = path.read_bytes().replace(b"CARGO_MANIFEST_DIR", bytes(path.absolute()))
+    digest, since_ns = hashlib.sha256(content).hexdigest(), time.time_ns()
+    is_same_file = recorded is not None and recorded.ctime_ns == path.stat().st_ctime_ns
+    if recorded is not None and recorded.digest == digest and (inherit or is_same_file):
+        since_ns = recorded.unchanged_since_ns
+    if inherit:
+        os.utime(path, ns=(since_ns, since_ns))
+    return Source(digest, path.stat().st_ctime_ns, since_ns)
+
+
+def take_record(file: Path) -> tuple[dict[str, Source], int]:
+    """Return the record and its time, and delete it so that an interrupted call leaves none."""
     try:
-        return Record(json.loads(file.read_bytes()), file.stat().st_mtime_ns)
-    except (FileNotFoundError, ValueError):
-        return None
+        entries = dict(json.loads(file.read_bytes()))
+        return {name: Source(*entry) for name, entry in entries.items()}, file.stat().st_mtime_ns
+    except (FileNotFoundError, TypeError, ValueError):
+        return {}, time.time_ns()
+    finally:
+        file.unlink(missing_ok=True)
 
 
 def fingerprints(target: Path) -> list[Path]:
@@ -77,34 +90,21 @@ def is_marked(fingerprint: Path) -> bool:
     return marker.exists() and marker.stat().st_mtime_ns > compiled_ns(fingerprint)
 
 
-def align_times(record: Record, *, is_new_clone: bool) -> None:
-    """Make the modification times agree with the content, which `mv` and `cp -p` do not."""
-    for name, (digest, modified_ns) in read_sources().items():
-        recorded_digest, recorded_ns = record.sources.get(name, (None, 0))
-        if digest != recorded_digest and modified_ns <= record.written_ns:
-            os.utime(name)
-        elif digest == recorded_digest and (is_new_clone or modified_ns < recorded_ns):
-            os.utime(name, ns=(recorded_ns, recorded_ns))
-
-
 def claim(target: Path, *, built: bool) -> None:
     owner, record_file = target / "checkout", target / "sources.json"
     checkout = bytes(Path.cwd()) + b"\n"
-    record = read_record(record_file)
+    record, recorded_ns = take_record(record_file)
     is_owner = owner.exists() and owner.read_bytes() == checkout
-    is_new_clone = not is_owner and not any(path.exists() for path in BUILD_OUTPUT)
-    inherits = record is not None and (is_owner or is_new_clone)
-    for fingerprint in fingerprints(target):
-        if not inherits or not (is_owner or is_marked(fingerprint)):
-            shutil.rmtree(fingerprint)
-    if record is not None and inherits:
-        align_times(record, is_new_clone=is_new_clone)
-        if built:
-            mark_compiled(target, record.written_ns)
-    # Without a record, the next call keeps no crate. That makes an interruption harmless.
-    record_file.unlink(missing_ok=True)
+    inherit = not is_owner and os.environ.get("CI") == "true"
+    if not is_owner:
+        for fingerprint in fingerprints(target):
+            if not (inherit and is_marked(fingerprint)):
+                shutil.rmtree(fingerprint)
+    elif built:
+        mark_compiled(target, recorded_ns)
+    sources = read_sources(record, inherit=inherit)
     owner.write_bytes(checkout)
-    record_file.write_text(json.dumps(read_sources()), encoding="utf-8")
+    record_file.write_text(json.dumps(sources), encoding="utf-8")
 
 
 def main() -> None:

@@ -57,7 +57,8 @@ class Clone:
 
 
 @pytest.fixture
-def clone(tmp_path):
+def clone(tmp_path, monkeypatch):
+    monkeypatch.setenv("CI", "true")
     return lambda name, changes=None: Clone(tmp_path / name, changes or {})
 
 
@@ -103,9 +104,10 @@ def test_path_of_another_clone_is_not_kept(clone):
     assert second.make()[0] == str(second.root / "broker/engine/lib")
 
 
-def test_checkout_that_has_been_built_keeps_its_modification_times(clone):
+def test_clone_outside_ci_inherits_nothing_and_keeps_its_modification_times(clone, monkeypatch):
     clone("a").make()
-    second = clone("b", {"../headrace/_engine.abi3.so": ""})
+    second = clone("b")
+    monkeypatch.delenv("CI")
     source = second.root / "broker/engine" / LIBRARY
     modified_ns = source.stat().st_mtime_ns
     assert second.make() == ("one", BOTH)
@@ -128,6 +130,18 @@ def test_file_that_was_moved_into_place_is_compiled(clone):
     assert clone("b", EDITED).make()[0] == "two"
 
 
+def test_backup_that_was_restored_during_a_build_is_compiled(clone):
+    first = clone("a")
+    first.make()
+    source = first.root / "broker/engine" / LIBRARY
+    backup = source.rename(first.root / "backup")
+    first.write(EDITED)
+    assert first.cargo()[0] == "two"
+    backup.rename(source)
+    first.claim("--built")
+    assert clone("b").make()[0] == "one"
+
+
 def test_engine_library_is_never_reused(clone):
     bridge = {
         "lib/Cargo.toml": PACKAGE.format("pybridge") + '[lib]\nname = "headrace_lib"\n',
@@ -137,10 +151,11 @@ def test_engine_library_is_never_reused(clone):
     assert clone("b", bridge).make() == ("one", BOTH)
 
 
-def test_truncated_record_makes_a_clone_compile_everything(clone):
+@pytest.mark.parametrize("text", ["", "null", '{"a": 1}'])
+def test_damaged_record_makes_a_clone_compile_everything(clone, text):
     first = clone("a")
     first.make()
-    (first.target / "sources.json").write_text("")
+    (first.target / "sources.json").write_text(text)
     assert clone("b").make() == ("one", BOTH)
 
 
