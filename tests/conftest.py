@@ -16,14 +16,15 @@ from typing import TYPE_CHECKING
 import httpx
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import DevCluster
 from hypothesis import HealthCheck, settings
-from javatools import SHARED_JVMS
-from rawkafka import RawConnection
-from records import eventually
-from seed import SEED
 
 from headrace_infra.local import image, podman
+
+from support.clients.javatools import SHARED_JVMS
+from support.clients.rawkafka import RawConnection
+from support.clients.records import eventually
+from support.inputs.seed import SEED
+from support.nodes.devcluster import DevCluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

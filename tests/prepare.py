@@ -5,21 +5,19 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 TESTS = Path(__file__).resolve().parent
-SOURCES = ("tests/fixtures", "bench", "broker/engine/crates/wire")
+SOURCES = ("bench", "broker/engine/crates/wire")
 sys.path[:0] = [str(TESTS.parent / directory) for directory in SOURCES]
 
-import connectworker  # noqa: E402
 import generate  # noqa: E402
-import kubeschema  # noqa: E402
-import mysqlserver  # noqa: E402
-import objectstores  # noqa: E402
-import otherengines  # noqa: E402
-import rustclient  # noqa: E402
-from javatools import JavaTools  # noqa: E402
-from nodetools import axe_source, node_modules  # noqa: E402
 
 import loads  # noqa: E402
 import peer  # noqa: E402
+
+from support.clients import rustclient  # noqa: E402
+from support.clients.javatools import JavaTools  # noqa: E402
+from support.clients.nodetools import axe_source, node_modules  # noqa: E402
+from support.kube import kubeschema  # noqa: E402
+from support.services import connectworker, mysqlserver, objectstores, otherengines  # noqa: E402
 
 
 def download() -> None:

@@ -168,7 +168,7 @@ def fuzz(step: Step) -> None:
 
 def run_real_nodes(test: str, step: Step) -> None:
     step.compile("make", "build")
-    # Nodes leave the process group. When pytest ends, tests/fixtures/reaper.py kills them.
+    # Nodes leave the process group. When pytest ends, tests/support/plugins/reaper.py kills them.
     options = ("-rfEP", "--show-capture=stdout", f"--basetemp={LOGS / step.name}")
     step.check(sys.executable, "-m", "pytest", *options, test)
 

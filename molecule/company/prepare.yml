@@ -13,7 +13,7 @@
       ansible.builtin.command:
         argv:
           - "{{ ansible_playbook_python }}"
-          - "{{ project }}/tests/fixtures/companypki.py"
+          - "{{ project }}/tests/support/inputs/companypki.py"
           - "{{ project }}/build/company-pki"
           - "{{ project }}/inventories/molecule/private/certificates"
       changed_when: true

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, Any
 
 import httpx
 import pytest
-from fakeengine import FakeEngine
 
 from headrace.admin import AdminState, create_app
+
+from support.doubles.fakeengine import FakeEngine
 
 if TYPE_CHECKING:
     from collections.abc import Callable

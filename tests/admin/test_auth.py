@@ -5,12 +5,13 @@ from __future__ import annotations
 import functools
 
 import pytest
-from fakeengine import ACL, FakeEngine
 
 from headrace.admin import AdminState, create_app
 from headrace.admin.auth import operation_of
 from headrace.errors import NotFoundError
 from headrace.settings import Settings
+
+from support.doubles.fakeengine import ACL, FakeEngine
 
 ANN = ("ann", "päss:word")
 OPEN = {"/v1/status/ready", "/v1/status/live", "/v1/status/caught_up"}

@@ -11,13 +11,14 @@ import httpx
 import pytest
 import schemathesis
 from confluent_kafka import Consumer, TopicPartition
-from devcluster import DevCluster
-from fuzzing import excluded_checks
 from hypothesis import given, settings
 from prometheus_client.parser import text_string_to_metric_families
-from rawkafka import RawConnection
-from records import produce
-from transforms import Commands
+
+from support.clients.rawkafka import RawConnection
+from support.clients.records import produce
+from support.inputs.fuzzing import excluded_checks
+from support.nodes.devcluster import DevCluster
+from support.nodes.transforms import Commands
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import pytest
 import schemathesis
-from fakeengine import FakeEngine
-from fuzzing import excluded_checks
-from manual import guide
-from seed import SEED
 
 from headrace.admin import AdminState, create_app
+
+from support.doubles.fakeengine import FakeEngine
+from support.inputs.fuzzing import excluded_checks
+from support.inputs.manual import guide
+from support.inputs.seed import SEED
 
 app = create_app(AdminState(FakeEngine(), phase="ready"))
 schema = schemathesis.openapi.from_asgi("/openapi.json", app, config=schemathesis.Config(seed=SEED))

@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from fakeengine import HEALTH, INFO, PARTITION, REPLICA, TOPIC
 
 from headrace.errors import TABLE, Failure, UnavailableError, engine_error
+
+from support.doubles.fakeengine import HEALTH, INFO, PARTITION, REPLICA, TOPIC
 
 
 @pytest.mark.parametrize(

@@ -13,8 +13,6 @@ from pathlib import Path
 from urllib.parse import quote
 
 import pytest
-from devcluster import DevCluster
-from records import eventually
 
 from headrace._engine import request_certificate
 from headrace.cli.clients.admin import AdminApi, admin_client
@@ -22,6 +20,9 @@ from headrace.cli.clients.target import external
 from headrace.cli.errors import CliError
 from headrace.node.engine_config import INITIAL_AUTHORIZATION
 from headrace.web.trust import trust
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster
 
 CA_SCRIPT = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
 USERS, ROLES = "/v1/security/users", "/v1/security/roles"

@@ -1,8 +1,8 @@
 """The benchmark's reading of a real node's metrics."""
 
-from records import produce
-
 import stalls
+
+from support.clients.records import produce
 
 
 def test_journal_rounds_are_counted(dev_cluster, make_topic):

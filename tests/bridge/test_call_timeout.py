@@ -6,12 +6,13 @@ import time
 
 import pytest
 import uvloop
-from freeport import free_port
-from nodesettings import small_node
 
 from headrace.bridge.client import Engine
 from headrace.errors import DeadlineError, UnavailableError
 from headrace.node.engine_config import engine_config_json
+
+from support.nodes.freeport import free_port
+from support.nodes.nodesettings import small_node
 
 TIMEOUT_S = 0.2
 

@@ -9,9 +9,10 @@ from pathlib import Path
 
 import jsonschema
 import pytest
-from fakeengine import FakeEngine
 
 from headrace.bridge.client import load_engine
+
+from support.doubles.fakeengine import FakeEngine
 
 ROOT = Path(__file__).parents[2]
 GENERATOR = "tools/generate_bridge_models.py"

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 import json
 
-from devcluster import headrace
-
 from headrace.cli.app import run
 from headrace.cli.cluster import apply as reconciler
 from headrace.cli.kube import commands
+
+from support.nodes.devcluster import headrace
 
 AS_JSON = "--format=json"
 

@@ -5,10 +5,11 @@ from __future__ import annotations
 import json
 
 import pytest
-from devcluster import headrace
 
 from headrace.cli.app import run
 from headrace.cli.kube import commands
+
+from support.nodes.devcluster import headrace
 
 AS_JSON = "--format=json"
 

@@ -10,10 +10,6 @@ from pathlib import Path
 
 import pytest
 import yaml
-from javatools import cache_dir
-from kdc import make_keytab
-from kubecluster import CHART, ROOT, programs
-from kubeschema import NEWEST, OLDEST, problems
 
 from headrace import __version__
 from headrace.cli.cluster.apply import ClusterManifest
@@ -23,6 +19,11 @@ from headrace.cli.kube.release import CONFIG_ANNOTATION, check_rpc_tls, parse_qu
 from headrace.cli.security.apply import SecurityManifest
 from headrace.node.engine_config import INITIAL_AUTHORIZATION
 from headrace.settings import check, parse
+
+from support.clients.javatools import cache_dir
+from support.kube.kubecluster import CHART, ROOT, programs
+from support.kube.kubeschema import NEWEST, OLDEST, problems
+from support.services.kdc import make_keytab
 
 PLAIN = ()
 TLS = ("--set", "tls.secretName=certificate")

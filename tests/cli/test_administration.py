@@ -10,11 +10,12 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka import KafkaException, Producer
-from devcluster import headrace
-from forkedcli import run_cli
-from members import member
-from rawkafka import RawConnection, batch
-from records import consume, eventually
+
+from support.clients.members import member
+from support.clients.rawkafka import RawConnection, batch
+from support.clients.records import consume, eventually
+from support.nodes.devcluster import headrace
+from support.nodes.forkedcli import run_cli
 
 REJECTED = 3
 

@@ -7,7 +7,8 @@ import ssl
 import subprocess
 
 import pytest
-from forkedcli import run_cli
+
+from support.nodes.forkedcli import run_cli
 
 OPENSSL = """
 new() { n=$1; shift; openssl req -x509 -newkey rsa:2048 -nodes -keyout $n.key -out $n.crt "$@"; }

@@ -13,8 +13,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from cannedapi import admin_api
-from forkedcli import run_cli
 from typer.testing import CliRunner
 
 from headrace import __version__
@@ -26,6 +24,9 @@ from headrace.cli.output import pairs, table
 from headrace.cli.topic.consume import _resolve_offset
 from headrace.cli.topic.lines import LineSplitter
 from headrace.words import NOTHING_TO_RECOVER
+
+from support.doubles.cannedapi import admin_api
+from support.nodes.forkedcli import run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -5,7 +5,8 @@ from __future__ import annotations
 import json
 
 import pytest
-from devcluster import DevCluster, headrace
+
+from support.nodes.devcluster import DevCluster, headrace
 
 
 @pytest.fixture

@@ -14,7 +14,6 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from records import eventually
 
 from headrace.cli.app import run
 from headrace.cli.dev import commands as dev
@@ -23,6 +22,8 @@ from headrace.cli.dev.ports import choose_base_port, claim, is_free, port_plan
 from headrace.cli.dev.processes import ProcessIdentity, terminate_all
 from headrace.cli.errors import CliError
 from headrace.settings import load
+
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -12,12 +12,13 @@ from pathlib import Path
 
 import httpx
 import pytest
-from devcluster import ROOT
-from records import eventually
 
 from headrace.cli.app import run
 from headrace.cli.dev.processes import ProcessIdentity
 from headrace.cli.options import dev_cluster
+
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT
 
 HEADRACE = (sys.executable, "-m", "headrace")
 PIPES = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)

@@ -4,11 +4,12 @@ import json
 import os
 
 import pytest
-from forkedcli import run_cli
-from records import eventually
 from typer.main import get_command
 
 from headrace.cli.app import app
+
+from support.clients.records import eventually
+from support.nodes.forkedcli import run_cli
 
 
 @pytest.fixture

@@ -17,8 +17,6 @@ from unittest import mock
 
 import pytest
 import typer
-from devcluster import ROOT, DevCluster
-from savedas import VARIANTS
 
 from headrace._engine import make_certificate
 from headrace.cli import app as cli_app
@@ -30,6 +28,9 @@ from headrace.cli.security.acl import build_acl
 from headrace.readers.client_properties import read_properties
 from headrace.settings.addresses import TlsFiles
 from headrace.web.certificate import Certificate
+
+from support.inputs.savedas import VARIANTS
+from support.nodes.devcluster import ROOT, DevCluster
 
 ROOT_COMMAND = typer.main.get_command(cli_app.app)
 CONFIG = "# Köln\nheadrace:\n  rack: zoë\n  log_retention_ms: 2d\n"

@@ -13,7 +13,6 @@ from zoneinfo import ZoneInfo
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from savedas import VARIANTS
 
 from headrace.cli.clients.endpoint import Service
 from headrace.cli.clients.target import resolve
@@ -30,6 +29,8 @@ from headrace.readers.textfile import InputError, read_lines, read_text
 from headrace.readers.units import InvalidValueError, config_value, parse_count, parse_size
 from headrace.readers.yamlfile import Document, read_yaml
 from headrace.settings import ConfigError, load
+
+from support.inputs.savedas import VARIANTS
 
 MS, BYTES, RATE = "retention.ms", "retention.bytes", "leader.replication.throttled.rate"
 

@@ -7,7 +7,8 @@ import sys
 from pathlib import Path
 
 import pytest
-from records import eventually
+
+from support.clients.records import eventually
 
 
 @pytest.mark.parametrize(

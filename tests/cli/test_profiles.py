@@ -8,9 +8,10 @@ from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
-from devcluster import DevCluster
-from forkedcli import run_cli
-from savedas import VARIANTS
+
+from support.inputs.savedas import VARIANTS
+from support.nodes.devcluster import DevCluster
+from support.nodes.forkedcli import run_cli
 
 SECRET = "hunter2"
 

@@ -11,15 +11,16 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from forkedcli import run_cli
-from records import eventually
 
 from headrace.cli.transform.local_run import last_records
+
+from support.clients.records import eventually
+from support.nodes.forkedcli import run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 ROOT = Path(__file__).parents[2]
 Run = "Callable[..., subprocess.CompletedProcess[bytes]]"

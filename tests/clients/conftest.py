@@ -6,16 +6,17 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 import pytest
-from anyrequest import send_request
 from kafka.protocol.admin import IncrementalAlterConfigsRequest
-from rawkafka import RawConnection
-from records import eventually
-from securedcluster import secured_cluster
+
+from support.clients.anyrequest import send_request
+from support.clients.rawkafka import RawConnection
+from support.clients.records import eventually
+from support.nodes.securedcluster import secured_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
     MakeTopic = Callable[..., str]
     ConnectToLeader = Callable[[str], RawConnection]

@@ -8,10 +8,11 @@ from typing import Any
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient
-from devcluster import headrace
-from javatools import JavaTools
-from records import WAIT_SECONDS, eventually
-from securedcluster import (
+
+from support.clients.javatools import JavaTools
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import headrace
+from support.nodes.securedcluster import (
     PASSWORD,
     TOPIC,
     as_ann,

@@ -10,7 +10,6 @@ from concurrent.futures import wait
 from pathlib import Path
 
 import pytest
-from anyrequest import fetch, produce, send, send_request
 from confluent_kafka import ConsumerGroupTopicPartitions, KafkaError, TopicPartition
 from confluent_kafka.admin import (
     AclBinding,
@@ -24,10 +23,20 @@ from confluent_kafka.admin import (
 )
 from kafka.protocol.admin import CreateTopicsRequest, DescribeTopicPartitionsRequest
 from kafka.protocol.metadata import MetadataRequest
-from logins import AUDIT_LOG, CLUSTER, connect, create_user, http, read_log, set_properties
-from rawkafka import batch
-from records import WAIT_SECONDS, eventually
-from securedcluster import PASSWORD, TOPIC, as_ann, create, deliver, settings
+
+from support.clients.anyrequest import fetch, produce, send, send_request
+from support.clients.rawkafka import batch
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.logins import (
+    AUDIT_LOG,
+    CLUSTER,
+    connect,
+    create_user,
+    http,
+    read_log,
+    set_properties,
+)
+from support.nodes.securedcluster import PASSWORD, TOPIC, as_ann, create, deliver, settings
 
 MARKERS = (f"marker-{number}" for number in itertools.count())
 

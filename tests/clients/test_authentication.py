@@ -12,9 +12,10 @@ from confluent_kafka.admin import (
     ScramMechanism,
     UserScramCredentialUpsertion,
 )
-from logins import CLUSTER, create_user, http, login_response, start_login
-from records import WAIT_SECONDS
-from securedcluster import PASSWORD, TOPIC, as_ann, deliver, settings
+
+from support.clients.records import WAIT_SECONDS
+from support.nodes.logins import CLUSTER, create_user, http, login_response, start_login
+from support.nodes.securedcluster import PASSWORD, TOPIC, as_ann, deliver, settings
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 

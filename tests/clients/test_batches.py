@@ -6,12 +6,13 @@ import struct
 import zlib
 
 import pytest
-from anyrequest import only_partition, produce, send_request
 from confluent_kafka import KafkaError, Producer
 from kafka.protocol.admin import DescribeProducersRequest
-from rawkafka import batch, lz4_frame, repacked, string
-from records import WAIT_SECONDS, eventually, read_partition
-from records import produce as produce_all
+
+from support.clients.anyrequest import only_partition, produce, send_request
+from support.clients.rawkafka import batch, lz4_frame, repacked, string
+from support.clients.records import WAIT_SECONDS, eventually, read_partition
+from support.clients.records import produce as produce_all
 
 OUT_OF_ORDER = KafkaError.OUT_OF_ORDER_SEQUENCE_NUMBER
 UNKNOWN_SERVER_ERROR = KafkaError.UNKNOWN

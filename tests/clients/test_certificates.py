@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 import pytest
 from confluent_kafka import KafkaError, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import DevCluster, headrace
-from records import WAIT_SECONDS, eventually
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import DevCluster, headrace
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

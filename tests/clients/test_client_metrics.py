@@ -10,12 +10,13 @@ import uuid
 import httpx
 import pytest
 from confluent_kafka import Consumer, Producer
-from devcluster import DevCluster, headrace, resident_mib
-from javatools import JavaTools
 from prometheus_client.parser import text_string_to_metric_families
-from rawkafka import RawConnection
-from records import eventually, produce
-from steadyload import make_topic
+
+from support.clients.javatools import JavaTools
+from support.clients.rawkafka import RawConnection
+from support.clients.records import eventually, produce
+from support.clients.steadyload import make_topic
+from support.nodes.devcluster import DevCluster, headrace, resident_mib
 
 SUBSCRIBE, PUSH = 71, 72
 INVALID_RECORD, TELEMETRY_TOO_LARGE = 87, 118

@@ -9,10 +9,11 @@ import pytest
 from aiokafka import AIOKafkaConsumer
 from aiokafka import TopicPartition as AioPartition
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from javatools import JavaTools
 from kafka import KafkaConsumer
 from kafka import TopicPartition as KpPartition
-from records import WAIT_SECONDS, eventually
+
+from support.clients.javatools import JavaTools
+from support.clients.records import WAIT_SECONDS, eventually
 
 COMPACTED = {
     "cleanup_policy": "compact",

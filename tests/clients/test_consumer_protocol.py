@@ -15,9 +15,10 @@ from confluent_kafka import (
     Producer,
     TopicPartition,
 )
-from javatools import JVM, JavaTools
-from members import CONSUMER_PROTOCOL, assigned_partitions, member, poll_all
-from records import WAIT_SECONDS, eventually
+
+from support.clients.javatools import JVM, JavaTools
+from support.clients.members import CONSUMER_PROTOCOL, assigned_partitions, member, poll_all
+from support.clients.records import WAIT_SECONDS, eventually
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

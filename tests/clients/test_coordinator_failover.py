@@ -10,13 +10,14 @@ import itertools
 from functools import partial
 
 import pytest
-from anyrequest import send_request
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 from kafka.protocol.admin import DescribeTransactionsRequest
 from kafka.protocol.metadata import FindCoordinatorRequest
-from rawkafka import RawConnection
-from records import WAIT_SECONDS, eventually
+
+from support.clients.anyrequest import send_request
+from support.clients.rawkafka import RawConnection
+from support.clients.records import WAIT_SECONDS, eventually
 
 TRANSACTION = 1
 # State before failover -> (state after it, whether the first record ends up committed).

@@ -8,16 +8,17 @@ import threading
 import time
 from pathlib import Path
 
-import steadyload
-from anyrequest import fetch, only_partition, send_request
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from kafka.protocol.admin import DeleteRecordsRequest
 from kafka.protocol.consumer import OffsetForLeaderEpochRequest
 from kafka.protocol.metadata import MetadataRequest
-from rawkafka import Produced, RawConnection, batch
-from records import WAIT_SECONDS, consume, eventually, produce, read_partition
 
 from headrace.cli.clients.consumer import GroupConsumer
+
+from support.clients import steadyload
+from support.clients.anyrequest import fetch, only_partition, send_request
+from support.clients.rawkafka import Produced, RawConnection, batch
+from support.clients.records import WAIT_SECONDS, consume, eventually, produce, read_partition
 
 
 def broker_on(cluster, address):

@@ -5,7 +5,6 @@ from __future__ import annotations
 import struct
 
 import pytest
-from anyrequest import only_partition, send_request
 from confluent_kafka import KafkaError
 from kafka.protocol.admin import DescribeGroupsRequest
 from kafka.protocol.consumer import (
@@ -16,8 +15,10 @@ from kafka.protocol.consumer import (
     SyncGroupRequest,
 )
 from kafka.protocol.metadata import FindCoordinatorRequest
-from rawkafka import RawConnection
-from records import eventually
+
+from support.clients.anyrequest import only_partition, send_request
+from support.clients.rawkafka import RawConnection
+from support.clients.records import eventually
 
 GROUP_KEY_TYPE = 0
 SHORTEST_SESSION_MS = 6_000

@@ -9,10 +9,19 @@ import struct
 
 import pytest
 from confluent_kafka import KafkaError
-from devcluster import peak_mib, reset_peak, resident_mib
-from rawkafka import API_VERSIONS, METADATA, PRODUCE, RawConnection, batch, crc32c, string
-from records import eventually, produce, read_partition
-from seed import SEED
+
+from support.clients.rawkafka import (
+    API_VERSIONS,
+    METADATA,
+    PRODUCE,
+    RawConnection,
+    batch,
+    crc32c,
+    string,
+)
+from support.clients.records import eventually, produce, read_partition
+from support.inputs.seed import SEED
+from support.nodes.devcluster import peak_mib, reset_peak, resident_mib
 
 MIB = 1 << 20
 # Allowed lasting growth. A request may decode into 64 MiB, and the allocator retains about as much

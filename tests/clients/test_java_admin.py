@@ -10,13 +10,14 @@ import pytest
 
 sys.path.insert(0, str(Path(__file__).parent / "java"))
 
-from javatools import JavaTools
 from transcript import ADMIN, VERSION, check, documented_differences, read_admin, run_admin_check
+
+from support.clients.javatools import JavaTools
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 
 @pytest.mark.integration

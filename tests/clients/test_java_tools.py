@@ -8,10 +8,11 @@ import sys
 from pathlib import Path
 
 import pytest
-from anyrequest import produce
-from devcluster import DevCluster
-from javatools import JavaTools
-from rawkafka import batch
+
+from support.clients.anyrequest import produce
+from support.clients.javatools import JavaTools
+from support.clients.rawkafka import batch
+from support.nodes.devcluster import DevCluster
 
 sys.path.insert(0, str(Path(__file__).parent / "java"))
 

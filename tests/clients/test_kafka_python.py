@@ -9,7 +9,8 @@ import pytest
 from kafka import KafkaConsumer, KafkaProducer, TopicPartition
 from kafka.admin import ConfigResource, ConfigResourceType, KafkaAdminClient, NewTopic
 from kafka.errors import InvalidReplicationFactorError, TopicAlreadyExistsError
-from records import RECENT_MS, eventually
+
+from support.clients.records import RECENT_MS, eventually
 
 WAIT_SECONDS = 60
 

@@ -7,7 +7,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from nodetools import node_modules
+
+from support.clients.nodetools import node_modules
 
 PROJECT_DIR = Path(__file__).parent / "kafkajs"
 RUN_SECONDS = 200

@@ -6,7 +6,8 @@ import json
 import subprocess
 
 import pytest
-from records import eventually
+
+from support.clients.records import eventually
 
 RUN_SECONDS = 60
 pytestmark = pytest.mark.integration

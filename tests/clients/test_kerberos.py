@@ -15,12 +15,27 @@ from pathlib import Path
 
 import kafka
 import pytest
-from anyrequest import produce, send_request
-from devcluster import ROOT, DevCluster, headrace
-from freeport import free_port
-from javatools import JavaTools
 from kafka.protocol.producer import ProduceRequest
-from kdc import (
+
+from headrace.settings import load
+
+from support.clients.anyrequest import produce, send_request
+from support.clients.javatools import JavaTools
+from support.clients.rawkafka import RawConnection, batch, string
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT, DevCluster, headrace
+from support.nodes.freeport import free_port
+from support.nodes.logins import (
+    SASL_AUTHENTICATE,
+    SASL_HANDSHAKE,
+    allow,
+    create_user,
+    read_log,
+    set_properties,
+)
+from support.nodes.nodeprocess import admin_get, start_and_expect_exit
+from support.nodes.securedcluster import create, settings
+from support.services.kdc import (
     BROKER_PRINCIPALS,
     FOREIGN_REALM,
     REALM,
@@ -31,13 +46,6 @@ from kdc import (
     run,
     running_kdc,
 )
-from logins import SASL_AUTHENTICATE, SASL_HANDSHAKE, allow, create_user, read_log, set_properties
-from nodeprocess import admin_get, start_and_expect_exit
-from rawkafka import RawConnection, batch, string
-from records import eventually
-from securedcluster import create, settings
-
-from headrace.settings import load
 
 pytestmark = pytest.mark.integration
 

@@ -20,7 +20,8 @@ from confluent_kafka.admin import (
     NewTopic,
     OffsetSpec,
 )
-from records import WAIT_SECONDS, consume, eventually, produce
+
+from support.clients.records import WAIT_SECONDS, consume, eventually, produce
 
 DAY_MS = 86_400_000
 

@@ -15,8 +15,16 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import OffsetSpec
-from members import member, poll_all
-from records import RECENT_MS, WAIT_SECONDS, consume, eventually, produce, read_partition
+
+from support.clients.members import member, poll_all
+from support.clients.records import (
+    RECENT_MS,
+    WAIT_SECONDS,
+    consume,
+    eventually,
+    produce,
+    read_partition,
+)
 
 CODECS = ["none", "gzip", "snappy", "lz4", "zstd"]
 

@@ -9,11 +9,12 @@ from pathlib import Path
 import kafka
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from devcluster import ROOT, DevCluster, headrace
-from javatools import JavaTools
-from linking import Side
-from nodetools import node_modules
-from records import consume, eventually
+
+from support.clients.javatools import JavaTools
+from support.clients.nodetools import node_modules
+from support.clients.records import consume, eventually
+from support.nodes.devcluster import ROOT, DevCluster, headrace
+from support.nodes.linking import Side
 
 HERE = Path(__file__).parent
 TOPIC = "prices"

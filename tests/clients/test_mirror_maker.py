@@ -11,8 +11,9 @@ from typing import TYPE_CHECKING
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource, NewTopic
-from javatools import JVM, JavaTools
-from records import eventually
+
+from support.clients.javatools import JVM, JavaTools
+from support.clients.records import eventually
 
 sys.path.insert(0, str(Path(__file__).parent / "compat"))
 

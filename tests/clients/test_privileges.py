@@ -5,15 +5,16 @@ from __future__ import annotations
 import time
 
 import pytest
-from anyrequest import send_request
 from confluent_kafka import KafkaError
 from confluent_kafka.admin import AdminClient
 from kafka.protocol.admin import AlterConfigsRequest, IncrementalAlterConfigsRequest
-from logins import CLUSTER, allow, connect, create_user, http, set_properties
-from records import WAIT_SECONDS, eventually
-from securedcluster import TOPIC, as_ann, create, settings
 
 from headrace.cli.clients.consumer import GroupConsumer
+
+from support.clients.anyrequest import send_request
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.logins import CLUSTER, allow, connect, create_user, http, set_properties
+from support.nodes.securedcluster import TOPIC, as_ann, create, settings
 
 DENIED = KafkaError.CLUSTER_AUTHORIZATION_FAILED
 BROKER = 4

@@ -8,7 +8,6 @@ from functools import partial
 from pathlib import Path
 
 import pytest
-from anyrequest import fetch, only_partition, produce, send_request
 from confluent_kafka import (
     Consumer,
     KafkaError,
@@ -18,8 +17,17 @@ from confluent_kafka import (
 )
 from confluent_kafka.admin import NewTopic
 from kafka.protocol.consumer import ListOffsetsRequest
-from rawkafka import API_VERSIONS, LIST_OFFSETS, PRODUCE, RawConnection, batch, string
-from records import RECENT_MS, eventually, read_partition
+
+from support.clients.anyrequest import fetch, only_partition, produce, send_request
+from support.clients.rawkafka import (
+    API_VERSIONS,
+    LIST_OFFSETS,
+    PRODUCE,
+    RawConnection,
+    batch,
+    string,
+)
+from support.clients.records import RECENT_MS, eventually, read_partition
 
 PAGE = Path(__file__).parents[2] / "docs/protocol/api-versions.md"
 SASL_HANDSHAKE, FIND_COORDINATOR, OFFSET_FOR_LEADER_EPOCH, FETCH = 17, 10, 23, 1

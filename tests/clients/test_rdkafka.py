@@ -5,7 +5,8 @@ from __future__ import annotations
 import subprocess
 
 import pytest
-from rustclient import PROGRAM
+
+from support.clients.rustclient import PROGRAM
 
 RUN_SECONDS = 200
 pytestmark = pytest.mark.integration

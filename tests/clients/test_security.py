@@ -19,11 +19,12 @@ from confluent_kafka.admin import (
     ResourcePatternType,
     ResourceType,
 )
-from devcluster import DevCluster, headrace, resident_mib
-from javatools import JavaTools
 from kafka import KafkaAdminClient
-from records import WAIT_SECONDS, eventually
-from securedcluster import (
+
+from support.clients.javatools import JavaTools
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import DevCluster, headrace, resident_mib
+from support.nodes.securedcluster import (
     PASSWORD,
     TOPIC,
     as_ann,

@@ -5,11 +5,12 @@ import json
 import httpx
 import pytest
 from confluent_kafka import Producer, ShareConsumer
-from devcluster import headrace
-from readback import read_back, values
-from records import eventually
 
 from share_backoff import WORKERS, create_queue, work
+
+from support.clients.readback import read_back, values
+from support.clients.records import eventually
+from support.nodes.devcluster import headrace
 
 CLIENTS = ["librdkafka", pytest.param("java", marks=pytest.mark.integration)]
 

@@ -11,10 +11,11 @@ from confluent_kafka.admin import (
     ConfigResource,
     NewPartitions,
 )
-from javatools import JavaTools
-from readback import read_back, values
-from records import WAIT_SECONDS, eventually
-from steadyload import leaders, make_topic
+
+from support.clients.javatools import JavaTools
+from support.clients.readback import read_back, values
+from support.clients.records import WAIT_SECONDS, eventually
+from support.clients.steadyload import leaders, make_topic
 
 
 @pytest.fixture

@@ -7,8 +7,9 @@ import subprocess
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from javatools import JVM, JavaTools
-from records import WAIT_SECONDS, eventually, produce
+
+from support.clients.javatools import JVM, JavaTools
+from support.clients.records import WAIT_SECONDS, eventually, produce
 
 TOOLS = "org.apache.kafka.tools"
 GROUPS = f"{TOOLS}.consumer.group.ShareGroupCommand"

@@ -10,8 +10,9 @@ from typing import TYPE_CHECKING
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from javatools import JVM, JavaTools
-from records import eventually
+
+from support.clients.javatools import JVM, JavaTools
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

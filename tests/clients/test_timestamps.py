@@ -6,11 +6,12 @@ import time
 from functools import partial
 
 import pytest
-from anyrequest import fetch, list_offset, produce
 from confluent_kafka import KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource
-from rawkafka import batch
-from records import RECENT_MS, WAIT_SECONDS, eventually, read_partition
+
+from support.clients.anyrequest import fetch, list_offset, produce
+from support.clients.rawkafka import batch
+from support.clients.records import RECENT_MS, WAIT_SECONDS, eventually, read_partition
 
 HOUR_MS = 3_600_000
 CREATE_TIME, LOG_APPEND_TIME = 1, 2

@@ -18,13 +18,14 @@ from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from devcluster import DevCluster, headrace
-from freeport import free_port
-from javatools import JavaTools
 from kafka import KafkaAdminClient
 from kafka.net.sasl.oauth import AbstractTokenProvider
-from records import WAIT_SECONDS, eventually
-from securedcluster import create, java_client_config, settings
+
+from support.clients.javatools import JavaTools
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.freeport import free_port
+from support.nodes.securedcluster import create, java_client_config, settings
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

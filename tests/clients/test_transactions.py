@@ -12,7 +12,8 @@ from confluent_kafka import (
     TopicPartition,
 )
 from confluent_kafka.admin import NewTopic
-from records import WAIT_SECONDS, consume, eventually, read_partition
+
+from support.clients.records import WAIT_SECONDS, consume, eventually, read_partition
 
 
 @pytest.fixture

@@ -3,12 +3,13 @@
 import asyncio
 
 import pytest
-from nodesettings import small_node
 
 from headrace.bridge.client import Engine
 from headrace.cluster.api import Cluster, KafkaAdmin
 from headrace.cluster.kafka import Kafka, User
 from headrace.node.engine_config import engine_config_json
+
+from support.nodes.nodesettings import small_node
 
 ROOT = User(("User:root",), "127.0.0.1")
 

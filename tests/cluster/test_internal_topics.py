@@ -10,11 +10,12 @@ from pathlib import Path
 import httpx
 import pytest
 import yaml
-from devcluster import DevCluster
-from forkedcli import run_cli
 
 from headrace.cluster.internal_topics import INTERNAL_TOPICS, STATE_TOPICS
 from headrace.dropin.main import main as kafka_tool
+
+from support.nodes.devcluster import DevCluster
+from support.nodes.forkedcli import run_cli
 
 NAMES = Path(__file__).parents[2] / "broker/engine/crates/controller/src/names.rs"
 # Kafka's metadata does not flag these, so the broker would delete them.

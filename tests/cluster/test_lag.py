@@ -7,9 +7,6 @@ from types import SimpleNamespace
 import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka import TopicPartition as Position
-from grouplag import begin_transaction, cli, cli_json, commit, fill, metric, proxy_lags
-from records import WAIT_SECONDS, eventually
-from seed import SEED
 
 from headrace.bridge.peers import Peers
 from headrace.cluster.api import KafkaAdmin
@@ -22,6 +19,18 @@ from headrace.cluster.lag_monitor import GroupLags
 from headrace.cluster.topic_spec import TopicSpec
 from headrace.cluster.transport import TopicPartition
 from headrace.errors import InvalidArgumentError
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.inputs.seed import SEED
+from support.nodes.grouplag import (
+    begin_transaction,
+    cli,
+    cli_json,
+    commit,
+    fill,
+    metric,
+    proxy_lags,
+)
 
 DAY_S = 86_400
 LAG = "headrace_consumer_group_lag"

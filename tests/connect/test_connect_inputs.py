@@ -6,8 +6,6 @@ import json
 import os
 
 import pytest
-from forkedcli import run_cli
-from manual import example
 
 from headrace.cli.connect import manifest
 from headrace.connect import endpoint, provision
@@ -15,6 +13,9 @@ from headrace.connect.reconcile import Desired
 from headrace.connect.secrets import is_literal_secret, redact
 from headrace.connect.status import root_cause
 from headrace.readers.textfile import InputError
+
+from support.inputs.manual import example
+from support.nodes.forkedcli import run_cli
 
 CONFIG = {"connector.class": "Sink", "topics": "a,é", "code": "0815"}
 FILES = {

@@ -6,12 +6,13 @@ import asyncio
 import json
 
 import pytest
-from fakeworker import worker
 
 from headrace.connect import restarts
 from headrace.connect.monitor import ConnectMonitor
 from headrace.connect.provision import HEARTBEAT
 from headrace.connect.status import parse_connector
+
+from support.doubles.fakeworker import worker
 
 
 def connector(task: str, state: str = "RUNNING", config: dict | None = None):

@@ -9,13 +9,14 @@ from pathlib import Path
 import pytest
 import yaml
 from confluent_kafka.admin import AdminClient
-from connectworker import REST_PASSWORD, worker
-from forkedcli import run_cli
-from manual import example
-from mysqlserver import mysql
-from readback import read_back, values
-from records import eventually
-from securedcluster import PASSWORD, java_client_config, secured_cluster, settings
+
+from support.clients.readback import read_back, values
+from support.clients.records import eventually
+from support.inputs.manual import example
+from support.nodes.forkedcli import run_cli
+from support.nodes.securedcluster import PASSWORD, java_client_config, secured_cluster, settings
+from support.services.connectworker import REST_PASSWORD, worker
+from support.services.mysqlserver import mysql
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 WAIT_SECONDS = 180

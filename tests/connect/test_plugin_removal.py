@@ -4,8 +4,9 @@ import json
 import zipfile
 
 import pytest
-from fakeworker import worker
-from forkedcli import run_cli
+
+from support.doubles.fakeworker import worker
+from support.nodes.forkedcli import run_cli
 
 CLASSES = ("com/acme/LedgerConnector", "com/acme/AvroConverter", "com/acme/Mask$Value")
 STARTING = 503, {"message": "Worker is still starting up."}

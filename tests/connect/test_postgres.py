@@ -14,21 +14,22 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-import connectguide
 import pytest
 import yaml
 from confluent_kafka.admin import AdminClient
-from connectworker import REST_PASSWORD, Postgres, postgres, worker
-from forkedcli import run_cli
-from logins import http
-from manual import example
-from pgtypes import CHANGED, EXACT, PREAMBLE
-from readback import read_back, values
-from records import eventually
-from securedcluster import PASSWORD, java_client_config, secured_cluster, settings
+
+from support.clients.readback import read_back, values
+from support.clients.records import eventually
+from support.inputs import connectguide
+from support.inputs.manual import example
+from support.inputs.pgtypes import CHANGED, EXACT, PREAMBLE
+from support.nodes.forkedcli import run_cli
+from support.nodes.logins import http
+from support.nodes.securedcluster import PASSWORD, java_client_config, secured_cluster, settings
+from support.services.connectworker import REST_PASSWORD, Postgres, postgres, worker
 
 if TYPE_CHECKING:
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 WAIT_SECONDS = 240

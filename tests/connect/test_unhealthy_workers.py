@@ -3,8 +3,9 @@
 import json
 
 import pytest
-from fakeworker import worker
-from forkedcli import run_cli
+
+from support.doubles.fakeworker import worker
+from support.nodes.forkedcli import run_cli
 
 CONFIG = {"name": "x", "connector.class": "a.Sink"}
 

@@ -6,8 +6,9 @@ import shutil
 from typing import TYPE_CHECKING
 
 import pytest
-from nodetools import axe_source
 from playwright.sync_api import expect, sync_playwright
+
+from support.clients.nodetools import axe_source
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

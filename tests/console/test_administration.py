@@ -6,8 +6,9 @@ from urllib.parse import quote
 import httpx
 import pytest
 from confluent_kafka import KafkaException, Producer
-from devcluster import headrace
 from playwright.sync_api import expect
+
+from support.nodes.devcluster import headrace
 
 
 @pytest.fixture

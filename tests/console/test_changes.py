@@ -14,8 +14,9 @@ from confluent_kafka.admin import (
     ConfigResource,
     NewTopic,
 )
-from devcluster import DevCluster, headrace
 from playwright.sync_api import expect
+
+from support.nodes.devcluster import DevCluster, headrace
 
 TOPIC, GROUP = "orders", "billing"
 

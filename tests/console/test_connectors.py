@@ -7,20 +7,21 @@ import os
 from dataclasses import dataclass
 from pathlib import Path
 
-import connectguide
 import pytest
 import yaml
-from connectworker import REST_PASSWORD, Postgres, postgres, worker
-from devcluster import ROOT, DevCluster
-from forkedcli import run_cli
-from freeport import free_port
-from logins import http
-from manual import example
-from playbooks import play
 from playwright.sync_api import expect
-from readback import read_back, values
-from records import eventually
-from securedcluster import PASSWORD, secured_cluster, settings
+
+from support.clients.readback import read_back, values
+from support.clients.records import eventually
+from support.hosts.playbooks import play
+from support.inputs import connectguide
+from support.inputs.manual import example
+from support.nodes.devcluster import ROOT, DevCluster
+from support.nodes.forkedcli import run_cli
+from support.nodes.freeport import free_port
+from support.nodes.logins import http
+from support.nodes.securedcluster import PASSWORD, secured_cluster, settings
+from support.services.connectworker import REST_PASSWORD, Postgres, postgres, worker
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(900)]
 WAIT_SECONDS = 180

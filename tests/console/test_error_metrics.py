@@ -7,9 +7,10 @@ from contextlib import closing
 import httpx
 import pytest
 from confluent_kafka import TopicPartition
-from devcluster import headrace
 
 from headrace.cli.clients.consumer import GroupConsumer
+
+from support.nodes.devcluster import headrace
 
 
 @pytest.mark.parametrize("protocol", ["classic", "consumer"])

@@ -7,10 +7,11 @@ import re
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from devcluster import DevCluster
 from playwright.sync_api import expect
 
 from headrace.console.app import PAGES
+
+from support.nodes.devcluster import DevCluster
 
 BURST_RECORDS = 10_000
 

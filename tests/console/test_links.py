@@ -8,10 +8,11 @@ from http import HTTPStatus
 
 import httpx
 import pytest
-from devcluster import DevCluster, headrace
 from playwright.sync_api import expect
-from records import eventually, produce
-from securedcluster import PASSWORD, create, secured_cluster, settings
+
+from support.clients.records import eventually, produce
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.securedcluster import PASSWORD, create, secured_cluster, settings
 
 SAME_ORIGIN = {"sec-fetch-site": "same-origin"}
 

@@ -9,14 +9,15 @@ import httpx
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import DevCluster
-from linking import Link, Side
 from playwright.sync_api import expect
-from records import eventually
-from transforms import Commands
 
 from headrace.console.app import PAGES
 from headrace.console.pages.links import ACTIONS
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster
+from support.nodes.linking import Link, Side
+from support.nodes.transforms import Commands
 
 # The replicas of each partition. Node 2 fails. Each topic has a group of the same name.
 TOPICS = {"replicated": [[2, 0, 1]], "partial": [[0], [2]], "offline": [[2]]}

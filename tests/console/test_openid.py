@@ -8,11 +8,12 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from devcluster import DevCluster, headrace
-from freeport import free_port
-from nodetools import node_modules
 from playwright.sync_api import expect
-from securedcluster import TOPIC, create, settings
+
+from support.clients.nodetools import node_modules
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.freeport import free_port
+from support.nodes.securedcluster import TOPIC, create, settings
 
 PROVIDER_DIRECTORY = Path(__file__).with_name("openid-provider")
 CLIENT, SECRET = "headrace-console", "a secret"

@@ -12,8 +12,9 @@ import httpx
 import pytest
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import padding, rsa
-from devcluster import DevCluster
-from records import eventually
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster
 
 PUBLIC_URL = "https://console.example"
 DISCOVERY = "/.well-known/openid-configuration"

@@ -7,7 +7,8 @@ import json
 import httpx
 import pytest
 from playwright.sync_api import expect
-from readback import read_back
+
+from support.clients.readback import read_back
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
 # The schema, and the payload of {"id": 1} by the format's specification.

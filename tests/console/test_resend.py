@@ -5,9 +5,10 @@ import json
 import httpx
 import pytest
 from confluent_kafka import Producer
-from devcluster import headrace
 from playwright.sync_api import expect
-from readback import read_back
+
+from support.clients.readback import read_back
+from support.nodes.devcluster import headrace
 
 PROTO = 'syntax = "proto3"; message Money { int64 cents = 1; } message Order { int64 id = 1; }'
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 18, "scale": 2}

@@ -12,8 +12,9 @@ import pytest
 from avro.io import BinaryEncoder, DatumWriter
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import DevCluster
 from playwright.sync_api import expect
+
+from support.nodes.devcluster import DevCluster
 
 RECORDS, PARTITIONS = 1_000_000, 12
 ORDER = """{"type": "record", "name": "Order", "fields": [

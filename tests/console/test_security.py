@@ -6,7 +6,8 @@ from http import HTTPStatus
 
 import httpx
 import pytest
-from devcluster import DevCluster
+
+from support.nodes.devcluster import DevCluster
 
 
 @pytest.fixture(scope="module")

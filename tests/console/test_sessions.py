@@ -8,11 +8,12 @@ import itertools
 import httpx
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from devcluster import DevCluster
-from records import eventually
-from securedcluster import PASSWORD, TOPIC, create, deliver, settings
 
 from headrace.web.trust import trust
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster
+from support.nodes.securedcluster import PASSWORD, TOPIC, create, deliver, settings
 
 
 @pytest.fixture(scope="module")

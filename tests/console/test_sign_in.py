@@ -5,10 +5,11 @@ from __future__ import annotations
 import contextlib
 
 import pytest
-from devcluster import DevCluster, headrace
 from playwright.sync_api import expect
-from records import eventually
-from securedcluster import PASSWORD, TOPIC, secured_cluster
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.securedcluster import PASSWORD, TOPIC, secured_cluster
 
 
 @pytest.fixture(scope="module")

@@ -5,10 +5,11 @@ from __future__ import annotations
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import DevCluster
 from playwright.sync_api import expect
-from records import eventually
-from transforms import Commands
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster
+from support.nodes.transforms import Commands
 
 FUNCTION_TEMPLATE = """
 def transform(record):

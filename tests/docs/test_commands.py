@@ -12,21 +12,22 @@ import textwrap
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-import ansibleplugins
 import pytest
 import yaml
-from devcluster import DevCluster, headrace
-from forkedcli import run_cli
 from jsonschema import validate
-from manual import GUIDES, guide
-from nodeprocess import admin_get
-from records import eventually
-from steadyload import make_topic
 
 from headrace.cli.app import run
 from headrace.cli.cluster import apply as clusterapply
 from headrace.cli.security.apply import read
 from headrace.settings import check, parse
+
+from support.clients.records import eventually
+from support.clients.steadyload import make_topic
+from support.hosts import ansibleplugins
+from support.inputs.manual import GUIDES, guide
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.forkedcli import run_cli
+from support.nodes.nodeprocess import admin_get
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -3,7 +3,8 @@
 import re
 
 import yaml
-from manual import DOCS, GUIDES, SECTIONS
+
+from support.inputs.manual import DOCS, GUIDES, SECTIONS
 
 SITE = yaml.safe_load((DOCS.parent / "mkdocs.yml").read_text())
 ENTRIES = {title: target for entry in SITE["nav"] for title, target in entry.items()}

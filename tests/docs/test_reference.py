@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from manual import guide
-
 from headrace.cli import generate_reference as cli_reference
 from headrace.settings import generate_reference as settings_reference
 from headrace.settings.describe import properties
 from headrace.tuner import tuners
+
+from support.inputs.manual import guide
 
 
 def test_configuration_reference_is_current() -> None:

@@ -18,11 +18,12 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
-from devcluster import DevCluster, has_exited
-from forkedcli import run_cli
-from records import eventually
 
 from headrace.cli.dev.ports import DEFAULT_BASE_PORT, port_plan
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster, has_exited
+from support.nodes.forkedcli import run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,11 +1,12 @@
 """The commands of health checks and init containers."""
 
 import pytest
-from devcluster import ROOT
-from freeport import free_port
 
 from headrace.cli.dev.child import temporary_cluster
 from headrace.dropin.main import main
+
+from support.nodes.devcluster import ROOT
+from support.nodes.freeport import free_port
 
 
 @pytest.fixture(scope="module")

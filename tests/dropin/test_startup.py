@@ -7,11 +7,12 @@ import sys
 
 import pytest
 from confluent_kafka.admin import AdminClient
-from devcluster import ROOT
-from freeport import free_port
-from records import eventually
 
 from headrace.dropin.main import main
+
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT
+from support.nodes.freeport import free_port
 
 # The image's fixed ports would collide outside a container.
 PROGRAM = """

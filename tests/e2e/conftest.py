@@ -13,11 +13,12 @@ from typing import Any
 
 import httpx
 import pytest
-from hostsnapshot import Snapshot
-from playbooks import PlaybookResult, encrypt, play, play_until
 
 from headrace_infra import stacks
 from headrace_infra.local import podman
+
+from support.hosts.hostsnapshot import Snapshot
+from support.hosts.playbooks import PlaybookResult, encrypt, play, play_until
 
 ROOT = Path(__file__).parents[2]
 # test_cluster.py and test_upgrade.py cover the default of several health checks per restart.

@@ -8,14 +8,15 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-import flights
 import pytest
-import steadyload
-from linking import Side
-from playbooks import play
-from records import eventually
 
 from headrace_infra.local import podman
+
+from support.clients import steadyload
+from support.clients.records import eventually
+from support.hosts.playbooks import play
+from support.inputs import flights
+from support.nodes.linking import Side
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 ROOT = Path(__file__).parents[2]

@@ -9,17 +9,18 @@ import ssl
 import subprocess
 import tarfile
 
-import connectguide
 import httpx
 import pytest
 import yaml
-from playbooks import ANSIBLE_VARIABLE, ROOT, PlaybookResult, play
-from readback import read_back, values
-from records import eventually
 
 from headrace.readers.client_properties import read_properties
 from headrace_infra import down, stacks, up
 from headrace_infra.local import podman
+
+from support.clients.readback import read_back, values
+from support.clients.records import eventually
+from support.hosts.playbooks import ANSIBLE_VARIABLE, ROOT, PlaybookResult, play
+from support.inputs import connectguide
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(3000)]
 STACK = "connect"

@@ -11,9 +11,10 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import pytest
-import steadyload
 from confluent_kafka.admin import AdminClient
-from singlehost import newest_package
+
+from support.clients import steadyload
+from support.hosts.singlehost import newest_package
 
 if TYPE_CHECKING:
     from collections.abc import Callable

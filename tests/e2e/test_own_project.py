@@ -8,11 +8,12 @@ import subprocess
 import sys
 
 import pytest
-from manual import example
-from playbooks import ROOT
-from singlehost import newest_package
 
 from headrace_infra import engine
+
+from support.hosts.playbooks import ROOT
+from support.hosts.singlehost import newest_package
+from support.inputs.manual import example
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 PAGE = "collection.md"

@@ -7,11 +7,12 @@ import sys
 from contextlib import contextmanager
 
 import pytest
-import steadyload
 import yaml
 
 from headrace_infra import stacks, up
 from headrace_infra.local import leftovers, podman
+
+from support.clients import steadyload
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 TOPIC, RATE = "always-written", 200

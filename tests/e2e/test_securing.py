@@ -10,11 +10,12 @@ import subprocess
 import time
 
 import pytest
-import steadyload
 from confluent_kafka import KafkaException, Producer
 from confluent_kafka.admin import AdminClient
-from kdc import make_keytab
-from records import eventually
+
+from support.clients import steadyload
+from support.clients.records import eventually
+from support.services.kdc import make_keytab
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(4800)]
 TOPIC = "secured"

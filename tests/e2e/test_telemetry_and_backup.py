@@ -9,7 +9,8 @@ import tarfile
 import time
 
 import pytest
-from playbooks import ROOT
+
+from support.hosts.playbooks import ROOT
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1800)]
 # The hosts have no curl.

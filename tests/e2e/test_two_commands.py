@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from playbooks import ROOT, PlaybookResult, new_shell
-from records import eventually
 
 from headrace_infra import stacks, up
 from headrace_infra.local import leftovers, qemu
+
+from support.clients.records import eventually
+from support.hosts.playbooks import ROOT, PlaybookResult, new_shell
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -9,14 +9,15 @@ import sys
 
 import httpx
 import pytest
-from playbooks import ROOT, play
-from records import eventually
-from releasedpackage import COMMIT, released_package
-from singlehost import newest_package
-from steadyload import SteadyLoad, make_topic
 
 from headrace_infra import down, up
 from headrace_infra.local import podman
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic
+from support.hosts.playbooks import ROOT, play
+from support.hosts.singlehost import newest_package
+from support.released.releasedpackage import COMMIT, released_package
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(5400)]
 STACK, RATE, SECONDS = "upgrade", 200, 180

@@ -10,10 +10,11 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka import Producer, ShareConsumer
-from devcluster import DevCluster, headrace, resident_mib
-from linking import Link, Side
-from nodeprocess import is_healthy
-from records import WAIT_SECONDS, eventually
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import DevCluster, headrace, resident_mib
+from support.nodes.linking import Link, Side
+from support.nodes.nodeprocess import is_healthy
 
 AUDIT_LOG = "__audit_log"
 RETENTION_MS = 1_000

@@ -6,12 +6,13 @@ from pathlib import Path
 
 import httpx
 import pytest
-from anyrequest import send_request
 from confluent_kafka import Producer
-from devcluster import DevCluster, headrace
 from kafka.protocol.metadata import MetadataRequest
-from rawkafka import RawConnection
-from records import eventually
+
+from support.clients.anyrequest import send_request
+from support.clients.rawkafka import RawConnection
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster, headrace
 
 
 def test_only_producing_creates_a_topic(tmp_path):

@@ -7,7 +7,8 @@ import tarfile
 
 import yaml
 from confluent_kafka import Consumer, TopicPartition
-from devcluster import headrace
+
+from support.nodes.devcluster import headrace
 
 
 def test_backup_restores_into_a_new_cluster(start_cluster, tmp_path):

@@ -8,7 +8,8 @@ from typing import TYPE_CHECKING
 import yaml
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from records import eventually
+
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -8,14 +8,15 @@ from typing import TYPE_CHECKING
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from javatools import JavaTools
-from nodeprocess import admin_get
-from records import eventually
-from steadyload import make_topic
-from transactionload import TransactionLoad
+
+from support.clients.javatools import JavaTools
+from support.clients.records import eventually
+from support.clients.steadyload import make_topic
+from support.clients.transactionload import TransactionLoad
+from support.nodes.nodeprocess import admin_get
 
 if TYPE_CHECKING:
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 SEGMENT_BYTES = 1 << 20
 SETTINGS = {

@@ -7,15 +7,16 @@ import signal
 from contextlib import closing
 
 import pytest
-from anyrequest import send_request
 from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
-from devcluster import DevCluster, headrace
-from grouplag import commit, fill
 from kafka.protocol.consumer import OffsetFetchRequest
-from members import poll_all
-from rawkafka import API_VERSIONS, RawConnection
-from records import WAIT_SECONDS, eventually
-from steadyload import make_topic
+
+from support.clients.anyrequest import send_request
+from support.clients.members import poll_all
+from support.clients.rawkafka import API_VERSIONS, RawConnection
+from support.clients.records import WAIT_SECONDS, eventually
+from support.clients.steadyload import make_topic
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.grouplag import commit, fill
 
 TOPIC, GROUP = "orders", "billing"
 RD_KAFKA_OFFSET_STORED = -1000

@@ -6,10 +6,10 @@ import re
 from collections import Counter
 from pathlib import Path
 
-from grouplag import metric
-from nodeprocess import is_healthy
-from records import eventually
-from steadyload import SteadyLoad, elected_leaders, make_topic
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, elected_leaders, make_topic
+from support.nodes.grouplag import metric
+from support.nodes.nodeprocess import is_healthy
 
 TOPIC = "numbers"
 PARTITIONS = 6

@@ -5,7 +5,10 @@ from __future__ import annotations
 from pathlib import Path
 
 import pytest
-from damage import (
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, elected_leaders, make_topic, read_topic
+from support.nodes.damage import (
     flip_bit,
     largest_segment,
     overwrite,
@@ -13,10 +16,8 @@ from damage import (
     truncate_half,
     truncate_tail,
 )
-from devcluster import headrace
-from nodeprocess import admin_get, is_healthy
-from records import eventually
-from steadyload import SteadyLoad, elected_leaders, make_topic, read_topic
+from support.nodes.devcluster import headrace
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 TOPIC = "numbers"
 RECORDS = 6_000

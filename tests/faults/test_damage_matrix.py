@@ -7,11 +7,12 @@ from pathlib import Path
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import AdminClient
-from damage import flip_bit, truncate_half, wait_until_in_segment
-from devcluster import has_exited, headrace
-from nodeprocess import admin_get, is_healthy
-from records import eventually
-from steadyload import SteadyLoad, elected_leaders, make_topic, read_topic
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, elected_leaders, make_topic, read_topic
+from support.nodes.damage import flip_bit, truncate_half, wait_until_in_segment
+from support.nodes.devcluster import has_exited, headrace
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(1800)]
 TOPIC = "numbers"

@@ -12,21 +12,21 @@ from typing import TYPE_CHECKING, Any
 import httpx
 import pytest
 import yaml
-from devcluster import has_exited
-from nodeprocess import admin_get, is_healthy
-from objectstores import Operator
-from records import eventually
-from seed import SEED
 
 from .history import consumers
 from .history.faults import Fault
 from .history.run import checked_clients, end_faults, wait_for_progress
 from .history.workload import EVENT_PARTITIONS, EVENTS, WAIT_SECONDS, Workload
+from support.clients.records import eventually
+from support.inputs.seed import SEED
+from support.nodes.devcluster import has_exited
+from support.nodes.nodeprocess import admin_get, is_healthy
+from support.services.objectstores import Operator
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 pytestmark = [pytest.mark.long, pytest.mark.random, pytest.mark.timeout(2400)]
 

@@ -12,8 +12,9 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import has_exited
-from records import eventually, read_partition
+
+from support.clients.records import eventually, read_partition
+from support.nodes.devcluster import has_exited
 
 SPARE_DESCRIPTORS = 200
 SEGMENTS = 600

@@ -13,10 +13,11 @@ from typing import TYPE_CHECKING
 import pytest
 from confluent_kafka import KafkaError, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient
-from devcluster import ROOT, DevCluster
-from nodeprocess import admin_get, is_healthy
-from records import eventually, read_partition
-from steadyload import make_topic
+
+from support.clients.records import eventually, read_partition
+from support.clients.steadyload import make_topic
+from support.nodes.devcluster import ROOT, DevCluster
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

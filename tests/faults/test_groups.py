@@ -8,8 +8,9 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
-from members import assigned_partitions, member
-from steadyload import SteadyLoad, make_topic
+
+from support.clients.members import assigned_partitions, member
+from support.clients.steadyload import SteadyLoad, make_topic
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -10,11 +10,12 @@ import httpx
 import yaml
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import headrace
-from forkedcli import run_cli
-from nodeprocess import admin_get, is_healthy
-from records import consume, eventually, produce
-from steadyload import SteadyLoad, leaders, make_topic
+
+from support.clients.records import consume, eventually, produce
+from support.clients.steadyload import SteadyLoad, leaders, make_topic
+from support.nodes.devcluster import headrace
+from support.nodes.forkedcli import run_cli
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 SECONDS = 150
 MOVES = "/v1/partitions/reconfigurations"

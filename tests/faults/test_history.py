@@ -11,11 +11,11 @@ import time
 from collections import Counter
 
 import pytest
-from seed import SEED
 
 from .history import checker, faults
 from .history.run import GROUPS, checked_clients, end_faults
 from .history.workload import EVENT_PARTITIONS, WAIT_SECONDS, Workload, partition_name
+from support.inputs.seed import SEED
 
 pytestmark = [pytest.mark.long, pytest.mark.random, pytest.mark.timeout(2400)]
 

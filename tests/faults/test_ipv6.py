@@ -14,10 +14,11 @@ import pytest
 import yaml
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import ROOT
-from freeport import free_port
-from nodeprocess import is_healthy
-from records import eventually
+
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT
+from support.nodes.freeport import free_port
+from support.nodes.nodeprocess import is_healthy
 
 LOOPBACK = "::1"
 SERVICES = ("rpc_server", "admin", "schema_registry", "http_proxy")

@@ -7,9 +7,19 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Producer
-from grouplag import begin_transaction, cli, cli_json, commit, fill, get, metric, proxy_lags
-from members import member
-from records import eventually
+
+from support.clients.members import member
+from support.clients.records import eventually
+from support.nodes.grouplag import (
+    begin_transaction,
+    cli,
+    cli_json,
+    commit,
+    fill,
+    get,
+    metric,
+    proxy_lags,
+)
 
 pytestmark = pytest.mark.long
 

@@ -5,8 +5,8 @@ from __future__ import annotations
 import struct
 import time
 
-from devcluster import resident_mib
-from rawkafka import RawConnection
+from support.clients.rawkafka import RawConnection
+from support.nodes.devcluster import resident_mib
 
 IDLE_MIB = 120
 SETTLE_SECONDS = 10

@@ -10,7 +10,8 @@ from pathlib import Path
 import pytest
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewPartitions, NewTopic
-from nodeprocess import start_and_expect_exit
+
+from support.nodes.nodeprocess import start_and_expect_exit
 
 USAGE = 2
 

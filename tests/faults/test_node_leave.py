@@ -9,10 +9,11 @@ import sys
 import time
 
 import httpx
-from devcluster import ROOT, has_exited, headrace
-from nodeprocess import admin_get, is_healthy
-from records import eventually
-from steadyload import SteadyLoad, make_topic
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic
+from support.nodes.devcluster import ROOT, has_exited, headrace
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 SECONDS = 90
 

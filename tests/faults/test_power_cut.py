@@ -6,13 +6,14 @@ import struct
 import subprocess
 
 import pytest
-from devcluster import DevCluster
-from nodeprocess import is_healthy
-from records import eventually
-from steadyload import SteadyLoad, make_topic
 
 import cloud_volume
 import loads
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic
+from support.nodes.devcluster import DevCluster
+from support.nodes.nodeprocess import is_healthy
 
 pytestmark = pytest.mark.long
 # Stops all I/O at once, and writes neither dirty pages nor XFS's log.

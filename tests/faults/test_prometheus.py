@@ -17,13 +17,14 @@ from typing import TYPE_CHECKING
 import httpx
 import pytest
 from confluent_kafka import Producer
-from devcluster import ROOT, DevCluster, has_exited
-from freeport import free_port
-from grouplag import begin_transaction, cli, commit, fill, get
-from javatools import cache_dir
-from linking import Link, Side
-from records import WAIT_SECONDS, eventually
-from transforms import Commands
+
+from support.clients.javatools import cache_dir
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import ROOT, DevCluster, has_exited
+from support.nodes.freeport import free_port
+from support.nodes.grouplag import begin_transaction, cli, commit, fill, get
+from support.nodes.linking import Link, Side
+from support.nodes.transforms import Commands
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -10,12 +10,18 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
-from damage import largest_segment, produce_and_stop, truncate_tail, wait_until_replicated
-from devcluster import headrace
-from forkedcli import run_cli
-from nodeprocess import admin_get, is_healthy
-from records import eventually
-from steadyload import SteadyLoad, leaders, make_topic, read_topic
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, leaders, make_topic, read_topic
+from support.nodes.damage import (
+    largest_segment,
+    produce_and_stop,
+    truncate_tail,
+    wait_until_replicated,
+)
+from support.nodes.devcluster import headrace
+from support.nodes.forkedcli import run_cli
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 TOPIC = "numbers"
 CONTROLLER = "headrace/controller"

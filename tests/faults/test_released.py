@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from devcluster import DevCluster
-from releasedarchive import ARCHIVE_DIR, NODES, unpack
-from releaseddata import check
+
+from support.nodes.devcluster import DevCluster
+from support.released.releasedarchive import ARCHIVE_DIR, NODES, unpack
+from support.released.releaseddata import check
 
 ARCHIVES = sorted(ARCHIVE_DIR.glob("*.tar.xz"))
 

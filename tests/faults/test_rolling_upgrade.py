@@ -6,12 +6,13 @@ import signal
 import subprocess
 
 import pytest
-from devcluster import DevCluster, has_exited
-from nodeprocess import admin_get
-from records import eventually
-from releasedpackage import COMMIT, released_command
-from steadyload import SteadyLoad, make_topic
-from transactionload import TransactionLoad
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic
+from support.clients.transactionload import TransactionLoad
+from support.nodes.devcluster import DevCluster, has_exited
+from support.nodes.nodeprocess import admin_get
+from support.released.releasedpackage import COMMIT, released_command
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 PARTITIONS, WORKERS, SECONDS = 6, 8, 120

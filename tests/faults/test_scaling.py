@@ -9,17 +9,18 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING
 
 import yaml
-from devcluster import ROOT, headrace
-from freeport import free_port
-from nodeprocess import admin_get, is_healthy
-from records import eventually
-from steadyload import SteadyLoad, make_topic
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic
+from support.nodes.devcluster import ROOT, headrace
+from support.nodes.freeport import free_port
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 TOPIC, PARTITIONS = "orders", 36
 SECONDS = 150

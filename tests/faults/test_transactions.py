@@ -10,10 +10,11 @@ import random
 import time
 
 import pytest
-from records import eventually
-from seed import SEED
-from steadyload import make_topic
-from transactionload import TransactionLoad
+
+from support.clients.records import eventually
+from support.clients.steadyload import make_topic
+from support.clients.transactionload import TransactionLoad
+from support.inputs.seed import SEED
 
 TOPIC = "tortured"
 PARTITIONS = 6

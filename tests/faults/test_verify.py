@@ -6,13 +6,14 @@ import json
 from pathlib import Path
 
 from confluent_kafka import Producer
-from damage import largest_segment, wait_until_replicated
-from devcluster import headrace
-from forkedcli import run_cli
-from nodeprocess import admin_get, is_healthy
-from rawkafka import crc32c
-from records import eventually
-from steadyload import SteadyLoad, make_topic, read_topic
+
+from support.clients.rawkafka import crc32c
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic, read_topic
+from support.nodes.damage import largest_segment, wait_until_replicated
+from support.nodes.devcluster import headrace
+from support.nodes.forkedcli import run_cli
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 TOPIC = "numbers"
 # Positions in a record batch.

@@ -8,8 +8,9 @@ import subprocess
 
 import pytest
 import yaml
-from javatools import cache_dir
-from playbooks import ANSIBLE_VARIABLE, ROOT, PlaybookResult, ansible_playbook, play
+
+from support.clients.javatools import cache_dir
+from support.hosts.playbooks import ANSIBLE_VARIABLE, ROOT, PlaybookResult, ansible_playbook, play
 
 pytestmark = pytest.mark.integration
 SECRET = "hunter2"

@@ -8,11 +8,12 @@ import sys
 from pathlib import Path
 
 import pytest
-from companypki import Pki
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
-from playbooks import encrypt
+
+from support.hosts.playbooks import encrypt
+from support.inputs.companypki import Pki
 
 SCRIPT = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
 NAMES = ["10.0.0.1", "fd00::1", "hr-a1"]

@@ -12,10 +12,11 @@ import boto3
 import pytest
 import releasedprogram
 import yaml
-from manual import example
 from moto.server import ThreadedMotoServer
 
 from headrace_infra import engine, inventory, outputs, paths
+
+from support.inputs.manual import example
 
 REGION, NAME = "eu-central-1", "test"
 NODES = {"a1": {"zone": "a"}, "b1": {"zone": "b"}, "c1": {"zone": "c"}}

@@ -10,11 +10,12 @@ import pulumi
 import pytest
 import recording  # import first: it suppresses the SDK's import warnings
 import yaml
-from manual import example
 
 from headrace_infra import cloud, compose, config, inventory, network, outputs
 from headrace_infra.nodes import Machine, Nodes, NodesArgs
 from headrace_infra.security import Security, SecurityArgs
+
+from support.inputs.manual import example
 
 NODES = {"a1": {"zone": "a"}, "b1": {"zone": "b"}, "c1": {"zone": "c"}}
 OWN_VPC = {"vpc_id": "vpc-1", "subnets": {"a": "subnet-1"}}

@@ -10,9 +10,10 @@ import sys
 import pytest
 import yaml
 from confluent_kafka import Consumer
-from devcluster import DevCluster, headrace
-from playbooks import PlaybookResult, play
-from records import eventually, produce
+
+from support.clients.records import eventually, produce
+from support.hosts.playbooks import PlaybookResult, play
+from support.nodes.devcluster import DevCluster, headrace
 
 pytestmark = pytest.mark.long
 TIERED = {"clicks": {"partitions": 1, "config": {"remote.storage.enable": True}}}

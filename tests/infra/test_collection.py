@@ -11,8 +11,9 @@ from pathlib import Path
 
 import pytest
 import yaml
-from manual import example
-from playbooks import ROOT
+
+from support.hosts.playbooks import ROOT
+from support.inputs.manual import example
 
 PLAYBOOKS = {path.stem.replace("-", "_"): path.name for path in ROOT.glob("ansible/*.yml")}
 CONTENTS = {

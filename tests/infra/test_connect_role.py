@@ -12,12 +12,13 @@ import zipfile
 
 import pytest
 import yaml
-from connectworker import artifacts
 from cryptography import x509
 from cryptography.x509.oid import ExtendedKeyUsageOID
-from playbooks import ROOT, play
 
 from headrace._engine import request_certificate
+
+from support.hosts.playbooks import ROOT, play
+from support.services.connectworker import artifacts
 
 TLS = ROOT / "roles/headrace_tls/files"
 SCRIPT = runpy.run_path(str(ROOT / "roles/headrace_connect/files/artifacts.py"))

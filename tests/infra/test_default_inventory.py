@@ -12,9 +12,10 @@ from pathlib import Path
 import pytest
 import yaml
 from exported import EXPORTED
-from playbooks import ROOT
 
 from headrace_infra import inventory, outputs
+
+from support.hosts.playbooks import ROOT
 
 
 @pytest.fixture

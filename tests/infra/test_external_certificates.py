@@ -9,9 +9,10 @@ import time
 from base64 import b64encode
 
 import pytest
-from ansibleplugins import load
-from companypki import Pki
-from playbooks import ROOT
+
+from support.hosts.ansibleplugins import load
+from support.hosts.playbooks import ROOT
+from support.inputs.companypki import Pki
 
 SCRIPT = ROOT / "roles/headrace_tls/files/plan.py"
 NAMES = "IP:10.0.0.1,DNS:*.example.com"

@@ -10,7 +10,8 @@ import sys
 
 import pytest
 import yaml
-from playbooks import ROOT, play
+
+from support.hosts.playbooks import ROOT, play
 
 JAVA_PACKAGES = {
     ("Debian", "bookworm", "apt"): "default-jre-headless",

@@ -7,8 +7,9 @@ import subprocess
 
 import pytest
 import yaml
-from ansibleplugins import load, variables
-from playbooks import ROOT, encrypt, play
+
+from support.hosts.ansibleplugins import load, variables
+from support.hosts.playbooks import ROOT, encrypt, play
 
 schema, settings = load("plugin_utils.schema"), load("plugin_utils.settings")
 unread = load("plugin_utils.unread")

@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from ansibleplugins import load, variables
-from kdc import make_keytab
+
+from support.hosts.ansibleplugins import load, variables
+from support.services.kdc import make_keytab
 
 kerberos, settings = load("plugin_utils.kerberos"), load("plugin_utils.settings")
 HOST = {

@@ -7,9 +7,10 @@ import subprocess
 import sys
 
 import pytest
-from ansibleplugins import ROOT, load
-from devcluster import DevCluster, headrace
-from records import eventually
+
+from support.clients.records import eventually
+from support.hosts.ansibleplugins import ROOT, load
+from support.nodes.devcluster import DevCluster, headrace
 
 lifecycle = load("modules.headrace_lifecycle")
 Admin = load("module_utils.headrace_admin").Admin
@@ -91,12 +92,13 @@ def test_a_step_ends_with_its_playbook(cluster, step):
     step("acquire_permit")
     arguments = DEFAULTS | {"holder": "bob", "timeout": 3600}
     code = (
-        "import ansibleplugins; module = ansibleplugins.load('modules.headrace_lifecycle'); "
+        "from support.hosts import ansibleplugins; "
+        "module = ansibleplugins.load('modules.headrace_lifecycle'); "
         f"module.Node(module.Admin({url(cluster)!r}), {arguments!r}).enter_maintenance()"
     )
     with subprocess.Popen(
         [sys.executable, "-c", code],
-        env={**os.environ, "PYTHONPATH": str(ROOT / "tests/fixtures")},
+        env={**os.environ, "PYTHONPATH": str(ROOT / "tests")},
         stdout=subprocess.PIPE,
         stderr=subprocess.PIPE,
         text=True,

@@ -11,10 +11,11 @@ from pathlib import Path
 
 import pytest
 import yaml
-from devcluster import DevCluster, headrace
-from kdc import BROKER_PRINCIPALS, jaas, running_kdc
-from playbooks import ROOT, PlaybookResult
-from securedcluster import TOPIC, create, settings
+
+from support.hosts.playbooks import ROOT, PlaybookResult
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.securedcluster import TOPIC, create, settings
+from support.services.kdc import BROKER_PRINCIPALS, jaas, running_kdc
 
 pytestmark = pytest.mark.long
 # Runs the real CLI, after recording the modes of the role's temporary files.

@@ -8,10 +8,11 @@ import subprocess
 import pytest
 import releasedprogram
 import yaml
-from records import eventually
 
 from headrace_infra import down, engine, stacks, up
 from headrace_infra.local import leftovers, podman
+
+from support.clients.records import eventually
 
 STACK = "infraold"
 BROKER, MONITOR = f"{STACK}-a1", f"{STACK}-monitor"

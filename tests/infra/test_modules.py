@@ -17,15 +17,16 @@ import pytest
 import yaml
 from ansible.module_utils.basic import AnsibleModule
 from ansible.module_utils.testing import patch_module_args
-from devcluster import DevCluster
-from playbooks import ROOT, PlaybookResult
-from releasedpackage import released_command
-from securedcluster import deliver, secured_cluster, settings
 
 from headrace.admin.redpanda.security import Operation, ResourceType
 from headrace.cli.app import run
 from headrace.cli.security.acl import qualify_principal
 from headrace.cli.security.apply import _parse_acl
+
+from support.hosts.playbooks import ROOT, PlaybookResult
+from support.nodes.devcluster import DevCluster
+from support.nodes.securedcluster import deliver, secured_cluster, settings
+from support.released.releasedpackage import released_command
 
 SECRET = "$HOME 'é\" \\ \u2028 \U0001f511"
 current_only = pytest.mark.parametrize("task", ["current"], indirect=True)

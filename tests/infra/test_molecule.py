@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import pytest
-from playbooks import ROOT, new_shell
 
 from headrace_infra.local import leftovers
+
+from support.hosts.playbooks import ROOT, new_shell
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(7200)]
 LINES = [

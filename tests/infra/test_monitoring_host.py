@@ -11,8 +11,9 @@ import subprocess
 
 import pytest
 import yaml
-from playbooks import play
-from singlehost import single_host
+
+from support.hosts.playbooks import play
+from support.hosts.singlehost import single_host
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(900)]
 NAME = "headrace-test-monitoring"

@@ -12,11 +12,12 @@ from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
-from playbooks import play
-from records import eventually
-from singlehost import newest_package, single_host
 
 from headrace_infra.local import image, podman
+
+from support.clients.records import eventually
+from support.hosts.playbooks import play
+from support.hosts.singlehost import newest_package, single_host
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1500)]
 NAME = "headrace-test-one"

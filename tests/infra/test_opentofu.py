@@ -15,9 +15,10 @@ from pathlib import Path
 import pytest
 import recording
 import yaml
-from manual import example
 
 from headrace_infra import config, paths
+
+from support.inputs.manual import example
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(600)]
 

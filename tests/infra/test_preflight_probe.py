@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from ansibleplugins import load, variables
+
+from support.hosts.ansibleplugins import load, variables
 
 probe, preflight = load("modules.headrace_probe"), load("plugin_utils.preflight")
 PORTS = [9093, 9644]

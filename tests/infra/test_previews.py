@@ -14,7 +14,8 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from playbooks import play
+
+from support.hosts.playbooks import play
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

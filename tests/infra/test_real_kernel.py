@@ -5,9 +5,10 @@ from __future__ import annotations
 import json
 
 import pytest
-from playbooks import ROOT, play
-from singlehost import newest_package
-from virtualmachine import virtual_machine
+
+from support.hosts.playbooks import ROOT, play
+from support.hosts.singlehost import newest_package
+from support.hosts.virtualmachine import virtual_machine
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(2400)]
 MIB = 1 << 20

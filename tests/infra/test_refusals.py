@@ -5,7 +5,8 @@ from __future__ import annotations
 from types import SimpleNamespace
 
 import pytest
-from ansibleplugins import load, variables
+
+from support.hosts.ansibleplugins import load, variables
 
 RUN = load("plugin_utils.action").RUN
 Variables = load("plugin_utils.variables").Variables

@@ -7,7 +7,8 @@ import shutil
 import subprocess
 
 import pytest
-from ansibleplugins import load, variables
+
+from support.hosts.ansibleplugins import load, variables
 
 restart, package = load("plugin_utils.restart"), load("plugin_utils.package")
 node_config = load("plugin_utils.node_config")

@@ -9,9 +9,10 @@ import json
 import shlex
 
 import pytest
-from manual import example
-from playbooks import play
-from singlehost import newest_package, single_host
+
+from support.hosts.playbooks import play
+from support.hosts.singlehost import newest_package, single_host
+from support.inputs.manual import example
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1500)]
 NAME = "headrace-test-restore"

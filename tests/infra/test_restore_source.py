@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import pytest
-from ansibleplugins import load
-from playbooks import ROOT
+
+from support.hosts.ansibleplugins import load
+from support.hosts.playbooks import ROOT
 
 restore, schema = load("plugin_utils.restore"), load("plugin_utils.schema")
 InventoryError = load("plugin_utils.variables").InventoryError

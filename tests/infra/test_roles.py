@@ -11,9 +11,10 @@ from typing import Any
 
 import pytest
 import yaml
-from devcluster import headrace
-from freeport import free_port
-from kdc import make_keytab
+
+from support.nodes.devcluster import headrace
+from support.nodes.freeport import free_port
+from support.services.kdc import make_keytab
 
 ROOT = Path(__file__).resolve().parents[2]
 ROLES = sorted(path for path in (ROOT / "roles").iterdir() if path.is_dir())

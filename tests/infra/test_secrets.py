@@ -10,9 +10,10 @@ from typing import TYPE_CHECKING
 
 import pytest
 import yaml
-from playbooks import ROOT, encrypt, play
 
 from headrace.cli.clients.config import ClientFile
+
+from support.hosts.playbooks import ROOT, encrypt, play
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -11,8 +11,9 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from kubecluster import CHART, ROOT, SECONDS, KubeCluster, poll, programs, run
-from kubewatch import is_ready
+
+from support.kube.kubecluster import CHART, ROOT, SECONDS, KubeCluster, poll, programs, run
+from support.kube.kubewatch import is_ready
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -88,8 +89,8 @@ class Release:
     @contextmanager
     def load(self, topic: str, rate: int = 200) -> Iterator[None]:
         """Produce with acks=all from the pod network, and assert no errors or data loss."""
-        env = {**os.environ, "PYTHONPATH": f"{ROOT}/broker:{ROOT}/tests/fixtures"}
-        program = ROOT / "tests" / "fixtures" / "kubeload.py"
+        env = {**os.environ, "PYTHONPATH": f"{ROOT}/broker:{ROOT}/tests"}
+        program = ROOT / "tests/support/kube/kubeload.py"
         bootstrap = f"{self.name}.default.svc.cluster.local:9092"
         command = self.cluster.inside(sys.executable, program, bootstrap, topic, str(rate))
         with subprocess.Popen(

@@ -6,9 +6,10 @@ import json
 
 import pytest
 import yaml
-from kubecluster import CHART, poll, run
-from kubecontrollers import argo_phase, install_certificate_api, issue_certificate
-from kubewatch import Watch
+
+from support.kube.kubecluster import CHART, poll, run
+from support.kube.kubecontrollers import argo_phase, install_certificate_api, issue_certificate
+from support.kube.kubewatch import Watch
 
 pytestmark = [pytest.mark.timeout(1500), pytest.mark.usefixtures("constraints")]
 ZONE = "topology.kubernetes.io/zone"

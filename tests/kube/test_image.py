@@ -5,11 +5,12 @@ from __future__ import annotations
 import subprocess
 
 import pytest
-from kubecluster import ROOT, run
-from records import eventually
 
 from headrace import __version__
 from headrace_infra.local.podman import limit_options, runtime_options
+
+from support.clients.records import eventually
+from support.kube.kubecluster import ROOT, run
 
 NAME = "headrace-image-test"
 SECONDS = 60

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import json
 
-from kubecluster import poll, run
-from kubecontrollers import issue_certificate
+from support.kube.kubecluster import poll, run
+from support.kube.kubecontrollers import issue_certificate
 
 PASSWORD = "for the link alone"
 SOURCE = "source.default.svc.cluster.local:9093"

@@ -6,10 +6,11 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from kubecluster import ROOT, poll, run
-from kubewatch import Watch, is_ready
 
 from headrace import __version__
+
+from support.kube.kubecluster import ROOT, poll, run
+from support.kube.kubewatch import Watch, is_ready
 
 pytestmark = pytest.mark.timeout(1200)
 RELEASED = "ea5c173"

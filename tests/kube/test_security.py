@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import subprocess
 
-from kubecluster import poll, run
-from kubecontrollers import issue_certificate
+from support.kube.kubecluster import poll, run
+from support.kube.kubecontrollers import issue_certificate
 
 PASSWORD = "for this test alone"
 CLIENT_CONFIG = {

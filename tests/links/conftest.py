@@ -5,8 +5,9 @@ from __future__ import annotations
 import itertools
 
 import pytest
-from devcluster import DevCluster
-from linking import Link, Side
+
+from support.nodes.devcluster import DevCluster
+from support.nodes.linking import Link, Side
 
 SERIAL = itertools.count()
 QUICK_GROUPS = (

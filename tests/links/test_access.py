@@ -9,11 +9,12 @@ from pathlib import Path
 
 import httpx
 import pytest
-from devcluster import DevCluster, headrace
-from linking import Link, Side
-from logins import create_user, http
-from records import eventually
-from securedcluster import PASSWORD, settings
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.linking import Link, Side
+from support.nodes.logins import create_user, http
+from support.nodes.securedcluster import PASSWORD, settings
 
 USER = "mirror-maker-7"
 # The permissions that the documentation asks for.

@@ -17,13 +17,18 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka import KafkaException, Producer, admin
-from freeport import free_port
-from javatools import JVM, POM, JavaTools
-from linking import Side, wait
-from logins import create_user, http
-from records import WAIT_SECONDS, eventually
-from securedcluster import PASSWORD
-from securedlinks import (
+
+import peer
+from headrace._engine import make_certificate
+from headrace.cli.dev.ports import choose_base_port
+
+from support.clients.javatools import JVM, POM, JavaTools
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.freeport import free_port
+from support.nodes.linking import Side, wait
+from support.nodes.logins import create_user, http
+from support.nodes.securedcluster import PASSWORD
+from support.nodes.securedlinks import (
     LINK_ACLS,
     SETTLE_SECONDS,
     Site,
@@ -33,10 +38,6 @@ from securedlinks import (
     scram_login,
     write_properties,
 )
-
-import peer
-from headrace._engine import make_certificate
-from headrace.cli.dev.ports import choose_base_port
 
 sys.path.insert(0, str(Path(__file__).parent / "drill"))
 

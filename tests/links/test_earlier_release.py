@@ -6,10 +6,11 @@ import json
 import subprocess
 
 import pytest
-from devcluster import DevCluster, headrace
-from linking import Side
-from records import eventually
-from releasedpackage import released_command
+
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.linking import Side
+from support.released.releasedpackage import released_command
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 

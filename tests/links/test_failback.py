@@ -14,11 +14,12 @@ from unittest import mock
 import httpx
 import pytest
 from confluent_kafka import Producer
-from devcluster import headrace
-from linking import Link, Side, run
-from records import WAIT_SECONDS, eventually
 
 from headrace.cli.link import commands
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import headrace
+from support.nodes.linking import Link, Side, run
 
 # A transaction timeout that outlasts restarts on a busy machine.
 LONG_MS = 600_000

@@ -8,12 +8,13 @@ from unittest import mock
 import httpx
 import pytest
 from confluent_kafka import Producer
-from devcluster import headrace
-from linking import Link, run
-from records import WAIT_SECONDS, eventually
 
 from headrace.cli.clients.admin import AdminApi
 from headrace.cli.errors import CliError
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import headrace
+from support.nodes.linking import Link, run
 
 QUICK_COMPACTION = {
     "segment.ms": "100",

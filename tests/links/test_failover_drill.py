@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 from confluent_kafka import KafkaError, Producer
-from logins import create_user
-from records import RECENT_MS, eventually
-from securedlinks import (
+
+from support.clients.records import RECENT_MS, eventually
+from support.nodes.logins import create_user
+from support.nodes.securedlinks import (
     LINK_ACLS,
     SETTLE_SECONDS,
     Site,

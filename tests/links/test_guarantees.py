@@ -6,9 +6,10 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
-from linking import Link, Side, check_rejected_batch_keeps_its_offset
-from members import member
-from records import WAIT_SECONDS, consume, eventually
+
+from support.clients.members import member
+from support.clients.records import WAIT_SECONDS, consume, eventually
+from support.nodes.linking import Link, Side, check_rejected_batch_keeps_its_offset
 
 
 def error_of(link):

@@ -16,14 +16,15 @@ from types import SimpleNamespace
 import httpx
 import pytest
 from confluent_kafka import Producer, ShareConsumer, admin
-from freeport import free_port
-from javatools import JVM, locked_cache_entry
-from linking import Link, Side, check_rejected_batch_keeps_its_offset, wait
-from members import member
-from records import WAIT_SECONDS, consume, eventually
 
 import peer
 from headrace._engine import make_certificate
+
+from support.clients.javatools import JVM, locked_cache_entry
+from support.clients.members import member
+from support.clients.records import WAIT_SECONDS, consume, eventually
+from support.nodes.freeport import free_port
+from support.nodes.linking import Link, Side, check_rejected_batch_keeps_its_offset, wait
 
 OLDEST = "2.8.2"
 MODULES = "org.apache.kafka.common.security"

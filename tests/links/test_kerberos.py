@@ -8,16 +8,17 @@ import socket
 from pathlib import Path
 from types import SimpleNamespace
 
-import migratecheck
 import pytest
-from devcluster import DevCluster
-from freeport import free_port
-from javatools import JVM
-from kdc import LOGIN_MODULE, REALM, jaas, kcat, running_kdc
-from linking import Link, Side
-from records import eventually
 
 import peer
+
+from support.clients.javatools import JVM
+from support.clients.records import eventually
+from support.nodes import migratecheck
+from support.nodes.devcluster import DevCluster
+from support.nodes.freeport import free_port
+from support.nodes.linking import Link, Side
+from support.services.kdc import LOGIN_MODULE, REALM, jaas, kcat, running_kdc
 
 pytestmark = pytest.mark.integration
 

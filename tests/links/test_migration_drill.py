@@ -14,15 +14,16 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, KafkaException, TopicPartition
 from confluent_kafka.admin import AdminClient
-from devcluster import DevCluster, headrace
-from nodeprocess import admin_get
-from rawkafka import RawConnection, batch
-from readback import read_back
-from records import eventually, produce
-from seed import SEED
-from steadyload import elected_leaders, make_topic
 
 from headrace.cli.app import run
+
+from support.clients.rawkafka import RawConnection, batch
+from support.clients.readback import read_back
+from support.clients.records import eventually, produce
+from support.clients.steadyload import elected_leaders, make_topic
+from support.inputs.seed import SEED
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.nodeprocess import admin_get
 
 sys.path.insert(0, str(Path(__file__).parent / "drill"))
 

@@ -8,9 +8,10 @@ import httpx
 import pytest
 from confluent_kafka import KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions
-from devcluster import headrace
-from linking import run, wait
-from records import WAIT_SECONDS, eventually
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.devcluster import headrace
+from support.nodes.linking import run, wait
 
 
 def test_records_keep_their_offsets_timestamps_and_headers(link):

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import httpx
 import pytest
-from freeport import free_port
-from linking import Link, Side
-from records import eventually
+
+from support.clients.records import eventually
+from support.nodes.freeport import free_port
+from support.nodes.linking import Link, Side
 
 
 def test_unreachable_source_creates_no_link(link):

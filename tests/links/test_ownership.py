@@ -8,9 +8,10 @@ from contextlib import ExitStack
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from linking import wait
-from records import WAIT_SECONDS, eventually
-from transforms import Commands
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.nodes.linking import wait
+from support.nodes.transforms import Commands
 
 COORDINATOR_LOAD_IN_PROGRESS = 14
 

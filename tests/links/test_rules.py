@@ -7,8 +7,6 @@ import subprocess
 import sys
 
 import pytest
-from freeport import free_port
-from linking import run
 
 from headrace._engine import make_certificate
 from headrace.cluster.acls import Acl
@@ -21,6 +19,9 @@ from headrace.links.selection import Selection
 from headrace.links.sync import SyncReport
 from headrace.source.client_config import export_client_config
 from headrace.source.inventory import Config
+
+from support.nodes.freeport import free_port
+from support.nodes.linking import run
 
 IDLE_NODE = """
 import asyncio, sys

@@ -6,9 +6,10 @@ from contextlib import closing
 
 import pytest
 from confluent_kafka import KafkaError
-from members import member
-from records import WAIT_SECONDS, consume, eventually
-from steadyload import SteadyLoad
+
+from support.clients.members import member
+from support.clients.records import WAIT_SECONDS, consume, eventually
+from support.clients.steadyload import SteadyLoad
 
 
 def read(side, group, topic, count, **config):

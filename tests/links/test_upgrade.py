@@ -8,13 +8,14 @@ from contextlib import ExitStack, closing
 from dataclasses import dataclass, field
 
 import pytest
-from devcluster import DevCluster
-from linking import Link, Side
-from members import member
-from nodeprocess import admin_get
-from records import WAIT_SECONDS, consume, eventually
-from releasedpackage import released_command
-from securedlinks import listed_offsets
+
+from support.clients.members import member
+from support.clients.records import WAIT_SECONDS, consume, eventually
+from support.nodes.devcluster import DevCluster
+from support.nodes.linking import Link, Side
+from support.nodes.nodeprocess import admin_get
+from support.nodes.securedlinks import listed_offsets
+from support.released.releasedpackage import released_command
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 

@@ -12,9 +12,6 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from fakeengine import FakeEngine
-from freeport import free_port
-from nodesettings import small_node
 
 from headrace import __version__
 from headrace.bridge.client import Engine, load_engine
@@ -40,6 +37,10 @@ from headrace.settings import Settings, check, parse
 from headrace.settings.cluster_keys import CLUSTER_KEYS
 from headrace.settings.table import REPLICATED_BATCH_MAX_BYTES, SHARDS_BY_DEFAULT_MAX, NodeSettings
 from headrace.web.listener import bind
+
+from support.doubles.fakeengine import FakeEngine
+from support.nodes.freeport import free_port
+from support.nodes.nodesettings import small_node
 
 CONFIG = Path("/etc/headrace/headrace.yaml")
 # Keys for which the engine has no meaningful default.

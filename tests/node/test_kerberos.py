@@ -8,17 +8,18 @@ import sys
 from pathlib import Path
 
 import pytest
-from devcluster import ROOT, DevCluster
-from forkedcli import run_cli
-from kdc import kerberos_node, make_keytab
-from linking import Side, run
-from nodeprocess import admin_get
 from pydantic import ValidationError
-from records import eventually
-from releasedarchive import ARCHIVE_DIR, KILLED, unpack
 
 from headrace.node.engine_config import engine_config
 from headrace.settings import Settings, load
+
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT, DevCluster
+from support.nodes.forkedcli import run_cli
+from support.nodes.linking import Side, run
+from support.nodes.nodeprocess import admin_get
+from support.released.releasedarchive import ARCHIVE_DIR, KILLED, unpack
+from support.services.kdc import kerberos_node, make_keytab
 
 LIBRARY = "libgssapi_krb5.so.2"
 PACKAGES = "install the package libgssapi-krb5-2 (Debian, Ubuntu) or krb5-libs (RHEL)"

@@ -10,14 +10,15 @@ from contextlib import ExitStack
 
 import pytest
 import yaml
-from freeport import free_port
-from nodeprocess import admin_get, is_healthy
-from records import eventually
 
 from headrace.cli.app import run
 from headrace.node.seeds import rpc_address
 from headrace.settings.bootstrap import parse_node_host
 from headrace.settings.table import NodeSettings
+
+from support.clients.records import eventually
+from support.nodes.freeport import free_port
+from support.nodes.nodeprocess import admin_get, is_healthy
 
 ZONE = {
     "a": ["10.0.0.1"],

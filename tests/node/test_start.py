@@ -16,7 +16,8 @@ from typing import TYPE_CHECKING
 import httpx
 import pytest
 import yaml
-from freeport import free_port
+
+from support.nodes.freeport import free_port
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

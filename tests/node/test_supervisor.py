@@ -4,7 +4,8 @@ import subprocess
 import sys
 
 import yaml
-from freeport import free_port
+
+from support.nodes.freeport import free_port
 
 NODE = """
 import os, signal, sys

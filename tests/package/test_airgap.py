@@ -7,9 +7,10 @@ from pathlib import Path
 
 import pytest
 import yaml
-from singlehost import single_host
 
 from headrace_infra.local import podman
+
+from support.hosts.singlehost import single_host
 
 pytestmark = pytest.mark.hosts
 ROOT = Path(__file__).parents[2]

@@ -10,7 +10,8 @@ import subprocess
 from pathlib import Path
 
 import pytest
-from singlehost import newest_package
+
+from support.hosts.singlehost import newest_package
 
 ROOT = Path(__file__).parents[2]
 HOME = ROOT / "build/stage/opt/headrace"

@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 
 import pytest
-from singlehost import newest_package, single_host
 
 from headrace_infra.local import podman
+
+from support.hosts.singlehost import newest_package, single_host
 
 pytestmark = pytest.mark.hosts
 NAME = "headrace-test-package"

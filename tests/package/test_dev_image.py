@@ -11,12 +11,13 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka import Consumer, Producer
-from devcluster import ROOT
-from freeport import free_port
-from javatools import JVM, JavaTools
-from records import eventually
 
 from headrace_infra.local import podman
+
+from support.clients.javatools import JVM, JavaTools
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT
+from support.nodes.freeport import free_port
 
 pytestmark = pytest.mark.hosts
 

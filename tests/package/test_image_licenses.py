@@ -4,7 +4,8 @@ import json
 import subprocess
 
 import pytest
-from devcluster import ROOT
+
+from support.nodes.devcluster import ROOT
 
 GZIP_MAGIC = b"\x1f\x8b"
 

@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import pytest
-from playbooks import play
-from singlehost import newest_package, single_host
 
 from headrace_infra.local import podman
+
+from support.hosts.playbooks import play
+from support.hosts.singlehost import newest_package, single_host
 
 pytestmark = pytest.mark.hosts
 SINGLE_NODE = "--self 127.0.0.1 --ips 127.0.0.1"

@@ -9,8 +9,9 @@ from http.server import SimpleHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
 import pytest
-from playbooks import play
-from singlehost import newest_package, single_host
+
+from support.hosts.playbooks import play
+from support.hosts.singlehost import newest_package, single_host
 
 pytestmark = pytest.mark.hosts
 ROOT = Path(__file__).parents[2]

@@ -6,9 +6,10 @@ import json
 import shutil
 
 import pytest
-from playbooks import play
-from records import eventually
-from singlehost import newest_package, single_host
+
+from support.clients.records import eventually
+from support.hosts.playbooks import play
+from support.hosts.singlehost import newest_package, single_host
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(1500)]
 

@@ -8,10 +8,11 @@ import zipfile
 from importlib.metadata import PathDistribution
 
 import pytest
-from devcluster import ROOT
-from javatools import cache_dir
 
 from headrace import __version__
+
+from support.clients.javatools import cache_dir
+from support.nodes.devcluster import ROOT
 
 ROUND_TRIP = """
 headrace topic create flights -r 3 >&2

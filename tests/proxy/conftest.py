@@ -6,12 +6,13 @@ import itertools
 from typing import TYPE_CHECKING
 
 import pytest
-from proxyclient import ProxyClient
+
+from support.clients.proxyclient import ProxyClient
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 SERIAL = itertools.count()
 

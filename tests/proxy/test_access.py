@@ -10,15 +10,16 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
-from devcluster import headrace
-from proxyclient import ProxyClient
-from records import eventually
-from securedcluster import PASSWORD, TOPIC, secured_cluster
+
+from support.clients.proxyclient import ProxyClient
+from support.clients.records import eventually
+from support.nodes.devcluster import headrace
+from support.nodes.securedcluster import PASSWORD, TOPIC, secured_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 ADMIN_GROUP = "mine"
 

@@ -9,7 +9,8 @@ from urllib.parse import urlsplit
 import pytest
 from confluent_kafka import TopicPartition
 from confluent_kafka.admin import NewPartitions
-from records import eventually
+
+from support.clients.records import eventually
 
 
 def partitions(topic: str, count: int) -> dict:

@@ -7,11 +7,12 @@ import zlib
 from base64 import urlsafe_b64encode
 
 import pytest
-from seed import SEED
 
 from headrace.cluster.errors import RequestError
 from headrace.cluster.transport import TopicPartition
 from headrace.proxy.event_ids import from_id, ids_for, to_id
+
+from support.inputs.seed import SEED
 
 
 @pytest.mark.parametrize("compact", [False, True])

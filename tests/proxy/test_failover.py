@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
-from devcluster import DevCluster, headrace
-from proxyclient import ProxyClient, media
+
+from support.clients.proxyclient import ProxyClient, media
+from support.nodes.devcluster import DevCluster, headrace
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

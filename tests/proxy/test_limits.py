@@ -8,11 +8,12 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
-from devcluster import DevCluster, headrace
-from proxyclient import ProxyClient, media
-from records import eventually
 
 from headrace.proxy import protocol
+
+from support.clients.proxyclient import ProxyClient, media
+from support.clients.records import eventually
+from support.nodes.devcluster import DevCluster, headrace
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -7,16 +7,17 @@ from typing import TYPE_CHECKING
 
 import pytest
 import schemathesis
-from devcluster import DevCluster, headrace
-from fakeengine import FakeEngine
 from hypothesis import settings
-from seed import SEED
 
 from headrace.bridge.peers import Peers
 from headrace.proxy.app import create_app
 from headrace.proxy.service import Proxy
 from headrace.settings.addresses import ProxyListener
 from headrace.tables.service import Tables
+
+from support.doubles.fakeengine import FakeEngine
+from support.inputs.seed import SEED
+from support.nodes.devcluster import DevCluster, headrace
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

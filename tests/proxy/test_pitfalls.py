@@ -6,8 +6,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from confluent_kafka import Producer
-from proxyclient import media
-from records import eventually
+
+from support.clients.proxyclient import media
+from support.clients.records import eventually
 
 UNION = (
     '{"type":"record","name":"U","fields":[{"name":"a","type":["null","string"]},'

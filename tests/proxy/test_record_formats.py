@@ -12,9 +12,10 @@ from confluent_kafka import Producer
 from confluent_kafka.schema_registry import SchemaRegistryClient
 from confluent_kafka.schema_registry.avro import AvroDeserializer
 from confluent_kafka.serialization import SerializationContext
-from forkedcli import run_cli
-from proxyclient import media
-from records import eventually
+
+from support.clients.proxyclient import media
+from support.clients.records import eventually
+from support.nodes.forkedcli import run_cli
 
 TRICKY_JSON = r'{"n":2,"amount":12345678901234567.89,"huge":1e400,"text":"party \ud83c"}'
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}

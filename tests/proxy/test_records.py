@@ -7,8 +7,9 @@ import json
 
 import pytest
 from confluent_kafka import Consumer, Producer
-from proxyclient import media
-from records import eventually
+
+from support.clients.proxyclient import media
+from support.clients.records import eventually
 
 USER = {"type": "record", "name": "User", "fields": [{"name": "nick", "type": ["null", "string"]}]}
 PROTO = 'syntax = "proto3"; message User { string nick = 1; }'

@@ -7,7 +7,8 @@ import socket
 from urllib.parse import urlsplit
 
 import pytest
-from records import eventually
+
+from support.clients.records import eventually
 
 
 @pytest.fixture

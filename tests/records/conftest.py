@@ -8,8 +8,9 @@ from pathlib import Path
 import httpx
 import pytest
 from confluent_kafka import Producer
-from forkedcli import run_cli
-from readback import read_back
+
+from support.clients.readback import read_back
+from support.nodes.forkedcli import run_cli
 
 
 @pytest.fixture(

@@ -9,7 +9,8 @@ import sys
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from seed import SEED
+
+from support.inputs.seed import SEED
 
 USAGE, REJECTED = 2, 3
 CLIENTS = {"murmur2": "murmur2_random", "crc32": "consistent_random", "fnv1a": "fnv1a_random"}

@@ -4,9 +4,10 @@ import json
 from pathlib import Path
 
 import pytest
-from devcluster import headrace
-from records import eventually
-from securedcluster import as_ann, secured_cluster
+
+from support.clients.records import eventually
+from support.nodes.devcluster import headrace
+from support.nodes.securedcluster import as_ann, secured_cluster
 
 FAILED, REJECTED = 1, 3
 NOWHERE = "127.0.0.1:9"

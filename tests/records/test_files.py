@@ -9,7 +9,6 @@ import fastavro
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from savedas import VARIANTS
 
 from headrace.codec.serde import Schema
 from headrace.readers.textfile import InputError, read_lines
@@ -19,6 +18,8 @@ from headrace.records.csvfile import Table
 from headrace.records.record import Record
 from headrace.records.schemas import Serializer, schema_of
 from headrace.registry.formats import AVRO, JSON, PROTOBUF, Source
+
+from support.inputs.savedas import VARIANTS
 
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 18, "scale": 2}
 FIELDS = {

@@ -6,8 +6,9 @@ import itertools
 from typing import TYPE_CHECKING, Any
 
 import pytest
-from devcluster import DevCluster
-from registryclient import RegistryClient
+
+from support.clients.registryclient import RegistryClient
+from support.nodes.devcluster import DevCluster
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

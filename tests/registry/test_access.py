@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING
 
 import httpx
 import pytest
-from devcluster import headrace
-from securedcluster import PASSWORD, secured_cluster
+
+from support.nodes.devcluster import headrace
+from support.nodes.securedcluster import PASSWORD, secured_cluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

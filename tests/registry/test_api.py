@@ -6,7 +6,8 @@ import json
 from urllib.parse import quote
 
 import pytest
-from records import eventually
+
+from support.clients.records import eventually
 
 AVRO_STRING = {"schema": '"string"'}
 

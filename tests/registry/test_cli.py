@@ -5,8 +5,9 @@ from __future__ import annotations
 import json
 
 import pytest
-from devcluster import DevCluster, headrace
-from registryclient import RegistryClient
+
+from support.clients.registryclient import RegistryClient
+from support.nodes.devcluster import DevCluster, headrace
 
 USER = {
     "type": "record",

@@ -13,11 +13,12 @@ from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerialize
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufDeserializer, ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
-from devcluster import DevCluster
 from google.protobuf.timestamp_pb2 import Timestamp
-from javatools import JavaTools
-from records import WAIT_SECONDS
-from registryclient import RegistryClient
+
+from support.clients.javatools import JavaTools
+from support.clients.records import WAIT_SECONDS
+from support.clients.registryclient import RegistryClient
+from support.nodes.devcluster import DevCluster
 
 AVRO = '{"type":"record","name":"User","fields":[{"name":"name","type":"string"}]}'
 JSON = '{"title":"User","type":"object","properties":{"name":{"type":"string"}}}'

@@ -6,9 +6,10 @@ import json
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from devcluster import DevCluster, resident_mib
-from records import eventually
-from registryclient import RegistryClient
+
+from support.clients.records import eventually
+from support.clients.registryclient import RegistryClient
+from support.nodes.devcluster import DevCluster, resident_mib
 
 SUBJECTS = 20_000
 THREADS = 8

@@ -6,9 +6,10 @@ import json
 
 import pytest
 from confluent_kafka import Producer
-from devcluster import headrace
 
 from headrace.cli.topic.schema_codec import Codec
+
+from support.nodes.devcluster import headrace
 
 ARRAY = '{"type":"array","items":"int"}'
 NAMED_ARRAY = '{"type":"array","items":"int","name":"n","doc":"d"}'

@@ -14,9 +14,10 @@ from urllib.parse import urlsplit
 
 import httpx
 import pytest
-from devcluster import ROOT, DevCluster
-from records import eventually
-from registryclient import RegistryClient
+
+from support.clients.records import eventually
+from support.clients.registryclient import RegistryClient
+from support.nodes.devcluster import ROOT, DevCluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

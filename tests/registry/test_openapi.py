@@ -6,13 +6,14 @@ from typing import TYPE_CHECKING
 
 import pytest
 import schemathesis
-from devcluster import DevCluster
-from fakeengine import FakeEngine
 from hypothesis import settings
-from seed import SEED
 
 from headrace.registry.app import create_app
 from headrace.registry.service import Registry
+
+from support.doubles.fakeengine import FakeEngine
+from support.inputs.seed import SEED
+from support.nodes.devcluster import DevCluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -6,7 +6,8 @@ from uuid import UUID
 
 import pytest
 from confluent_kafka import KafkaError, Producer
-from records import WAIT_SECONDS, eventually
+
+from support.clients.records import WAIT_SECONDS, eventually
 
 PROTO = 'syntax = "proto3"; package acme; message Order {} message Line { message Part {} }'
 

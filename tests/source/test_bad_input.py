@@ -8,10 +8,11 @@ import struct
 import threading
 
 import pytest
-from migratecheck import error
 
 from headrace._engine import SourceClient
 from headrace.source.client_config import Login, export_client_config, parse_addresses
+
+from support.nodes.migratecheck import error
 
 SECRET = "hunter2-zoë"
 SASL = "security.protocol=SASL_SSL\n"

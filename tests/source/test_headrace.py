@@ -8,11 +8,12 @@ from pathlib import Path
 
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import headrace
-from migratecheck import by_code, check, error, report
-from records import WAIT_SECONDS, eventually, produce
-from savedas import VARIANTS
-from securedcluster import PASSWORD, as_ann, secured_cluster, settings
+
+from support.clients.records import WAIT_SECONDS, eventually, produce
+from support.inputs.savedas import VARIANTS
+from support.nodes.devcluster import headrace
+from support.nodes.migratecheck import by_code, check, error, report
+from support.nodes.securedcluster import PASSWORD, as_ann, secured_cluster, settings
 
 
 @pytest.fixture(scope="module")

@@ -15,11 +15,12 @@ from types import SimpleNamespace
 
 import pytest
 from confluent_kafka import admin
-from freeport import free_port
-from migratecheck import by_code, check, error, report
-from records import WAIT_SECONDS, consume, produce
 
 from headrace.cli.clients.consumer import GroupConsumer
+
+from support.clients.records import WAIT_SECONDS, consume, produce
+from support.nodes.freeport import free_port
+from support.nodes.migratecheck import by_code, check, error, report
 
 sys.path.insert(0, str(Path(__file__).parents[1] / "clients/compat"))
 

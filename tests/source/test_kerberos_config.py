@@ -7,11 +7,12 @@ import struct
 from pathlib import Path
 
 import pytest
-from kdc import LOGIN_MODULE, make_keytab
 
 from headrace.readers.keytab import read_keytab
 from headrace.readers.textfile import InputError
 from headrace.source.client_config import client_security, export_client_config
+
+from support.services.kdc import LOGIN_MODULE, make_keytab
 
 MOVER, OTHER = "mover/host@EXAMPLE.COM", "other@EXAMPLE.COM"
 JAAS = f"sasl.jaas.config={LOGIN_MODULE} required"

@@ -6,14 +6,14 @@ import asyncio
 import json
 from dataclasses import asdict
 
-from migratecheck import by_code
-
 from headrace.cli.migrate.page import COLUMNS, PAGE_LINES, render
 from headrace.cli.migrate.reference import reference_node
 from headrace.cli.migrate.report import build_report
 from headrace.cli.output import UNSAFE
 from headrace.cluster.acls import Acl
 from headrace.source.inventory import Config, Group, Inventory, Member, Quota, Section, Topic
+
+from support.nodes.migratecheck import by_code
 
 HOSTILE = "\x1b]0;x\x07\n\u202e" + "x" * 300
 

@@ -5,9 +5,10 @@ from __future__ import annotations
 import os
 from typing import TYPE_CHECKING
 
-import objectstores
 import pytest
-from freeport import free_port
+
+from support.nodes.freeport import free_port
+from support.services import objectstores
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -8,11 +8,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from objectstores import Operator
-from records import WAIT_SECONDS, eventually
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.services.objectstores import Operator
 
 if TYPE_CHECKING:
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 SMALL = {"internal.segment.bytes": "4096"}
 TIERED = SMALL | {"remote.storage.enable": "true", "local.retention.bytes": "1"}

@@ -6,8 +6,9 @@ import time
 
 import pytest
 from confluent_kafka import Producer
-from objectstores import Operator
-from records import WAIT_SECONDS, eventually
+
+from support.clients.records import WAIT_SECONDS, eventually
+from support.services.objectstores import Operator
 
 TIERED = {
     "remote.storage.enable": "true",

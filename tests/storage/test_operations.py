@@ -7,9 +7,10 @@ import subprocess
 import sys
 
 import pytest
-from devcluster import ROOT
-from objectstores import Operator
-from records import eventually
+
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT
+from support.services.objectstores import Operator
 
 
 @pytest.fixture

@@ -11,11 +11,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
-from devcluster import DevCluster
-from javatools import JavaTools
-from objectstores import SECRET, Operator, s3_url
-from rawkafka import RawConnection
-from records import WAIT_SECONDS, consume, eventually
+
+from support.clients.javatools import JavaTools
+from support.clients.rawkafka import RawConnection
+from support.clients.records import WAIT_SECONDS, consume, eventually
+from support.nodes.devcluster import DevCluster
+from support.services.objectstores import SECRET, Operator, s3_url
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

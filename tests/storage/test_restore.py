@@ -16,11 +16,12 @@ from uuid import UUID
 import pytest
 import yaml
 from confluent_kafka import Producer
-from devcluster import ROOT, DevCluster
-from objectstores import Operator
-from records import RECENT_MS, WAIT_SECONDS, eventually
 
 from headrace.cli.clients.admin import admin_client
+
+from support.clients.records import RECENT_MS, WAIT_SECONDS, eventually
+from support.nodes.devcluster import ROOT, DevCluster
+from support.services.objectstores import Operator
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -8,10 +8,11 @@ from pathlib import Path
 
 import httpx
 import pytest
-from freeport import free_port
-from linking import Link
-from objectstores import CREDENTIALS, KEY_ID, SECRET, Operator, s3_url
-from records import eventually, produce
+
+from support.clients.records import eventually, produce
+from support.nodes.freeport import free_port
+from support.nodes.linking import Link
+from support.services.objectstores import CREDENTIALS, KEY_ID, SECRET, Operator, s3_url
 
 METRICS_PAGE = Path(__file__).parents[2] / "docs" / "operate" / "metrics.md"
 TIERED = ("remote.storage.enable=true", "local.retention.bytes=1", "internal.segment.bytes=4096")

@@ -1,7 +1,8 @@
 import pytest
-from memorynode import MemoryNode
 
 from headrace_tables import worker
+
+from support.doubles.memorynode import MemoryNode
 
 
 @pytest.fixture

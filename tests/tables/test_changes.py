@@ -5,9 +5,10 @@ from io import BytesIO
 
 import fastavro
 import pytest
-from memorynode import change, connect_json
 
 from headrace_tables.errors import StopError
+
+from support.doubles.memorynode import change, connect_json
 
 ROW = {"id": "int32"}
 ZONED = "io.debezium.time.ZonedTimestamp"

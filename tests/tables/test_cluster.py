@@ -7,17 +7,18 @@ import httpx
 import pytest
 from confluent_kafka import Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from devcluster import DevCluster, headrace
-from forkedcli import run_cli
-from logins import allow, create_user, http
-from objectstores import KEY_ID, SECRET, Operator, moto, s3_url
 from pyiceberg.exceptions import BadRequestError, ForbiddenError, UnauthorizedError
-from records import eventually, produce
-from securedcluster import PASSWORD, TOPIC, deliver, secured_cluster, settings
-from tabling import Tables
 
 from headrace.codec.wire import prefix, varint
 from headrace_tables.worker import NO_LEADER
+
+from support.clients.records import eventually, produce
+from support.nodes.devcluster import DevCluster, headrace
+from support.nodes.forkedcli import run_cli
+from support.nodes.logins import allow, create_user, http
+from support.nodes.securedcluster import PASSWORD, TOPIC, deliver, secured_cluster, settings
+from support.nodes.tabling import Tables
+from support.services.objectstores import KEY_ID, SECRET, Operator, moto, s3_url
 
 SMALL = ("headrace.offsets_topic_num_partitions=1",)
 

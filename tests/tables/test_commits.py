@@ -7,13 +7,14 @@ import random
 from pathlib import Path
 
 import pytest
-from memorynode import NOW_MS, change, connect_json, fields_of
-from objectstores import seaweedfs_catalog
 from pyiceberg.table.update import RemovePropertiesUpdate, SetSnapshotRefUpdate
-from seed import SEED
 
 from headrace_tables import history, maintenance, worker
 from headrace_tables.errors import ConflictError, StopError, UnavailableError
+
+from support.doubles.memorynode import NOW_MS, change, connect_json, fields_of
+from support.inputs.seed import SEED
+from support.services.objectstores import seaweedfs_catalog
 
 DAY_MS = 86_400_000
 ROW = {"id": "int32", "text": "string"}

@@ -13,12 +13,13 @@ import polars as pl
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
-from memorynode import NOW_MS, change, connect_json, fields_of, struct
 
 from headrace.codec.serde import Schema, Style
 from headrace.registry.formats import Source
 from headrace_tables.formats import avro
 from headrace_tables.formats.shape import DECODE_ERRORS
+
+from support.doubles.memorynode import NOW_MS, change, connect_json, fields_of, struct
 
 MOMENT = datetime(1969, 12, 31, 23, 59, 59, 999_999, UTC)
 LOCAL = MOMENT.replace(tzinfo=None)

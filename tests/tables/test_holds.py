@@ -5,10 +5,11 @@ from functools import partial
 
 import pytest
 from confluent_kafka import Consumer, TopicPartition
-from devcluster import DevCluster
-from objectstores import Operator
-from records import eventually, produce
-from tabling import WAIT_SECONDS, Tables
+
+from support.clients.records import eventually, produce
+from support.nodes.devcluster import DevCluster
+from support.nodes.tabling import WAIT_SECONDS, Tables
+from support.services.objectstores import Operator
 
 RECORDS, RECORD_BYTES = 48, 128 << 10
 SEGMENTS = ("--topic-config=segment.bytes=1048576", "--topic-config=segment.ms=1000")

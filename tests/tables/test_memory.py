@@ -3,9 +3,10 @@
 import random
 
 import pytest
-from devcluster import headrace, peak_mib
-from records import produce
-from tabling import Tables
+
+from support.clients.records import produce
+from support.nodes.devcluster import headrace, peak_mib
+from support.nodes.tabling import Tables
 
 pytestmark = pytest.mark.integration
 # The guide states it.

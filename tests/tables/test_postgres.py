@@ -10,19 +10,20 @@ import threading
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from pathlib import Path
 
-import connectguide
 import httpx
 import polars as pl
 import pytest
 import yaml
-from connectworker import REST_PASSWORD, postgres, worker
-from devcluster import DevCluster
-from manual import example
-from objectstores import KEY_ID, SECRET, Operator, s3_url, seaweedfs_catalog
-from otherengines import SparkError, duckdb, spark
 from pyiceberg.catalog.rest import RestCatalog
-from records import eventually
-from tabling import Tables
+
+from support.clients.records import eventually
+from support.inputs import connectguide
+from support.inputs.manual import example
+from support.nodes.devcluster import DevCluster
+from support.nodes.tabling import Tables
+from support.services.connectworker import REST_PASSWORD, postgres, worker
+from support.services.objectstores import KEY_ID, SECRET, Operator, s3_url, seaweedfs_catalog
+from support.services.otherengines import SparkError, duckdb, spark
 
 pytestmark = [pytest.mark.integration, pytest.mark.timeout(1800)]
 WAIT_SECONDS = 400

@@ -6,9 +6,10 @@ import sys
 
 import pytest
 import yaml
-from devcluster import ROOT, headrace
-from manual import example
-from tabling import Tables
+
+from support.inputs.manual import example
+from support.nodes.devcluster import ROOT, headrace
+from support.nodes.tabling import Tables
 
 pytestmark = pytest.mark.integration
 

@@ -3,8 +3,6 @@
 import asyncio
 
 import pytest
-from fakeengine import FakeEngine
-from memorynode import MemoryNode
 
 from headrace.bridge.peers import Peers
 from headrace.cluster.generated.error_codes import ErrorCode
@@ -16,6 +14,9 @@ from headrace.tables.service import Tables
 from headrace.tables.state import State, entry_record
 from headrace.tables.status import status_of
 from headrace.transforms.catalog import Catalog
+
+from support.doubles.fakeengine import FakeEngine
+from support.doubles.memorynode import MemoryNode
 
 
 @pytest.fixture

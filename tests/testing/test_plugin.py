@@ -7,9 +7,10 @@ import sys
 from pathlib import Path
 
 import pytest
-from devcluster import ROOT
 
 from headrace.cli.dev.cluster import node_environment
+
+from support.nodes.devcluster import ROOT
 
 
 @pytest.mark.parametrize(

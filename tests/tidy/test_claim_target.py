@@ -7,7 +7,8 @@ import sys
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
-from devcluster import ROOT
+
+from support.nodes.devcluster import ROOT
 
 PACKAGE = '[package]\nname = "headrace-{}"\nedition = "2021"\n'
 LIBRARY, MAIN, SHARED = "lib/src/lib.rs", "app/src/main.rs", "shared.rs"

@@ -15,8 +15,9 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from devcluster import ROOT, has_exited
-from records import eventually
+
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT, has_exited
 
 STEPS = ["model", "plans", "nodes", "links", "shards", "fuzz", "aging", "drill"]
 PROGRAM = """#!/bin/bash

@@ -4,7 +4,8 @@ import subprocess
 import sys
 
 import httpx
-from devcluster import ROOT
+
+from support.nodes.devcluster import ROOT
 
 # PyDLL keeps the GIL, and a signal does not interrupt a wait for a mutex.
 DEADLOCK = """

@@ -6,12 +6,14 @@ import subprocess
 import sys
 
 import pytest
-from devcluster import ROOT
-from records import eventually
 
 from headrace.cli.dev.processes import ProcessIdentity
 
-PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "phases", "-p", "reaper"]
+from support.clients.records import eventually
+from support.nodes.devcluster import ROOT
+
+PYTEST = [sys.executable, "-m", "pytest", "-q", "-p", "support.plugins.phases"]
+PYTEST += ["-p", "support.plugins.reaper"]
 DETACHING_TEST = """
 import subprocess, time
 
@@ -40,7 +42,7 @@ def test_download():
 @pytest.fixture(autouse=True)
 def project(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
-    monkeypatch.setenv("PYTHONPATH", str(ROOT / "tests/fixtures"))
+    monkeypatch.setenv("PYTHONPATH", str(ROOT / "tests"))
     monkeypatch.setenv("PYTEST_DISABLE_PLUGIN_AUTOLOAD", "1")
 
 

@@ -5,9 +5,10 @@ import shutil
 import subprocess
 
 import pytest
-from devcluster import ROOT
 
 from headrace import __version__
+
+from support.nodes.devcluster import ROOT
 
 VERSIONED = (
     "broker/engine/Cargo.toml",

@@ -5,7 +5,8 @@ import subprocess
 import sys
 
 import pytest
-from devcluster import ROOT
+
+from support.nodes.devcluster import ROOT
 
 REAL = ("bash", "cat", "cut", "dirname", "env", "grep", "mkdir", "rm", "sed", "sha256sum", "sort")
 STAND_INS = {

@@ -7,9 +7,10 @@ import json
 import httpx
 import pytest
 from confluent_kafka import Producer
-from guests import GUESTS
-from records import eventually
-from transforms import Commands, read_committed
+
+from support.clients.records import eventually
+from support.inputs.guests import GUESTS
+from support.nodes.transforms import Commands, read_committed
 
 UPPER = "def transform(record):\n    return record.replace(value=record.text().upper())\n"
 POISON = """

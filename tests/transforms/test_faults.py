@@ -9,13 +9,14 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from guests import GUESTS
-from records import eventually
-from steadyload import SteadyLoad, make_topic
-from transforms import Commands, read_committed
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad, make_topic
+from support.inputs.guests import GUESTS
+from support.nodes.transforms import Commands, read_committed
 
 if TYPE_CHECKING:
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 PARTITIONS = 4
 KILL_INTERVAL_S = 0.7

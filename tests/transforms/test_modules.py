@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import pytest
-from guests import GUESTS
+
+from support.inputs.guests import GUESTS
 
 SAMPLES = [b'{"a": 1}', b"no json", None, b"a,b\nx,1\ny,2\n", b"", "grüße".encode()]
 UNCHANGED = [[value] for value in SAMPLES]

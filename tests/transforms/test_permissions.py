@@ -7,10 +7,11 @@ import ssl
 
 import httpx
 import pytest
-from devcluster import headrace
-from guests import GUESTS
-from records import eventually
-from securedcluster import PASSWORD, secured_cluster
+
+from support.clients.records import eventually
+from support.inputs.guests import GUESTS
+from support.nodes.devcluster import headrace
+from support.nodes.securedcluster import PASSWORD, secured_cluster
 
 DEFINITION = {"name": "anns", "input_topic": "orders", "output_topics": ["clean"]}
 

@@ -1,5 +1,6 @@
 import pytest
-from kerneltree import KernelTree
+
+from support.doubles.kerneltree import KernelTree
 
 
 @pytest.fixture

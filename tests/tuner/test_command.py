@@ -6,10 +6,11 @@ from dataclasses import replace
 from pathlib import Path
 
 import pytest
-from kerneltree import two_sockets
 
 from headrace.cli.app import run
 from headrace.tuner.measure import MIB, Measurement
+
+from support.doubles.kerneltree import two_sockets
 
 SWAPPINESS = "proc/sys/vm/swappiness"
 

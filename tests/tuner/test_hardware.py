@@ -5,10 +5,11 @@ import random
 from dataclasses import replace
 
 import pytest
-from kerneltree import CPUS, nitro, two_sockets, virtio
 
 from headrace.settings import Settings
 from headrace.tuner import Action, State, clock, host, run, tuners, undo
+
+from support.doubles.kerneltree import CPUS, nitro, two_sockets, virtio
 
 
 def tune(tree, **selection):

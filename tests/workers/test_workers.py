@@ -10,10 +10,11 @@ import sys
 import time
 
 import pytest
-from devcluster import has_exited
-from records import eventually
 
 from headrace.workers import BusyError, LimitError, Pool
+
+from support.clients.records import eventually
+from support.nodes.devcluster import has_exited
 
 
 @pytest.fixture

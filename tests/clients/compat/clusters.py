@@ -9,16 +9,17 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 ROOT = Path(__file__).resolve().parents[3]
-sys.path[:0] = [str(ROOT / directory) for directory in ("bench", "broker", "tests/fixtures")]
+sys.path[:0] = [str(ROOT / directory) for directory in ("bench", "broker", "tests")]
 
-from anyrequest import send_request  # noqa: E402
-from devcluster import DevCluster, headrace  # noqa: E402
 from kafka.protocol.admin import IncrementalAlterConfigsRequest  # noqa: E402
-from rawkafka import RawConnection  # noqa: E402
 
 import peer  # noqa: E402
 from headrace.cli.dev.ports import choose_base_port  # noqa: E402
 from headrace.settings.cluster_keys import CLUSTER_KEYS  # noqa: E402
+
+from support.clients.anyrequest import send_request  # noqa: E402
+from support.clients.rawkafka import RawConnection  # noqa: E402
+from support.nodes.devcluster import DevCluster, headrace  # noqa: E402
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -15,9 +15,9 @@ import time
 from pathlib import Path
 
 HERE = Path(__file__).parent
-sys.path.insert(0, str(HERE.parents[1] / "fixtures"))
+sys.path.insert(0, str(HERE.parents[1]))
 
-from devcluster import headrace  # noqa: E402
+from support.nodes.devcluster import headrace  # noqa: E402
 
 STOP_SECONDS = 60
 

@@ -20,15 +20,16 @@ from typing import TYPE_CHECKING
 
 HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[2]
-sys.path[:0] = [str(ROOT / "tests" / directory) for directory in ("fixtures", "clients/compat")]
+sys.path[:0] = [str(ROOT / directory) for directory in ("tests", "tests/clients/compat")]
 
 from clusters import ClusterSpec, running  # noqa: E402
-from javatools import JavaTools  # noqa: E402
+
+from support.clients.javatools import JavaTools  # noqa: E402
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from javatools import Toolbox
+    from support.clients.javatools import Toolbox
 
 VERSION = "4.4.0"
 ADMIN, TOOLS = HERE / "admin.txt", HERE / "tools.txt"

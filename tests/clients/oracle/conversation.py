@@ -7,7 +7,7 @@ import time
 from dataclasses import dataclass, field
 from typing import TYPE_CHECKING, Any
 
-from rawkafka import RawConnection
+from support.clients.rawkafka import RawConnection
 
 if TYPE_CHECKING:
     from collections.abc import Callable

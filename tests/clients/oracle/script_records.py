@@ -7,8 +7,9 @@ import struct
 from typing import TYPE_CHECKING, Any
 
 from conversation import Step
-from rawkafka import batch, crc32c, lz4_frame, repacked
 from script_admin import RETAIN_FOREVER, create, wait_for_topics
+
+from support.clients.rawkafka import batch, crc32c, lz4_frame, repacked
 
 if TYPE_CHECKING:
     from conversation import Body, State

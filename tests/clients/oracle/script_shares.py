@@ -7,10 +7,11 @@ import uuid
 from typing import TYPE_CHECKING, Any
 
 from conversation import api_step
-from rawkafka import batch
 from script_admin import RETAIN_FOREVER, SET, UNKNOWN_ID, create, resource, wait_for_topics
 from script_groups import GROUP_RESOURCE
 from script_records import TIMESTAMP_MS, produce
+
+from support.clients.rawkafka import batch
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step

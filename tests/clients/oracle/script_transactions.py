@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from conversation import api_step
-from rawkafka import batch
 from script_admin import RETAIN_FOREVER, UNKNOWN_ID, create, wait_for_topics
 from script_records import TIMESTAMP_MS, produce
+
+from support.clients.rawkafka import batch
 
 if TYPE_CHECKING:
     from conversation import Body, State, Step

@@ -6,7 +6,7 @@ import json
 import subprocess
 from typing import TYPE_CHECKING
 
-from devcluster import ROOT
+from support.nodes.devcluster import ROOT
 
 if TYPE_CHECKING:
     from pathlib import Path

@@ -7,12 +7,12 @@ import time
 from typing import TYPE_CHECKING, Any
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Message, TopicPartition
-from records import eventually
 
 from headrace.cli.clients.consumer import GroupConsumer
 
 from .offsets import begin_commit
 from .workload import EVENTS, ID_HEADER, PARTITIONS, WAIT_SECONDS, partition_name
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from random import Random

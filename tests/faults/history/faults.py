@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
     from random import Random
 
-    from devcluster import DevCluster
+    from support.nodes.devcluster import DevCluster
 
 # The kind of each fault in a round, and the number of nodes that it affects.
 ROUND = [("kill", 1), ("kill", 2), ("kill", 3), ("pause", 1), ("pause", 1), ("pause", 2)]

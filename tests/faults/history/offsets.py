@@ -7,9 +7,9 @@ import time
 from typing import TYPE_CHECKING
 
 from confluent_kafka import Consumer, KafkaException, TopicPartition
-from records import eventually
 
 from .workload import EVENT_PARTITIONS, EVENTS, WAIT_SECONDS, partition_name
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from .recorder import Operation, Recorder

@@ -6,13 +6,12 @@ import contextlib
 import time
 from typing import TYPE_CHECKING
 
-from members import CLASSIC, CONSUMER_PROTOCOL
-from nodeprocess import is_healthy
-from records import eventually
-from seed import SEED
-
 from . import checker, consumers, offsets, producers, transactions
 from .workload import EVENT_PARTITIONS, PARTITIONS, TABLE_PARTITION, WAIT_SECONDS, partition_name
+from support.clients.members import CLASSIC, CONSUMER_PROTOCOL
+from support.clients.records import eventually
+from support.inputs.seed import SEED
+from support.nodes.nodeprocess import is_healthy
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

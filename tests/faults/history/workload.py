@@ -9,10 +9,9 @@ import time
 import traceback
 from typing import TYPE_CHECKING, Any
 
-from seed import SEED
-from steadyload import make_topic
-
 from .recorder import Recorder
+from support.clients.steadyload import make_topic
+from support.inputs.seed import SEED
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -8,16 +8,17 @@ import socket
 import ssl
 from contextlib import ExitStack, contextmanager, suppress
 
-import playbooks
 import pytest
 import yaml
-from companypki import Pki
 from cryptography import x509
-from playbooks import ROOT
-from records import eventually
-from steadyload import SteadyLoad
 
 from headrace_infra.local import podman
+
+from support.clients.records import eventually
+from support.clients.steadyload import SteadyLoad
+from support.hosts import playbooks
+from support.hosts.playbooks import ROOT
+from support.inputs.companypki import Pki
 
 pytestmark = [pytest.mark.hosts, pytest.mark.timeout(4800)]
 INVENTORY = ROOT / "inventories/molecule/hosts.yml"

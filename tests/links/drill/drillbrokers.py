@@ -11,10 +11,11 @@ from typing import TYPE_CHECKING
 
 from confluent_kafka import KafkaException
 from confluent_kafka.admin import AdminClient
-from records import eventually
 
 import peer
 from headrace.cli.dev.ports import choose_base_port
+
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

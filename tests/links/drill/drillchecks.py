@@ -6,11 +6,12 @@ import hashlib
 from collections import Counter, defaultdict
 from typing import TYPE_CHECKING
 
-from readback import read_back, values
+from support.clients.readback import read_back, values
 
 if TYPE_CHECKING:
     from drillclients import Session
-    from readback import Topic
+
+    from support.clients.readback import Topic
 
 
 def checksums(topic: Topic) -> dict[int, tuple[int, str]]:

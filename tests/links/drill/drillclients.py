@@ -12,8 +12,8 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
-from javatools import JVM
-from records import eventually
+from support.clients.javatools import JVM
+from support.clients.records import eventually
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -1,0 +1,1 @@
+"""Kafka and HTTP clients, and the workloads that run on them."""

@@ -1,0 +1,1 @@
+"""Test doubles. Each module says why the real part cannot be used."""

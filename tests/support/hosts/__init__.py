@@ -1,0 +1,1 @@
+"""Linux hosts, and the playbooks and plugins that configure them."""

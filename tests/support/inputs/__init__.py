@@ -1,0 +1,1 @@
+"""Test data, examples from the manual, and the settings of random tests."""

@@ -1,0 +1,1 @@
+"""A local Kubernetes cluster and its tools."""

@@ -1,0 +1,1 @@
+"""Local Headrace nodes and clusters, and the commands that operate them."""

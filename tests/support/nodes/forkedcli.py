@@ -1,0 +1,77 @@
+"""Run the `headrace` command in a fork of a process that has already imported it.
+
+Imports take most of the CPU time of a command or a node's start. Unlike a call in the test's own
+process, a fork has its own environment, directory, streams and signal handlers, and any thread can
+start one. Tests of pipes, signals, the interpreter's settings or memory use need a new interpreter.
+"""
+
+from __future__ import annotations
+
+import functools
+import multiprocessing
+import os
+import subprocess
+import sys
+import tempfile
+import threading
+from multiprocessing import connection, forkserver
+from pathlib import Path
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+ROOT = Path(__file__).parents[3]
+# Starting a process collects the exit status of the others, which is not thread-safe.
+LOCK = threading.Lock()
+
+
+def run_cli(
+    *arguments: str,
+    stdin: str | bytes = "",
+    env: Mapping[str, str] = os.environ,
+    cwd: Path = ROOT,
+    timeout: float = 180,
+    forked: bool = True,
+) -> subprocess.CompletedProcess[Any]:
+    """Run a command like `subprocess.run`. Its output has the type of `stdin`."""
+    command = [sys.executable, "-m", "headrace", *map(str, arguments)]
+    env = {**env, "PYTHONPATH": str(ROOT / "broker")}
+    text = isinstance(stdin, str)
+    if not forked:
+        options = {"input": stdin, "env": env, "cwd": cwd, "timeout": timeout, "text": text}
+        return subprocess.run(command, check=False, capture_output=True, **options)
+    with tempfile.TemporaryDirectory(prefix="headrace-cli-") as directory:
+        streams = [Path(directory, name) for name in ("stdin", "stdout", "stderr")]
+        streams[0].write_bytes(stdin.encode() if text else stdin)
+        with LOCK:
+            process = server().Process(target=child, args=(command[3:], env, cwd, streams))
+            process.start()
+        try:
+            if not connection.wait([process.sentinel], timeout):
+                raise subprocess.TimeoutExpired(command, timeout)
+        finally:
+            with LOCK:
+                if process.is_alive():
+                    process.kill()
+                process.join()
+        output = [file.read_text() if text else file.read_bytes() for file in streams[1:]]
+    return subprocess.CompletedProcess(command, process.exitcode, *output)
+
+
+@functools.cache
+def server() -> multiprocessing.context.ForkServerContext:
+    forkserver.set_forkserver_preload([__name__, "support.nodes.preloaded"])
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", f"{ROOT}/broker:{ROOT}/tests")
+        forkserver.ensure_running()
+    return multiprocessing.get_context("forkserver")
+
+
+def child(arguments: list[str], env: dict[str, str], cwd: Path, streams: Sequence[Path]) -> None:
+    # It patches headrace, so the test's process must not import it.
+    from support.nodes import preloaded  # noqa: PLC0415
+
+    preloaded.run(arguments, env, cwd, streams)

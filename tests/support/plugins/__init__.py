@@ -1,0 +1,1 @@
+"""The pytest plugins that pyproject.toml loads for every run."""

@@ -1,0 +1,1 @@
+"""Earlier releases and the data that they wrote."""

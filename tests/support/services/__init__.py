@@ -1,0 +1,1 @@
+"""Third-party servers and query engines on loopback."""
