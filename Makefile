@@ -133,8 +133,7 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 ##@ Tests and benchmarks
 .PHONY: test test-integration test-tools setup-checks build-tests test-rust test-python
 .PHONY: check tidy lint-rust lint-python lint-infra lint-clients instructions
-.PHONY: test-long test-hosts test-machines test-kube compat sim fuzz flames
-.PHONY: bench bench-proxy bench-console bench-transforms bench-mirror bench-tiering bench-tables
+.PHONY: test-long test-hosts test-machines test-kube compat sim fuzz bench
 # Each line is a phase, so that nothing compiles or downloads beside live clusters.
 PHASE := --no-print-directory --output-sync=line -o setup -o setup-checks -o test-tools
 test: setup-checks ## run the Rust tests and test every service on real nodes; needs no root
@@ -264,37 +263,20 @@ compat: build ## download third-party client test suites and run them against He
 sim: setup ## run the deterministic simulation; HEADRACE_SIM_SEEDS=N for more seeds
 	cd $(ENGINE) && $(CARGO_TEST) --workspace --test seeds
 
-bench: build ## compare Headrace with Apache Kafka under the same load
-	@tools/setup test
-	$(PY) bench/run.py $(BENCH)
-
-bench-proxy: build ## compare the HTTP proxy with a native client
-	@tools/setup bench
-	$(PY) bench/proxy.py $(BENCH)
-
-bench-transforms: build ## compare data transforms with a consume-produce loop on Apache Kafka
-	@tools/setup test
-	$(PY) bench/functions.py $(BENCH)
-
-bench-mirror: build ## compare the CPU time and lag of a link with MirrorMaker 2
-	@tools/setup test
-	$(PY) bench/mirror.py $(BENCH)
-
-bench-tiering: build ## compare tiered topics with local ones, on SeaweedFS
-	@tools/setup test
-	$(PY) bench/tiering.py $(BENCH)
-
-bench-tables: build ## compare Iceberg tables with a consumer loop that writes Parquet
-	@tools/setup checks
-	$(PY) bench/iceberg.py $(BENCH)
-
-bench-console: build ## compare console latency at 100,000 partitions with an empty cluster
-	@tools/setup extras
-	$(PY) bench/console.py $(BENCH)
-
-flames: build ## record a CPU flame graph of a node under load (needs perf); FLAMES=--help
-	@tools/setup test
-	$(PY) bench/flames.py $(FLAMES)
+# The script of each benchmark, and what tools/setup installs for it. See bench/README.md.
+WHAT := kafka
+bench_kafka := run.py test
+bench_proxy := proxy.py bench
+bench_transforms := functions.py test
+bench_mirror := mirror.py test
+bench_tiering := tiering.py test
+bench_tables := iceberg.py checks
+bench_console := console.py extras
+bench_flames := flames.py test
+$(if $(bench_$(WHAT)),,$(error no benchmark WHAT=$(WHAT); `make help` lists them))
+bench: build ## compare with Apache Kafka; or WHAT=proxy, transforms, mirror, tiering, tables, console, flames
+	@tools/setup $(word 2,$(bench_$(WHAT)))
+	$(PY) bench/$(word 1,$(bench_$(WHAT))) $(BENCH)
 
 ##@ Packages
 .PHONY: wheel deb rpm repo airgap image dev-image chart

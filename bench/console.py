@@ -1,6 +1,6 @@
 """Compare console response times on an empty cluster and on one with many partitions.
 
-make bench-console                   100,000 partitions in 5,000 topics
+make bench WHAT=console              100,000 partitions in 5,000 topics
 bench/console.py --topics 500
 
 Reports the median time to first byte of each page.

@@ -1,6 +1,6 @@
 """Record a CPU flame graph of a cluster under load, using perf and inferno.
 
-make flames                                    Headrace at maximum throughput
+make bench WHAT=flames                         Headrace at maximum throughput
 bench/flames.py --side kafka --load open       Apache Kafka, open loop (no Java symbols)
 bench/flames.py --load idle --partitions 5000
 """

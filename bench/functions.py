@@ -2,7 +2,7 @@
 
 Also measures how a CPU-bound transform affects produce latency.
 
-make bench-transforms                     three alternating repetitions
+make bench WHAT=transforms                three alternating repetitions
 bench/functions.py --records 100000
 """
 

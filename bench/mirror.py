@@ -1,6 +1,6 @@
 """Compare the CPU time and lag of a link with MirrorMaker 2, mirroring the same Kafka topic.
 
-make bench-mirror
+make bench WHAT=mirror
 bench/mirror.py --megabytes 100 --seconds 3
 """
 

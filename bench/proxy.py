@@ -1,6 +1,6 @@
 """Compare the HTTP proxy with a native client, and measure it with many connections.
 
-make bench-proxy                     three alternating repetitions
+make bench WHAT=proxy                three alternating repetitions
 bench/proxy.py --seconds 10
 
 wrk generates the HTTP load and librdkafka (load/) the native one.

@@ -1,6 +1,6 @@
 """Measure tiered storage against local topics, on three nodes and SeaweedFS.
 
-make bench-tiering
+make bench WHAT=tiering
 bench/tiering.py --megabytes 200 --seconds 5
 """
 
