@@ -308,7 +308,7 @@ def test_produce_delivers_everything_before_an_invalid_line():
 def test_consumed_records_are_samples():
     value = b"\xff\xfe\0\x01\r"
     succeed("topic create samples")
-    succeed("topic produce samples -k k\u0301 -H a=1 -H a=2", stdin=value + b"\n")
+    succeed("topic produce samples -k k\u0301 -H a=1 -H a=2 --encoding binary", stdin=value + b"\n")
     consumed = succeed("topic consume samples -e --format json")
     (outcome,) = json.loads(succeed("transform test -s - --format json", stdin=consumed.encode()))
     assert outcome["results"] == [

@@ -25,7 +25,7 @@ from headrace.cli.transform.samples import read_samples
 from headrace.readers import textfile
 from headrace.readers.client_properties import read_properties
 from headrace.readers.dates import parse_time_ms
-from headrace.readers.textfile import InputError, read_lines, read_text
+from headrace.readers.textfile import InputError, read_lines, read_pem, read_secret, read_text
 from headrace.readers.units import InvalidValueError, config_value, parse_count, parse_size
 from headrace.readers.yamlfile import Document, read_yaml
 from headrace.settings import ConfigError, load
@@ -159,17 +159,39 @@ def test_text_survives_every_variant(saved, lines):
 def test_binary_input_is_unchanged(saved, start, data):
     lines = read_lines(saved(start + data + b"\n"), "binary")
     assert b"\n".join(line for _, line in lines) == start + data
-    record = start + b"\x01\0\xff" + data.replace(b"\n", b"") + b"\r"
+    record = start.removeprefix(b"\xff\xfe") + b"\0\0\x01\0\xff" + data.replace(b"\n", b"") + b"\r"
     assert list(read_lines(saved(record + b"\n"))) == [(1, record)]
 
 
-@pytest.mark.parametrize(
-    ("text", "encoding"),
-    [("a\x01b\nc\x01d", "utf-16"), ("a\ufffd\nb", "utf-16"), ("only one line", "utf-16-be")],
-)
-def test_wide_records_can_have_delimiters_and_lack_a_line_end(saved, text, encoding):
-    lines = read_lines(saved(text.encode(encoding)))
+@pytest.mark.parametrize("text", ["a\x01b\nc\x01d", "a\ufffd\nb", "only one line"])
+def test_utf_16_records_can_have_delimiters_and_lack_a_line_end(saved, text):
+    lines = read_lines(saved(text.encode("utf-16")))
     assert [line.decode() for _, line in lines] == text.split("\n")
+
+
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-16-be", "utf-32-le", "utf-32-be"])
+def test_other_wide_encodings_are_rejected_unless_named(saved, encoding):
+    text = "-----BEGIN zoë\n"
+    for mark in ["", "\ufeff"] if "32" in encoding else [""]:
+        file = saved((mark + text).encode(encoding))
+        for read in (read_text, read_pem, read_secret, lambda file: list(read_lines(file))):
+            with pytest.raises(InputError, match=r"UTF-32, UTF-16 without .* save text as UTF-8"):
+                read(file)
+        assert list(read_lines(file, encoding)) == [(1, text.strip().encode())]
+
+
+def test_binary_records_are_not_mistaken_for_wide_text(saved):
+    for record in (b"\0\0\0\0\1\2", b"key\0value"):
+        assert list(read_lines(saved(record + b"\n"))) == [(1, record)]
+    for data in (b"\0\x01\r\n", b"\x01\0", b"sr"):
+        with pytest.raises(InputError, match=r"binary data.*--encoding"):
+            list(read_lines(saved(b"\xff\xfe" + data)))
+
+
+@pytest.mark.parametrize("invalid", [b"\x80\xdc", b"\0\xd8", b"\x80"])
+def test_invalid_utf_16_is_rejected_even_in_a_comment(saved, invalid):
+    with pytest.raises(InputError, match="is not valid UTF-16"):
+        read_yaml(saved("# ".encode("utf-16") + invalid))
 
 
 def test_lines_and_characters_can_span_chunks(saved, monkeypatch):
@@ -265,6 +287,7 @@ def test_mistakes_in_the_node_configuration_are_located(saved, monkeypatch, entr
         ("topics:\n\ta: {}", "tab"),
         ("\n```yaml\ntopics: {}", "Markdown"),
         ("properties:\n  log.retention.ms:", "has no value"),
+        ("topics:\ntopcis:", "unknown key 'topcis'; valid keys: "),
     ],
 )
 def test_pasting_mistakes_are_named(text, cause):
@@ -289,12 +312,6 @@ quotas: {"user:*.example.com": {producer_byte_rate: 1MB}}
 """
     security.read(text, "f")
     assert capsys.readouterr().err.count("matched literally") == 2
-
-
-def test_large_data_files_are_rejected_without_parsing():
-    with pytest.raises(InputError, match="line 1: expected a mapping"):
-        # The parser would report the control character.
-        Document("1,Ann,12:30\n" * 100_000 + "\x01", "f")
 
 
 def test_yaml_values_are_limited():
@@ -379,6 +396,9 @@ def test_only_java_client_files_have_escapes(saved):
         read_properties(saved('sasl.username="ann"'))
     with pytest.raises(InputError, match=r"line 2: .* backslash"):
         read_properties(saved('sasl.jaas.config=a.B required\n  username="ann";'))
+    for escape in (r"C:\users", r"\ud83d"):
+        with pytest.raises(InputError, match=r"line 2: invalid \\u escape"):
+            read_properties(saved(f"\nssl.truststore.location={escape}"))
     java = r"""! comment
 bootstrap.servers: a\:1, b\:2
 sasl.jaas.config=a.PlainLoginModule required \

@@ -38,7 +38,6 @@ JAAS_OPTION = re.compile(r"""\s*([\w.]+)\s*=\s*("(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.
 JAAS = re.compile(rf"[\w.]+\s+\w+\b((?:{JAAS_OPTION.pattern})*+)\s*;?")
 ENTRY = re.compile(r"([\w.-]+)(?:[ \t]*[=:]|[ \t])[ \t]*(.*)")
 COMMENT = r"\s*[#!]"
-ESCAPES = {"t": "\t", "n": "\n", "r": "\r", "f": "\f"}
 HOSTNAME_CHECK = "ssl.endpoint.identification.algorithm"
 
 
@@ -68,10 +67,11 @@ def read_entries(file: Path) -> Entries:
             raise InputError(file, f"{entry[1]}: end the previous line with a backslash", number)
         if entry[2].startswith(("'", '"')) and not entry[1].endswith(("password", "secret")):
             raise InputError(file, f"{entry[1]}: remove the quotes around the value", number)
-        settings[entry[1]] = (_unescape(entry[2]) if is_java else entry[2]).strip()
+        settings[entry[1]] = (_unescape(file, number, entry[2]) if is_java else entry[2]).strip()
         lines[entry[1]] = number
     if brokers := settings.get("bootstrap.servers"):
-        settings["bootstrap.servers"] = ",".join(_unescape(brokers).replace(",", " ").split())
+        brokers = _unescape(file, lines["bootstrap.servers"], brokers)
+        settings["bootstrap.servers"] = ",".join(brokers.replace(",", " ").split())
     if settings.get(HOSTNAME_CHECK) == "":
         settings[HOSTNAME_CHECK] = "none"
     for key, value in settings.items():
@@ -86,7 +86,7 @@ def parse_jaas(file: Path, jaas: str, line: int) -> dict[str, str]:
         reason = 'expected sasl.jaas.config=MODULE required username="NAME" password="SECRET";'
         raise InputError(file, reason, line)
     return {
-        name: _unescape(value[1:-1]) if value[0] in "\"'" else value
+        name: _unescape(file, line, value[1:-1]) if value[0] in "\"'" else value
         for name, value in JAAS_OPTION.findall(module[1])
     }
 
@@ -94,8 +94,8 @@ def parse_jaas(file: Path, jaas: str, line: int) -> dict[str, str]:
 def read_java_properties(file: Path) -> dict[str, str]:
     """Return the entries of a Java properties file as they are. Raise InputError or OSError."""
     lines = _logical_lines(read_text(file, comment=COMMENT), is_java=True)
-    entries = (_entry(file, number, line) for number, line in lines)
-    return {entry[1]: _unescape(entry[2]).strip() for entry in entries}
+    entries = ((number, _entry(file, number, line)) for number, line in lines)
+    return {entry[1]: _unescape(file, number, entry[2]).strip() for number, entry in entries}
 
 
 def _entry(file: Path, number: int, line: str) -> re.Match[str]:
@@ -116,12 +116,15 @@ def _logical_lines(text: str, *, is_java: bool) -> Iterator[tuple[int, str]]:
         yield number, "".join(parts)
 
 
-def _unescape(text: str) -> str:
-    def character(match: re.Match[str]) -> str:
-        return chr(int(match[1], 16)) if match[1] else ESCAPES.get(match[2], match[2])
+def _unescape(file: Path, line: int, text: str) -> str:
+    if "\\" not in text:
+        return text
+    import javaproperties  # noqa: PLC0415 - slow to import
 
-    units = re.sub(r"\\(?:u([0-9a-fA-F]{4})|(.))", character, text)
-    return units.encode("utf-16", "surrogatepass").decode("utf-16", "replace")
+    try:
+        return javaproperties.unescape(text).encode().decode()
+    except ValueError:
+        raise InputError(file, r"invalid \u escape; write a backslash as \\", line) from None
 
 
 def _from_java(file: Path, java: dict[str, str], lines: dict[str, int]) -> dict[str, str]:

@@ -17,6 +17,8 @@ from itertools import chain
 from pathlib import Path
 from typing import Any, cast
 
+import webencodings
+
 from headrace.readers.units import InvalidValueError
 
 STDIN = Path("-")
@@ -28,17 +30,15 @@ LINE_MAX_BYTES = 64 * MIB
 AUTO, BINARY = "auto", "binary"
 
 _CHUNK_BYTES = 64 * 1024
-_DETECTION_BYTES = 4096
+_HEAD_BYTES = 4096
 _IDLE_S = 0.02
 _MEMORY_DIRECTORY = "/dev/shm"  # noqa: S108 - only for unnamed files
 _BOM = "\ufeff"
-# The byte order mark of UTF-32LE starts with that of UTF-16LE.
-_WIDE_ENCODINGS = ("utf-32-le", "utf-32-be", "utf-16-le", "utf-16-be")
 # Fewer characters than this could be binary data that looks like UTF-16 by chance.
-_UNMARKED_MIN_CHARS = 8
+_WIDE_MIN_CHARS = 4
 _CONTROL = re.compile("[\0-\x08\x0e-\x19]")
 _UNDECODED = re.compile("[\udc80-\udcff]")
-_ARCHIVES = {b"\x1f\x8b\x08": "a gzip archive", b"PK\x03\x04": "a zip archive or an Office file"}
+_UNSUPPORTED = "UTF-32, UTF-16 without a byte order mark, or binary data; save text as UTF-8"
 
 
 class InputError(InvalidValueError):
@@ -69,7 +69,7 @@ def read_bytes(file: Path, max_bytes: int) -> bytes:
 def read_text(
     file: Path, max_bytes: int = TEXT_MAX_BYTES, *, comment: str = "", keep_crlf: bool = False
 ) -> str:
-    """Read UTF-8, UTF-16 or UTF-32 as text with LF line ends and no byte order marks.
+    """Read UTF-8, or UTF-16 with a byte order mark, as text with LF line ends and no marks.
 
     A legacy code page cannot be identified, so it is tolerated only where a wrong guess is
     harmless: after the part of a line that matches the pattern `comment`.
@@ -78,16 +78,18 @@ def read_text(
 
 
 def _decode(file: Path, raw: bytes, *, comment: str = "", keep_crlf: bool = False) -> str:
-    for magic, kind in _ARCHIVES.items():
-        if raw.startswith(magic):
-            raise InputError(file, f"is {kind}, not a text file")
-    if encoding := _marked_encoding(raw) or _unmarked_encoding(raw[:_DETECTION_BYTES]):
-        raw = b"".join(_transcode(file, [raw], encoding))
-    if b"\0" in raw:
-        line = raw.count(b"\n", 0, raw.index(b"\0")) + 1
-        raise InputError(file, "contains a NUL byte; save it as UTF-8 text", line)
+    try:
+        text: str
+        text, encoding = webencodings.decode(raw, "utf-8", "surrogateescape")
+        if encoding is not webencodings.UTF8:
+            text.encode()  # Only UTF-8 may have escaped bytes, in its comments.
+    except UnicodeError:
+        raise InputError(file, "is not valid UTF-16; save it as UTF-8") from None
+    if "\0" in text:
+        line = text.count("\n", 0, text.index("\0")) + 1
+        raise InputError(file, f"contains a NUL byte, so it is {_UNSUPPORTED}", line)
     # DOS tools end a file with Ctrl-Z, and `cat` leaves byte order marks at the start of lines.
-    text = raw.decode(errors="surrogateescape").removesuffix("\x1a").replace("\r\r\n", "\r\n")
+    text = text.removesuffix("\x1a").replace("\r\r\n", "\r\n")
     if not keep_crlf or "\n" not in text:
         text = text.replace("\r\n", "\n").replace("\r", "\n")
     text = text.lstrip(_BOM).replace(f"\n{_BOM}", "\n")
@@ -113,11 +115,11 @@ def read_secret(file: Path) -> str:
 
         secret = getpass()
     elif file == STDIN:
-        # The writer may keep the pipe open, so only a wide encoding is read to its end.
+        # The writer may keep the pipe open, so only UTF-16 is read to its end.
         raw = sys.stdin.buffer.readline(TEXT_MAX_BYTES + 1)
         if len(raw) > TEXT_MAX_BYTES:
             raise InputError(file, f"is larger than the limit of {TEXT_MAX_BYTES // MIB} MiB")
-        if b"\0" in raw or _marked_encoding(raw):
+        if raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
             raw += read_bytes(file, TEXT_MAX_BYTES)
         secret = _decode(file, raw).partition("\n")[0]
     else:
@@ -138,11 +140,12 @@ def read_json(file: Path) -> Any:
 
 def read_pem(file: Path) -> str:
     """Read certificates or a key, undoing what editors and `cat` do to them, as the engine does."""
-    # PEM is ASCII, so dropping all other bytes and NUL removes byte order marks and decodes UTF-16.
-    text = read_bytes(file, PEM_MAX_BYTES).decode("ascii", "ignore").replace("\0", "")
-    if "-----BEGIN " not in text:
+    raw = read_bytes(file, PEM_MAX_BYTES)
+    if b"-----BEGIN " not in raw.replace(b"\0", b""):
         reason = "is not a PEM file; convert DER and PKCS #12 with openssl, or JKS with keytool"
         raise InputError(file, reason)
+    # PEM is ASCII. The text around its blocks is a comment.
+    text = _decode(file, raw, comment=".*").encode("ascii", "ignore").decode()
     lines = text.replace("----------BEGIN", "-----\n-----BEGIN").splitlines()
     text = "".join(f"{line.strip()}\n" for line in lines if line.strip())
     # An empty line ends the headers of an encrypted key (RFC 1421).
@@ -189,10 +192,13 @@ def read_lines(
         if encoding == BINARY:
             yield from _split(file, chunks)
             return
-        head = next(chunks, b"")
-        while _is_inconclusive(head) and (more := next(chunks, b"")):
-            head += more
-        source = _stream_encoding(head) if encoding == AUTO else encoding
+        head = b""
+        # A pipe can deliver single bytes.
+        for chunk in chunks:
+            head += chunk
+            if len(head) >= _HEAD_BYTES or "\n" in webencodings.decode(head, "utf-8")[0]:
+                break
+        source = _marked_encoding(file, head) if encoding == AUTO else encoding
         chunks = chain([head], chunks)
         if source:
             chunks = _transcode(file, chunks, source)
@@ -204,11 +210,23 @@ def read_lines(
             yield number, line if trimmed != line and _is_binary(line) else trimmed
 
 
-def _is_inconclusive(head: bytes) -> bool:
-    """Return whether detecting the encoding needs more input. A pipe can deliver single bytes."""
-    if encoding := _marked_encoding(head):
-        return len(head) < _DETECTION_BYTES and "\n" not in head.decode(encoding, "replace")
-    return len(head) < _UNMARKED_MIN_CHARS and b"\n" not in head
+def _marked_encoding(file: Path, head: bytes) -> str | None:
+    """Return the UTF-16 of a byte order mark, or None for input that needs no conversion."""
+    text, encoding = webencodings.decode(head, "utf-8")
+    first_line, newline, _ = text.partition("\n")
+    if encoding is webencodings.UTF8:
+        # Records may contain NUL, so it takes more than that to reject a wide encoding.
+        texts = (_text_prefix(head, f"utf-{form}") for form in ("16le", "16be", "32le", "32be"))
+        is_unsupported = head.startswith(codecs.BOM_UTF32_BE) or any(
+            2 * len(text.encode("ascii", "ignore")) > len(text) >= _WIDE_MIN_CHARS for text in texts
+        )
+    else:
+        # Binary data can start like a byte order mark. Its LF is a single byte.
+        is_doubtful = head.endswith(b"\n") or _CONTROL.search(text) or (text and b"\0" not in head)
+        is_unsupported = "\0" in first_line or bool(is_doubtful and not newline)
+    if is_unsupported:
+        raise InputError(file, f"is {_UNSUPPORTED}, or pass --encoding to `topic produce`")
+    return None if encoding is webencodings.UTF8 else encoding.name
 
 
 def _is_binary(line: bytes) -> bool:
@@ -255,37 +273,3 @@ def _text_prefix(head: bytes, encoding: str) -> str:
     except UnicodeError:
         return ""
     return "" if _CONTROL.search(text) else text
-
-
-def _marked_encoding(head: bytes) -> str | None:
-    return next((name for name in _WIDE_ENCODINGS if head.startswith(_BOM.encode(name))), None)
-
-
-def _unmarked_encoding(head: bytes) -> str | None:
-    """Return the wide encoding in which most characters are ASCII, if any."""
-    for name in _WIDE_ENCODINGS:
-        text = _text_prefix(head, name)
-        if 2 * len(text.encode("ascii", "ignore")) > len(text):
-            return name
-    return None
-
-
-def _stream_encoding(head: bytes) -> str | None:
-    """Detect a wide encoding in data that may be binary, which can start like a byte order mark."""
-    # Lines of binary data end in an LF byte that is not a line end in the wide encoding.
-    is_unterminated = not head.endswith(b"\n")
-    if encoding := _marked_encoding(head):
-        text = codecs.getincrementaldecoder(encoding)("replace").decode(head)
-        first_line, newline, _ = text.partition("\n")
-        is_valid = head.startswith(first_line.encode(encoding)) and "\0" not in first_line
-        is_text = newline or (
-            is_unterminated
-            and not _CONTROL.search(text)
-            and (b"\0" in head or head == _BOM.encode(encoding))
-        )
-        return encoding if is_valid and is_text else None
-    if encoding := _unmarked_encoding(head):
-        text = _text_prefix(head, encoding)
-        is_text = "\n" in text or (is_unterminated and text.isascii())
-        return encoding if is_text and len(text) >= _UNMARKED_MIN_CHARS else None
-    return None

@@ -12,7 +12,7 @@ from ruamel.yaml import YAML
 from ruamel.yaml.composer import Composer
 from ruamel.yaml.constructor import SafeConstructor
 from ruamel.yaml.error import MarkedYAMLError, YAMLError
-from ruamel.yaml.events import AliasEvent, ScalarEvent, SequenceStartEvent
+from ruamel.yaml.events import AliasEvent
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
 from ruamel.yaml.reader import ReaderError
 from ruamel.yaml.scanner import Scanner
@@ -34,7 +34,6 @@ _TAGS = {_TAG_PREFIX + name for name in ("str", "int", "float", "bool", "null", 
 _TEMPLATE_PREFIXES = ("x-", ".")
 # JSON strings may contain these characters, but YAML forbids or folds them.
 _JSON_ONLY = re.compile("[\x7f-\x9f\u2028\u2029\ufffe\uffff]")
-_LINE_WITHOUT_KEY = re.compile(r'[\w"](?:[^:\n]|:(?!\s))*+$', re.MULTILINE)
 
 
 def _fail(where: Any, problem: str) -> NoReturn:
@@ -68,66 +67,37 @@ class _Constructor(SafeConstructor):
 class _Composer(Composer):
     """Enforces the limits while parsing. Messages never quote values, which may be passwords."""
 
-    def __init__(self, loader: Any = None) -> None:
-        super().__init__(loader)
-        self.warn_double_anchors = False
-        self.values_max = VALUES_MAX
-        self.sections: Collection[str] | None = None
-        self._level = self._values = self._aliased = 0
-
-    def get_single_node(self) -> Any:
-        """Return the only document, ignoring empty ones such as a trailing `---`."""
-        root = None
-        while self.check_node():
-            node = self.get_node()
-            if not _is_blank(node) and root is not None and not _is_blank(root):
-                _fail(node, "found a second document; use one file for each")
-            if root is None or not _is_blank(node):
-                root = node
-        return root
+    values_max = VALUES_MAX
+    _level = _values = _aliased = 0
 
     def compose_node(self, parent: Any, index: Any) -> Any:
         event = self.parser.peek_event()
-        self._check_section(event, index)
-        self._check_event(event)
         self._values += 1
         if self._values > self.values_max:
             _fail(event, f"exceeds the limit of {self.values_max:,} keys and values")
         if self._level >= DEPTH_MAX:
             _fail(event, f"is nested deeper than the limit of {DEPTH_MAX} levels")
-        self._level += 1
-        node = super().compose_node(parent, index)
-        self._level -= 1
-        if isinstance(node, MappingNode):
-            _check_keys(node)
-        elif isinstance(node, ScalarNode) and not node.value.isascii():
-            try:
-                # JSON escapes characters beyond U+FFFF as surrogate pairs.
-                node.value = node.value.encode("utf-16", "surrogatepass").decode("utf-16")
-            except UnicodeDecodeError:
-                _fail(node, "contains an unpaired surrogate")
-        return node
-
-    def _check_event(self, event: Any) -> None:
         if isinstance(event, AliasEvent):
             if event.anchor not in self.anchors:
                 _fail(event, "undefined alias; quote a value that starts with *")
             self._expand(event, self.anchors[event.anchor], self._level)
         elif event.tag is not None and event.tag not in _TAGS:
             _fail(event, "unsupported tag; quote a value that starts with !, or decrypt a !vault")
-        elif isinstance(event, ScalarEvent) and not event.style and ":\xa0" in event.value:
-            _fail(event, "found a no-break space after a colon; use an ordinary space")
-
-    def _check_section(self, event: Any, key: Any) -> None:
-        """Reject the wrong kind of file at its first key, however large it is."""
-        if self.sections is None:
-            return
-        if self._level == 0 and isinstance(event, SequenceStartEvent):
-            _fail(event, f"expected a mapping with the keys {', '.join(self.sections)}")
-        if self._level == 1 and isinstance(key, ScalarNode):
-            _check_indentation(key)
-            if key.value not in {*self.sections, "<<"} and not is_template(key.value):
-                _fail(key, f"unknown key {key.value!r}; valid keys: {', '.join(self.sections)}")
+        self._level += 1
+        node = super().compose_node(parent, index)
+        self._level -= 1
+        if isinstance(node, MappingNode):
+            _check_keys(node)
+        elif isinstance(node, ScalarNode) and not node.value.isascii():
+            is_indented = node.value[0].isspace() and isinstance(parent, MappingNode) and not index
+            if not node.style and (is_indented or ":\xa0" in node.value):
+                _fail(node, "found a no-break space; use an ordinary space, or quote the value")
+            try:
+                # JSON escapes characters beyond U+FFFF as surrogate pairs.
+                node.value = node.value.encode("utf-16", "surrogatepass").decode("utf-16")
+            except UnicodeDecodeError:
+                _fail(node, "contains an unpaired surrogate")
+        return node
 
     def _expand(self, alias: Any, node: Node, level: int) -> None:
         """Charge the limits for the values that an alias repeats."""
@@ -146,19 +116,11 @@ class _Composer(Composer):
 def _check_keys(mapping: MappingNode) -> None:
     seen = set()
     for key, _ in mapping.value:
-        if isinstance(key, MappingNode):
-            _fail(key, "found a {{ placeholder }}; replace it with its value")
         if not isinstance(key, ScalarNode):
-            _fail(key, "a key cannot be a list; quote it")
-        _check_indentation(key)
+            _fail(key, "found a {{ placeholder }} or a list as a key; replace or quote it")
         if key.value in seen:
             _fail(key, f"duplicate key {key.value!r}")
         seen.add(key.value)
-
-
-def _check_indentation(key: ScalarNode) -> None:
-    if not key.style and key.value[:1].isspace():
-        _fail(key, "is indented with no-break spaces; use ordinary spaces")
 
 
 def _is_blank(node: Node | None) -> bool:
@@ -170,18 +132,20 @@ def is_template(key: str) -> bool:
     return key.startswith(_TEMPLATE_PREFIXES)
 
 
-def compose(
-    text: str, sections: Collection[str] | None = None, values_max: int = VALUES_MAX
-) -> Node | None:
+def compose(text: str, values_max: int = VALUES_MAX) -> Node | None:
     """Return the node tree with positions in `text`, or None if it is empty. Raise YAMLError."""
     parser = YAML(typ="safe", pure=True)
     parser.Scanner, parser.Composer = _Scanner, _Composer
-    parser.composer.sections, parser.composer.values_max = sections, values_max
+    parser.composer.values_max, parser.composer.warn_double_anchors = values_max, False
     try:
-        root: Node | None = parser.compose(text)
+        documents: list[Node] = list(parser.compose_all(text))
     except (ValueError, OverflowError, AssertionError):
         raise YAMLError("invalid escape sequence or directive") from None
-    return root
+    # A trailing `---` starts an empty document.
+    filled = [node for node in documents if not _is_blank(node)]
+    if len(filled) > 1:
+        _fail(filled[1], "found a second document; use one file for each")
+    return next(iter(filled or documents), None)
 
 
 def _construct(node: Node | None) -> Any:
@@ -208,8 +172,8 @@ def explain(error: YAMLError, text: str) -> tuple[str, int | None]:
     mark = (is_late and error.context_mark) or error.problem_mark or error.context_mark
     if "'\\t'" in reason:
         reason = "found a tab; use spaces"
-    elif mark and text.startswith("```", mark.index):
-        reason = "found a Markdown code fence; remove it"
+    elif "'`'" in reason:
+        reason += "; remove a Markdown code fence, or put the value in single quotes"
     elif "cannot start any token" in reason or "unknown escape" in reason:
         reason += "; put the value in single quotes"
     return reason, mark.line + 1 if mark else None
@@ -233,17 +197,19 @@ class Document:
         """Parse `text`, whose top-level keys must be among `sections`. Raise InputError."""
         self.name, self._text = name, text
         self._entries = cache(entries)
-        if _is_large_data_file(text):
-            raise InputError(name, "expected a mapping of KEY: VALUE", 1)
         try:
-            self._root = compose(_escape_json(text), sections, values_max)
+            self._root = compose(_escape_json(text), values_max)
             data = _as_text(self._root) or {}
         except YAMLError as error:
             reason, line = explain(error, text)
             raise InputError(name, f"invalid YAML: {reason}", line) from None
-        if not isinstance(data, dict):
+        if not isinstance(data, dict) or (sections and isinstance(self._root, SequenceNode)):
             raise InputError(name, "expected a mapping of KEY: VALUE", 1)
         self.data = {key: value for key, value in data.items() if not is_template(key)}
+        for key in self.data:
+            if sections is not None and key not in sections:
+                reason = f"invalid YAML: unknown key {key!r}; valid keys: {', '.join(sections)}"
+                raise InputError(name, reason, self._find((key,))[1])
 
     def _find(self, path: tuple[str | int, ...]) -> tuple[Node | None, int | None]:
         """Return the node at `path`, and the line of the longest prefix that exists."""
@@ -286,11 +252,6 @@ class Document:
             yield
         except (HeadraceError, YAMLError) as error:
             raise self.error(str(error), *path) from None
-
-
-def _is_large_data_file(text: str) -> bool:
-    """Recognize CSV and the like, which YAML would scan to the end as one string."""
-    return len(text) > MIB and _LINE_WITHOUT_KEY.match(text[:MIB]) is not None
 
 
 def _escape_json(text: str) -> str:

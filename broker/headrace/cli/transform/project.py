@@ -145,7 +145,7 @@ def environment_entries(values: dict[str, str]) -> list[dict[str, str]]:
 
 
 def _read_source(file: Path) -> bytes:
-    """Read Python source. Python itself decodes everything but UTF-16 and UTF-32."""
+    """Read Python source. Python itself decodes everything but UTF-16."""
     source = read_bytes(file, UNPACKED_BYTES_MAX)
     is_wide = b"\0" in source
     return read_text(file, UNPACKED_BYTES_MAX).encode() if is_wide else source
