@@ -161,6 +161,8 @@ def test_switch_checks():
         "ssl.certificate.location=both.pem\nssl.key.location=both.pem",
         "ssl.certificate.location=client.crt\nssl.key.location=locked.pem\nssl.key.password=s3cret",
         "ssl.keystore.location=client.p12\nssl.keystore.password=s3cret",
+        "ssl.keystore.location=rc2.p12\nssl.keystore.password=s3cret",
+        "ssl.keystore.location=open.p12",
     ],
 )
 def test_client_file_becomes_pem_with_a_decrypted_key(identity, tmp_path, monkeypatch):
@@ -173,6 +175,9 @@ def test_client_file_becomes_pem_with_a_decrypted_key(identity, tmp_path, monkey
     for command in (
         "pkcs8 -topk8 -in both.pem -out locked.pem -passout pass:s3cret",
         "pkcs12 -export -in both.pem -out client.p12 -passout pass:s3cret",
+        # As Java 8 encrypts it.
+        "pkcs12 -export -legacy -in both.pem -out rc2.p12 -passout pass:s3cret",
+        "pkcs12 -export -in both.pem -out open.p12 -passout pass:",
         "rehash cas",
     ):
         subprocess.run(["openssl", *command.split()], check=True, capture_output=True)

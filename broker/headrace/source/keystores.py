@@ -1,22 +1,23 @@
-"""Read trust stores and key stores as PEM. The content decides the format, not the file name."""
+"""Read trust stores and key stores as PEM. The content decides the format, not the file name.
+
+cryptography is imported on first use, because nodes and most commands never need it.
+"""
+# ruff: noqa: PLC0415
 
 import hashlib
 import io
-import os
 import re
-import shutil
 import ssl
 import struct
-import subprocess
+import warnings
 from pathlib import Path
+from typing import Any
 
 from headrace.readers.textfile import PEM_MAX_BYTES, InputError, read_bytes, read_pem
 
 JKS_MAGIC = b"\xfe\xed\xfe\xed"
 JKS_TRUSTED_CERTIFICATE = 2
 DER_SEQUENCE = b"\x30"
-OPENSSL_TIMEOUT_S = 30
-PASSWORD_VARIABLE = "PKCS12_PASSWORD"  # noqa: S105 - set only for openssl
 KEY = re.compile(r"-----BEGIN ([A-Z ]*KEY)-----.+?-----END \1-----", re.DOTALL)
 
 
@@ -26,7 +27,7 @@ def read_trust_store(file: Path, password: str) -> str:
     if content.startswith(JKS_MAGIC):
         return _jks_certificates(file, content)
     if _is_der(content):
-        return _pkcs12(file, content, password, "-nokeys")
+        return _pkcs12(file, content, password)[0]
     return read_pem(file)
 
 
@@ -36,7 +37,7 @@ def read_key_store(file: Path, password: str) -> str:
     if content.startswith(JKS_MAGIC):
         convert = "keytool -importkeystore -srckeystore FILE -destkeystore client.p12"
         raise InputError(file, f"JKS key stores are not supported; convert it with `{convert}`")
-    return _pkcs12(file, content, password, "-nodes") if _is_der(content) else read_pem(file)
+    return "".join(_pkcs12(file, content, password)) if _is_der(content) else read_pem(file)
 
 
 def decrypt_key(file: Path, pem: str, password: str) -> str:
@@ -45,12 +46,18 @@ def decrypt_key(file: Path, pem: str, password: str) -> str:
         raise InputError(file, "the client certificate has no private key")
     if "ENCRYPTED" not in key[0]:
         return f"{key[0]}\n"
-    if shutil.which("openssl") is None:
-        raise InputError(file, "decrypting the client key needs the openssl command; install it")
-    process = _openssl(["pkey"], key[0].encode(), password)
-    if process is None or process.returncode:
-        raise InputError(file, "cannot decrypt the client key; check ssl.key.password")
-    return process.stdout.decode("ascii", "ignore")
+    from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+    try:
+        return _key_pem(load_pem_private_key(key[0].encode(), password.encode()))
+    except (ValueError, TypeError):
+        raise InputError(file, "cannot decrypt the client key; check ssl.key.password") from None
+
+
+def _key_pem(key: Any) -> str:
+    from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+    return str(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()), "ascii")
 
 
 def _is_der(content: bytes) -> bool:
@@ -83,34 +90,18 @@ def _jks_certificates(file: Path, content: bytes) -> str:
     return "".join(certificates)
 
 
-def _pkcs12(file: Path, content: bytes, password: str, selection: str) -> str:
-    """Convert with the openssl command, because Python's ssl module cannot read PKCS #12."""
-    if shutil.which("openssl") is None:
-        raise InputError(file, "reading PKCS #12 needs the openssl command; install it, or use PEM")
-    # Older versions of Java encrypt with RC2, which OpenSSL 3 reads only with -legacy.
-    for options in ([], ["-legacy"]):
-        if (process := _openssl(["pkcs12", selection, *options], content, password)) is None:
-            break
-        if process.returncode == 0:
-            return process.stdout.decode("ascii", "ignore")
-        if b"invalid password" in process.stderr:
-            raise InputError(file, "the password of this PKCS #12 store is wrong or missing")
-    raise InputError(file, "is not a PEM, PKCS #12 or JKS file that can be read")
+def _pkcs12(file: Path, content: bytes, password: str) -> tuple[str, str]:
+    """Return the certificates, starting with that of the key, and the key if there is one."""
+    from cryptography.hazmat.primitives.serialization import Encoding, pkcs12
 
-
-def _openssl(
-    arguments: list[str], content: bytes, password: str
-) -> subprocess.CompletedProcess[bytes] | None:
-    """Run openssl on `content`. Return None if it times out."""
     try:
-        return subprocess.run(
-            ["openssl", *arguments, "-passin", f"env:{PASSWORD_VARIABLE}"],
-            input=content,
-            # Unlike arguments, the environment is not visible to other users.
-            env=os.environ | {PASSWORD_VARIABLE: password},
-            capture_output=True,
-            check=False,
-            timeout=OPENSSL_TIMEOUT_S,
-        )
-    except subprocess.TimeoutExpired:
-        return None
+        # The library warns about the BER encoding that some exporters use.
+        with warnings.catch_warnings(action="ignore"):
+            key, own, others = pkcs12.load_key_and_certificates(content, password.encode())
+    except ValueError as error:
+        if "password" in str(error):
+            reason = "the password of this PKCS #12 store is wrong or missing"
+            raise InputError(file, reason) from None
+        raise InputError(file, "is not a PEM, PKCS #12 or JKS file that can be read") from None
+    chain = b"".join(each.public_bytes(Encoding.PEM) for each in (own, *others) if each)
+    return chain.decode(), _key_pem(key) if key else ""

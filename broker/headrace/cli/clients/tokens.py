@@ -1,10 +1,7 @@
 """OAUTHBEARER tokens from each source that a librdkafka client file can name."""
 
-import base64
 import json
-import os
 import re
-import subprocess
 import time
 import uuid
 from pathlib import Path
@@ -12,9 +9,9 @@ from typing import Any
 
 from headrace.cli.errors import USAGE, CliError
 from headrace.readers.client_properties import restore_line_breaks
-from headrace.readers.textfile import memory_file, read_pem, read_text
+from headrace.readers.textfile import InputError, read_pem, read_text
 from headrace.source.client_config import OAUTH, Login
-from headrace.source.keystores import PASSWORD_VARIABLE
+from headrace.source.keystores import decrypt_key
 from headrace.source.oauth import request_token
 
 JWT_BEARER = "urn:ietf:params:oauth:grant-type:jwt-bearer"
@@ -26,8 +23,11 @@ async def token(settings: dict[str, str], login: Login, timeout_s: float) -> str
     oauth = _section(settings, OAUTH)
     config = dict(re.findall(r"(\w+)=([^ ,]*)", oauth.get("config", "")))
     if settings.get("enable.sasl.oauthbearer.unsecure.jwt", "").lower() in TRUE:
+        import jwt
+
         subject = {config.get("principalClaimName", "sub"): config.get("principal", "")}
-        return _unsigned({"alg": "none"}, subject, int(config.get("lifeSeconds", 3600))) + "."
+        claims = subject | _validity(config.get("lifeSeconds", "3600"))
+        return jwt.encode(claims, "", "none", {"typ": None})
     form = {"scope": login.scope} if login.scope else {}
     method, url = "POST", login.token_url
     options: dict[str, Any]
@@ -60,6 +60,8 @@ def _trusted(settings: dict[str, str]) -> str | None:
 
 def _assertion(settings: dict[str, str]) -> str:
     """Read or sign an assertion for the JWT bearer grant (RFC 7523)."""
+    import jwt
+
     if file := settings.get("file"):
         return read_text(Path(file)).strip()
     file = settings.get("jwt.template.file")
@@ -72,39 +74,16 @@ def _assertion(settings: dict[str, str]) -> str:
     claims["nbf"] = int(time.time()) - int(given.get("nbf.seconds", 60))
     if given.get("jti.include", "").lower() in TRUE:
         claims["jti"] = str(uuid.uuid4())
-    message = _unsigned(header, claims, int(given.get("exp.seconds", 300)))
-    signature = _sign(message, _section(settings, "private.key"))
-    if header["alg"] == "ES256":
-        # OpenSSL returns two DER integers, and a JWT has them at a fixed width.
-        r, s = signature[4 : 4 + signature[3]], signature[6 + signature[3] :]
-        signature = b"".join(number[-32:].rjust(32, b"\0") for number in (r, s))
-    return f"{message}.{_encode(signature)}"
-
-
-def _sign(message: str, key: dict[str, str]) -> bytes:
+    key = _section(settings, "private.key")
     pem = read_pem(Path(key["file"])) if "file" in key else restore_line_breaks(key.get("pem", ""))
-    with memory_file(pem.encode()) as descriptor:
-        options = ["-sign", f"/dev/fd/{descriptor}", "-passin", f"env:{PASSWORD_VARIABLE}"]
-        process = subprocess.run(
-            ["openssl", "dgst", "-sha256", *options],
-            input=message.encode(),
-            env=os.environ | {PASSWORD_VARIABLE: key.get("passphrase", "")},
-            pass_fds=[descriptor],
-            capture_output=True,
-            check=False,
-        )
-    if process.returncode:
-        raise CliError(
-            f"cannot sign with {OAUTH}.assertion.private.key; check its passphrase", USAGE
-        )
-    return process.stdout
+    try:
+        signer = jwt.Key.load(decrypt_key(Path(), pem, key.get("passphrase", "")), header["alg"])
+    except (InputError, jwt.InvalidKeyError):
+        reason = "check its passphrase and the algorithm"
+        raise CliError(f"cannot sign with {OAUTH}.assertion.private.key; {reason}", USAGE) from None
+    return jwt.encode(claims | _validity(given.get("exp.seconds", "300")), signer, headers=header)
 
 
-def _unsigned(header: dict[str, Any], claims: dict[str, Any], lifetime_s: int) -> str:
+def _validity(lifetime_s: str) -> dict[str, int]:
     now = int(time.time())
-    parts = (header, claims | {"iat": now, "exp": now + lifetime_s})
-    return ".".join(_encode(json.dumps(part).encode()) for part in parts)
-
-
-def _encode(data: bytes) -> str:
-    return base64.urlsafe_b64encode(data).decode().rstrip("=")
+    return {"iat": now, "exp": now + int(lifetime_s)}
