@@ -179,6 +179,7 @@ def test_record_file_is_the_same_however_it_was_saved(tmp_path, variant):
         (b"price\n19,99\n5,50\n", "row 2: is either the header"),
         (b"name\nSmith, John\nDoe, Jane\n", "row 2: is either the header"),
         (b"path\na\nb|c\nd|e\n", "row 3: is either the header"),
+        (b"name;price, EUR\nA;1,50\n", "row 1: can be split at ',' or ';'"),
         (b"a,b\n1,2\na,b\n3,4\n", "row 3: repeats the header"),
         (b'{"key": "a", "value": 1}\n{"key": "b", "value": 2}\n', "--input json"),
         (b"PK\x03\x04\x14\0", "workbook"),

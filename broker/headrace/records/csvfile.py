@@ -1,4 +1,7 @@
-"""Reads a table as spreadsheets save it: with any common separator, and below title rows."""
+"""Reads a table as spreadsheets save it: with any common separator, and below title rows.
+
+`csv.Sniffer` is not a substitute. It can split at decimal commas, and fails on a single column.
+"""
 
 from __future__ import annotations
 
@@ -28,12 +31,18 @@ class CellError(InputError):
 
 
 class _Layout(NamedTuple):
-    # Of the candidates for a file, the greatest is the best.
-    is_consistent: bool
-    is_table: bool
-    header_earliness: int
-    width: int
+    """A sample, split at one separator. `header` is the index of the header among its rows."""
+
     separator: str
+    rows: list[list[str]]
+    header: int
+    is_table: bool = False
+    is_consistent: bool = False
+
+    def rank(self) -> tuple[int, ...]:
+        # A table with a bad row is still a table, so that the row is reported.
+        width = len(self.rows[self.header]) if self.is_table else 1
+        return self.is_table, self.is_consistent, -self.header, width
 
 
 def _trimmed(cells: list[str]) -> list[str]:
@@ -54,38 +63,22 @@ def _layout(sample: list[str], separator: str) -> _Layout:
         rows = list(csv.reader(sample, delimiter=separator))
     except csv.Error:
         rows = []
-    first = next((index for index, row in enumerate(rows) if _filled(row)), 0)
-    header = next((index for index, row in enumerate(rows) if _filled(row) > 1), None)
+    filled = [index for index, row in enumerate(rows) if _filled(row)]
+    header = next((index for index in filled if _filled(rows[index]) > 1), None)
     if header is None:
-        return _Layout(True, False, -first, 1, separator)
+        return _Layout(separator, rows, min(filled, default=0))
     # The sample may end in the middle of a row.
-    body = [row for row in rows[header + 1 : -1 if len(sample) == SAMPLE_LINES else None] if row]
-    is_consistent = all(len(row) == len(rows[header]) for row in body if _filled(row))
-    return _Layout(is_consistent, True, -header, len(rows[header]), separator)
+    body = filter(_filled, rows[header : -1 if len(sample) == SAMPLE_LINES else None])
+    return _Layout(separator, rows, header, True, len(set(map(len, body))) <= 1)
 
 
-def _best_layout(sample: list[str], separators: Iterable[str]) -> _Layout:
-    layouts = [_layout(sample, separator) for separator in separators]
-    # A table with a bad row is still a table, so that the row is reported.
-    return max(layouts, key=lambda layout: (layout.is_table, *layout[:4]))
-
-
-def _may_be_one_column(sample: list[str], layout: _Layout) -> bool:
+def _may_be_one_column(rows: list[list[str]], header: int) -> bool:
     """Return whether the supposed titles and header could be a column with unquoted separators."""
-    rows, index = list(csv.reader(sample, delimiter=layout.separator)), -layout.header_earliness
     # A spreadsheet pads its titles, and people set them apart.
-    titles = list(takewhile(lambda row: len(row) == 1 and row[0][:1] != "#", rows[:index][::-1]))
-    is_like_data = any(re.fullmatch(r" .*|[-+]?[0-9.]+", cell) for cell in rows[index])
-    has_body = any(map(_filled, rows[index + 1 :]))
+    titles = list(takewhile(lambda row: len(row) == 1 and row[0][:1] != "#", rows[:header][::-1]))
+    is_like_data = any(re.fullmatch(r" .*|[-+]?[0-9.]+", cell) for cell in rows[header])
+    has_body = any(map(_filled, rows[header + 1 :]))
     return len(titles) > 1 or (bool(titles) and (is_like_data or not has_body))
-
-
-def _is_spaced(sample: list[str], layout: _Layout) -> bool:
-    """Return whether the header has a space after each separator, as in `id, name`."""
-    if not layout.is_table:
-        return False
-    header = list(csv.reader(sample, delimiter=layout.separator))[-layout.header_earliness]
-    return all(cell.startswith(" ") for cell in _trimmed(header)[1:])
 
 
 class Table:
@@ -99,11 +92,14 @@ class Table:
         sample = list(islice(texts, SAMPLE_LINES))
         if sample and (declared := re.fullmatch(r'(?i)"?sep=(.)"?\n', sample[0])):
             separator, sample = separator or declared[1], sample[1:] + list(islice(texts, 1))
-        layout = _best_layout(sample, [separator] if separator else SEPARATORS)
-        self._check_layout(sample, layout, is_declared=separator is not None)
+        layout = self._choose_layout(sample, separator)
         self.separator = layout.separator
-        self._rows = self._numbered(chain(sample, texts), is_spaced=_is_spaced(sample, layout))
-        above = list(islice(self._rows, -layout.header_earliness))
+        # As in `id, name`.
+        is_spaced = layout.is_table and all(
+            cell.startswith(" ") for cell in _trimmed(layout.rows[layout.header])[1:]
+        )
+        self._rows = self._numbered(chain(sample, texts), is_spaced=is_spaced)
+        above = list(islice(self._rows, layout.header))
         # The numbers of the title rows, which are skipped.
         self.titles = [number for number, cells in above if _filled(cells)]
         self.header_row, cells = next(self._rows, (1, []))
@@ -115,22 +111,27 @@ class Table:
             repeated = next(name for name in self.columns if self.columns.count(name) > 1)
             raise CellError(file, self.header_row, repeated, "the header has this name twice")
 
-    def _check_layout(self, sample: list[str], layout: _Layout, *, is_declared: bool) -> None:
-        row = 1 - layout.header_earliness
+    def _choose_layout(self, sample: list[str], separator: str | None) -> _Layout:
         if sample and re.match(r'\[?\s*\{\s*"', sample[0]):
             raise InputError(self._file, "is JSON; use --input json for a record file")
-        if is_declared and not layout.is_table:
-            best = _best_layout(sample, SEPARATORS)
-            if best.is_table and best.is_consistent and best.header_earliness == 1 - row:
-                reason = f"is separated by {best.separator!r}; correct or omit --delimiter"
-                raise CellError(self._file, row, None, reason)
-        elif not is_declared and layout.is_table and _may_be_one_column(sample, layout):
+        layouts = [_layout(sample, each) for each in SEPARATORS]
+        best = max(layouts, key=_Layout.rank)
+        layout = _layout(sample, separator) if separator else best
+        fitting = [o.separator for o in layouts if o.is_consistent and o.header == layout.header]
+        if not layout.is_table and best.separator in fitting:
+            reason = f"is separated by {best.separator!r}; correct or omit --delimiter"
+        elif not separator and layout.is_table and _may_be_one_column(layout.rows, layout.header):
             other = ";" if layout.separator == "," else ","
             reason = (
                 f"is either the header, or data of a single column; pass --delimiter "
                 f"{layout.separator!r} for the former, or --delimiter {other!r} for the latter"
             )
-            raise CellError(self._file, row, None, reason)
+        elif not separator and layout.separator == "," and len(fitting) > 1:
+            # Only files with another separator have unquoted commas, as in `price, EUR` and `1,5`.
+            reason = f"can be split at ',' or {fitting[1]!r}; choose with --delimiter"
+        else:
+            return layout
+        raise CellError(self._file, layout.header + 1, None, reason)
 
     def _decoded(self, lines: Iterable[bytes]) -> Iterator[str]:
         for number, line in enumerate(lines, 1):
