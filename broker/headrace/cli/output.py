@@ -76,38 +76,6 @@ def confirm(question: str) -> None:
     typer.confirm(question, abort=True, err=True)
 
 
-class Progress:
-    """A record count that updates in place if standard error is a terminal."""
-
-    def __init__(self, verb: str, *, enabled: bool = True) -> None:
-        self._verb = verb
-        self._enabled = enabled and sys.stderr.isatty()
-        self._records = self._bytes = 0
-        self._started = self._drawn = time.monotonic()
-
-    def __enter__(self) -> Self:
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        if self._drawn != self._started:
-            self._draw("")
-
-    def advance(self, size_bytes: int, records: int = 1) -> None:
-        self._records += records
-        self._bytes += size_bytes
-        self.refresh()
-
-    def refresh(self) -> None:
-        if self._enabled and (now := time.monotonic()) - self._drawn > PROGRESS_INTERVAL_S:
-            self._drawn = now
-            count = f"{self._records:,} {plural('record', self._records)}"
-            rate = self._records / (now - self._started)
-            self._draw(f"{count} {self._verb}, {format_size(self._bytes)}, {rate:,.0f}/s")
-
-    def _draw(self, text: str) -> None:
-        print(f"\r\x1b[K{text}", end="", file=sys.stderr, flush=True)
-
-
 class StatusLine:
     """A line on standard error that updates in place. Logs get it only now and then."""
 
@@ -137,6 +105,28 @@ class StatusLine:
             # A line that wraps cannot be erased.
             fitting = escape(text)[: shutil.get_terminal_size().columns - 1]
             print(f"\r\x1b[K{fitting}", end="", file=sys.stderr, flush=True)
+
+
+class Progress(StatusLine):
+    """A record count that updates in place if standard error is a terminal."""
+
+    def __init__(self, verb: str, *, enabled: bool = True) -> None:
+        super().__init__()
+        self._verb, self._records, self._bytes = verb, 0, 0
+        self._is_terminal &= enabled
+        self._started = self._drawn = time.monotonic()
+
+    def advance(self, size_bytes: int, records: int = 1) -> None:
+        self._records += records
+        self._bytes += size_bytes
+        self.refresh()
+
+    def refresh(self) -> None:
+        if self._is_terminal and (now := time.monotonic()) - self._drawn > PROGRESS_INTERVAL_S:
+            self._drawn = now
+            count = f"{self._records:,} {plural('record', self._records)}"
+            rate = self._records / (now - self._started)
+            self._draw(f"{count} {self._verb}, {format_size(self._bytes)}, {rate:,.0f}/s")
 
 
 def table(headers: Sequence[str], rows: Sequence[Sequence[Any]], right: Sequence[str] = ()) -> str:
