@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from headrace.readers.yamlfile import load_plain
-from headrace.settings.yamltext import EditError, remove, scalar, set_value
+from headrace.settings.yamltext import EditError, flow, remove, set_value
 
 pytestmark = pytest.mark.random
 
@@ -69,7 +69,7 @@ class Document:
             if depth >= 3 and kind in {"map", "list"}:
                 kind = "scalar"
             if kind == "scalar":
-                text = scalar(self.draw(SCALARS))
+                text = flow(self.draw(SCALARS))
                 self.lines.append(f"{pad}{key}: {text}{self.trailing_comment(child_path)}")
             elif kind == "flow":
                 text = self.draw(st.sampled_from(["[]", "{}", "[1, 2]", "{a: 1}", "[{a: 1}, 'x']"]))
@@ -94,7 +94,7 @@ class Document:
                 self.lines.append(pad + self.comment((*path, "above")))
             kind = self.draw(st.sampled_from(["scalar", "flow", "map"]))
             if kind == "scalar":
-                text = scalar(self.draw(SCALARS.filter(lambda value: value is not None)))
+                text = flow(self.draw(SCALARS.filter(lambda value: value is not None)))
                 self.lines.append(f"{pad}- {text}{self.trailing_comment(child_path)}")
             elif kind == "flow":
                 self.lines.append(f"{pad}- {{a: 1, b: x}}{self.trailing_comment(child_path)}")
@@ -231,7 +231,7 @@ def test_removing_a_key_keeps_other_comments(data: Any, document: Document) -> N
 
 @given(SCALARS)
 def test_scalar_round_trips(value: Any) -> None:
-    for text in (f"k: {scalar(value)}", f"[{scalar(value)}]", f"{{k: {scalar(value)}}}"):
+    for text in (f"k: {flow(value)}", f"[{flow(value)}]", f"{{k: {flow(value)}}}"):
         read = load_plain(text)
         actual = read[0] if isinstance(read, list) else read["k"]
         assert type(actual) is type(value)

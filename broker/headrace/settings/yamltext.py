@@ -11,12 +11,16 @@ that were not edited.
 from __future__ import annotations
 
 import copy
-import json
+import io
 import re
+import sys
+import textwrap
 from typing import Any
 
+from ruamel.yaml import YAML
 from ruamel.yaml.error import YAMLError
 from ruamel.yaml.nodes import MappingNode, Node, ScalarNode, SequenceNode
+from ruamel.yaml.representer import SafeRepresenter
 
 from headrace.errors import HeadraceError
 from headrace.readers.yamlfile import compose, load_plain
@@ -25,8 +29,6 @@ from headrace.settings.source import KeyPath, child
 INDENT = 2
 NOT_EDITABLE = "cannot be changed automatically; edit the file"
 _PLAIN = re.compile(r"[A-Za-z0-9_./][A-Za-z0-9_./:@+-]*")
-# Characters that YAML forbids in a document although JSON does not escape them.
-_FORBIDDEN = re.compile("[\x7f-\x9f\u2028\u2029\ud800-\udfff\ufeff\ufffe\uffff]")
 
 
 class EditError(HeadraceError):
@@ -109,49 +111,33 @@ def _with_value(data: Any, path: KeyPath, value: Any) -> Any:
 # -- rendering ----------------------------------------------------------------------------------
 
 
-def scalar(value: Any) -> str:
-    """Render a scalar on one line, quoting it only if necessary."""
-    if value is None:
-        return "null"
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    if isinstance(value, int | float):
-        return json.dumps(value)
-    if not isinstance(value, str):
-        raise EditError(f"unsupported value type: {type(value).__name__}")
-    if _PLAIN.fullmatch(value) and not value.endswith(":"):
-        try:
-            if load_plain(f"[{value}]") == [value]:
-                return value
-        except (YAMLError, ValueError):
-            pass
-    quoted = json.dumps(value, ensure_ascii=False)
-    return _FORBIDDEN.sub(lambda match: f"\\u{ord(match.group()):04x}", quoted)
+class _Representer(SafeRepresenter):
+    def represent_data(self, data: Any) -> Any:
+        self.represented_objects.clear()  # Repeat a value instead of writing an alias.
+        node = super().represent_data(data)
+        if isinstance(data, str) and not _PLAIN.fullmatch(data):
+            node.style = '"'  # No other style keeps every string on one line.
+        # Small mappings in a list read best on one line: `- {host: 10.0.0.1, port: 33145}`.
+        for item in node.value if isinstance(data, list) else ():
+            if not isinstance(item, ScalarNode):
+                item.flow_style = True
+        return node
+
+
+def block(value: Any) -> str:
+    """Render a non-empty mapping or list in block style."""
+    yaml, text = YAML(typ="safe", pure=True), io.StringIO()
+    yaml.Representer, yaml.default_flow_style, yaml.width = _Representer, False, sys.maxsize
+    yaml.representer.sort_base_mapping_type_on_output = False
+    yaml.brace_single_entry_mapping_in_flow_sequence = True
+    yaml.indent(mapping=INDENT, sequence=2 * INDENT, offset=INDENT)
+    yaml.dump(value, text)
+    return textwrap.dedent(text.getvalue())
 
 
 def flow(value: Any) -> str:
-    """Render a value in flow style: `{a: 1, b: [x]}`."""
-    if isinstance(value, dict):
-        return "{" + ", ".join(f"{scalar(k)}: {flow(v)}" for k, v in value.items()) + "}"
-    if isinstance(value, list):
-        return "[" + ", ".join(flow(item) for item in value) + "]"
-    return scalar(value)
-
-
-def block(value: Any, column: int) -> list[str]:
-    """Render a non-empty mapping or list in block style."""
-    pad = " " * column
-    lines: list[str] = []
-    if isinstance(value, dict):
-        for key, nested in value.items():
-            if _is_collection(nested):
-                lines.append(f"{pad}{scalar(key)}:")
-                lines.extend(block(nested, column + INDENT))
-            else:
-                lines.append(f"{pad}{scalar(key)}: {flow(nested)}")
-        return lines
-    # Small mappings in a list read best on one line: `- {host: 10.0.0.1, port: 33145}`.
-    return [f"{pad}- {flow(item)}" for item in value]
+    """Render a value on one line: `{a: 1, b: [x]}`."""
+    return block([[value]]).removeprefix("- [").removesuffix("]\n")
 
 
 def _is_collection(value: Any) -> bool:
@@ -175,7 +161,7 @@ class _Editor:
             head = self.text
             if head and not head.endswith("\n"):
                 head += self.newline
-            return head + self._lines(block(_nest(path, value), 0))
+            return head + self._block(_nest(path, value), 0)
         parent: Node = self.root
         for depth, part in enumerate(path):
             pair = child(parent, part)
@@ -184,8 +170,8 @@ class _Editor:
             parent = pair[1]
         return self._replace(path, parent, value)
 
-    def _lines(self, lines: list[str]) -> str:
-        return "".join(line + self.newline for line in lines)
+    def _block(self, value: Any, column: int) -> str:
+        return textwrap.indent(block(value), " " * column).replace("\n", self.newline)
 
     def _replace(self, path: KeyPath, node: Node, value: Any) -> str:
         if isinstance(node, MappingNode) and isinstance(value, dict) and value and node.value:
@@ -273,7 +259,7 @@ class _Editor:
         if isinstance(path[-1], int):
             # A list item: one line in flow style keeps the dash where it is.
             return f"{self.text[:start]}{flow(value)}{self.text[end:]}"
-        lines = self._lines(block(value, column))
+        lines = self._block(value, column)
         line_start = self.text.rfind("\n", 0, start) + 1
         if not self.text[line_start:start].strip():
             return self.text[:line_start] + lines + _drop_to_line_end(self.text, end)
@@ -299,16 +285,12 @@ class _Editor:
             body = self.text[:end].rstrip()
             gap = self.text[len(body) : end]
             comma = "" if body.endswith(",") else ","
-            piece = f"{scalar(part)}: {flow(value)}" if isinstance(part, str) else flow(value)
-            return f"{body}{comma} {piece}{gap}{self.text[end:]}"
-        rendered = block(entry, parent.start_mark.column)
-        return self._insert_lines_after(_content_end(self.text, parent), rendered)
-
-    def _insert_lines_after(self, position: int, lines: list[str]) -> str:
-        line_end = self.text.find("\n", position)
+            return f"{body}{comma} {flow(entry)[1:-1]}{gap}{self.text[end:]}"
+        lines = self._block(entry, parent.start_mark.column)
+        line_end = self.text.find("\n", _content_end(self.text, parent))
         if line_end < 0:
-            return self.text + self.newline + self._lines(lines)
-        return self.text[: line_end + 1] + self._lines(lines) + self.text[line_end + 1 :]
+            return self.text + self.newline + lines
+        return self.text[: line_end + 1] + lines + self.text[line_end + 1 :]
 
     def remove(self, path: KeyPath) -> str:
         """Remove a value together with its trailing and nested comments."""

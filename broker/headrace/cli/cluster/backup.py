@@ -217,7 +217,7 @@ def _commit_offsets(session: Session, groups: dict[str, dict[str, dict[int, int]
 def to_yaml(backup: Backup) -> str:
     from headrace.settings.yamltext import block
 
-    return "\n".join(block(backup.model_dump(mode="json"), 0)) + "\n"
+    return block(backup.model_dump(mode="json"))
 
 
 def write(file: Path, text: str) -> None:

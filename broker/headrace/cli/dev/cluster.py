@@ -234,7 +234,7 @@ class DevCluster:
             node.dir.mkdir(parents=True, exist_ok=True)
             file = node.dir / "headrace.yaml"
             section = self.settings(node) | (defaults or {})
-            text = "\n".join(block({"headrace": section}, 0)) + "\n"
+            text = block({"headrace": section})
             check(parse(text, file))
             write_atomically(file, text)
             if overrides:

@@ -322,4 +322,4 @@ def print_(
 
     settings = Settings() if defaults else load(config)
     data = settings.model_dump(mode="json")
-    emit(fmt, data, "\n".join(block(data, 0)))
+    emit(fmt, data, block(data).rstrip())

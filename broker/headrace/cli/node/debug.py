@@ -8,7 +8,7 @@ import time
 from collections.abc import Callable
 from functools import partial
 from pathlib import Path
-from typing import Annotated, Any
+from typing import Annotated
 
 import typer
 
@@ -135,8 +135,7 @@ def _configuration() -> str:
     from headrace.settings import load
     from headrace.settings.yamltext import block
 
-    settings: Any = load().model_dump(mode="json")
-    return "\n".join(block(settings, 0)) + "\n"
+    return block(load().model_dump(mode="json"))
 
 
 def _fetch_json(api: AdminApi, path: str) -> str:
