@@ -51,7 +51,8 @@ def decrypt_key(file: Path, pem: str, password: str) -> str:
     try:
         return _key_pem(load_pem_private_key(key[0].encode(), password.encode()))
     except (ValueError, TypeError):
-        raise InputError(file, "cannot decrypt the client key; check ssl.key.password") from None
+        reason = "check ssl.key.password, or change a rare cipher with `openssl pkcs8 -topk8`"
+        raise InputError(file, f"cannot decrypt the client key; {reason}") from None
 
 
 def _key_pem(key: Any) -> str:
