@@ -1,6 +1,27 @@
-"""Error handling for loops that retry indefinitely."""
+"""Loops that poll until a deadline, or retry indefinitely."""
 
-from collections.abc import Callable
+import time
+from collections.abc import AsyncIterator, Callable, Iterator
+
+
+def attempts(timeout_s: float, interval_s: float) -> Iterator[None]:
+    """Yield now and after each interval, until the timeout. No attempt is interrupted."""
+    deadline = time.monotonic() + timeout_s
+    yield
+    while time.monotonic() < deadline:
+        time.sleep(interval_s)
+        yield
+
+
+async def attempts_async(timeout_s: float, interval_s: float) -> AsyncIterator[None]:
+    """Like `attempts`, without blocking the event loop."""
+    import asyncio  # noqa: PLC0415 - slows the start of every command
+
+    deadline = time.monotonic() + timeout_s
+    yield
+    while time.monotonic() < deadline:
+        await asyncio.sleep(interval_s)
+        yield
 
 
 class LogOnce:

@@ -6,12 +6,12 @@ The engine recovers from any node that it is given, so all safety checks are in 
 from __future__ import annotations
 
 import asyncio
-import time
 from typing import TYPE_CHECKING, NamedTuple
 
 from headrace.cluster.api import Cluster
 from headrace.cluster.recovery_plan import ReplicaGroup, Step, Survey
 from headrace.errors import DeadlineError, NotFoundError, RefusedError
+from headrace.retry import attempts_async
 from headrace.words import NOTHING_TO_RECOVER
 
 if TYPE_CHECKING:
@@ -234,9 +234,7 @@ async def _survey_all(engine: EngineApi, groups: list[ReplicaGroup]) -> list[Sur
 
 
 async def _wait_until(condition: Callable[[], Awaitable[bool]], timeout_s: float) -> bool:
-    deadline = time.monotonic() + timeout_s
-    while not await condition():
-        if time.monotonic() > deadline:
-            return False
-        await asyncio.sleep(POLL_INTERVAL_S)
-    return True
+    async for _ in attempts_async(timeout_s, POLL_INTERVAL_S):
+        if await condition():
+            return True
+    return False

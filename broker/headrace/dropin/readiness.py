@@ -2,13 +2,13 @@
 
 import argparse
 import contextlib
-import time
 from pathlib import Path
 
 from confluent_kafka import KafkaError, KafkaException, admin
 
 from headrace.cli.errors import USAGE, CliError
 from headrace.dropin.client import TIMEOUT_S, Parser, client_config, connect
+from headrace.retry import attempts
 
 REQUEST_TIMEOUT_S = 2
 RETRY_INTERVAL_S = 0.2
@@ -38,18 +38,15 @@ def cub(arguments: list[str]) -> None:
 
 
 def _wait_for_brokers(options: argparse.Namespace) -> None:
-    deadline = time.monotonic() + options.timeout
     errors: list[KafkaError] = []
     client = admin.AdminClient(client_config(options) | {"error_cb": errors.append})
-    while True:
+    for _ in attempts(options.timeout, 0):
         count = 0
         with contextlib.suppress(KafkaException):
             count = len(client.list_topics(timeout=REQUEST_TIMEOUT_S).brokers)
             if count >= options.brokers:
                 return
         client.poll(RETRY_INTERVAL_S)
-        if time.monotonic() >= deadline:
-            break
     causes = [error.str() for error in errors if error.name() != "_ALL_BROKERS_DOWN"]
     reason = f": {causes[-1]}" if causes and not count else ""
     raise CliError(f"found {count} of {options.brokers} brokers after {options.timeout} s{reason}")

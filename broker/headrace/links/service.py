@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import asyncio
 import contextlib
-import time
 from typing import TYPE_CHECKING, Any
 
 from headrace.cluster.kafka import Kafka
@@ -33,6 +32,7 @@ from headrace.links.remote import Remote, batches, parse_servers
 from headrace.links.status import UNFINISHED, aggregate, summarize, unreported
 from headrace.links.sync import GROUPS_TIMEOUT_S, OFFSETS_FAILED, SyncReport
 from headrace.links.topics import TopicSync
+from headrace.retry import attempts_async
 from headrace.words import abridged
 
 if TYPE_CHECKING:
@@ -95,12 +95,11 @@ class LinkService:
     async def create(self, name: str, spec: LinkSpec) -> LinkStatus:
         await self._put(name, spec, create=True)
         await self._try_sync(name)
-        deadline = time.monotonic() + LEADER_TIMEOUT_S
-        while True:
+        async for _ in attempts_async(LEADER_TIMEOUT_S, STATUS_POLL_S):
             status = await self.status(name)
-            if not any(map(unreported, status.topics)) or time.monotonic() > deadline:
-                return status
-            await asyncio.sleep(STATUS_POLL_S)
+            if not any(map(unreported, status.topics)):
+                break
+        return status
 
     async def update(self, name: str, spec: LinkSpec) -> LinkUpdate:
         before = await self._links.get(name)
@@ -166,16 +165,14 @@ class LinkService:
         self, name: str, names: list[str], sync: SyncReport, *, force: bool
     ) -> bool:
         """Raise RefusedError unless the topics can switch. Return whether that took waiting."""
-        deadline = time.monotonic() + checks.QUIET_MS / 1000 + LEADER_TIMEOUT_S
         waited = False
-        while True:
+        async for _ in attempts_async(checks.QUIET_MS / 1000 + LEADER_TIMEOUT_S, STATUS_POLL_S):
             topics = await self._topics(name, names)
             causes = checks.sync_failures(topics, sync, force=force) + checks.failures(topics)
             unready = checks.unready(topics, force=force)
-            if causes or not unready or time.monotonic() > deadline:
+            if causes or not unready:
                 break
             waited = True
-            await asyncio.sleep(STATUS_POLL_S)
         forceable = [] if force else checks.high_lag(topics) + checks.recent_writers(topics)
         hint = "--force ignores lag and writers" if forceable and not causes else ""
         _refuse(f"cannot switch link '{name}'", (causes or unready) + forceable, hint)
@@ -284,13 +281,11 @@ class LinkService:
         return LinkFailover(topics=names, partitions=lost, paused=paused, warnings=warnings)
 
     async def _settled(self, name: str, names: list[str]) -> list[MirrorTopicView]:
-        deadline = time.monotonic() + SETTLE_TIMEOUT_S
-        while True:
+        async for _ in attempts_async(SETTLE_TIMEOUT_S, STATE_POLL_S):
             topics = await self._views(name, names)
-            forks = (fork for topic in topics for fork in topic["forks"])
-            if all(fork["is_settled"] for fork in forks) or time.monotonic() > deadline:
-                return topics
-            await asyncio.sleep(STATE_POLL_S)
+            if all(fork["is_settled"] for topic in topics for fork in topic["forks"]):
+                break
+        return topics
 
     async def resync(self, name: str, request: LinkResync) -> LinkTransition:
         link, names = await self._links.get(name), sorted(set(request.topics))
@@ -338,12 +333,11 @@ class LinkService:
 
     async def _await_transition(self, name: str, names: list[str]) -> list[MirrorTopicView]:
         """Return the topics once their transition has ended or timed out."""
-        deadline = time.monotonic() + TRANSITION_TIMEOUT_S
-        while True:
+        async for _ in attempts_async(TRANSITION_TIMEOUT_S, STATE_POLL_S):
             topics = await self._views(name, names)
-            if all(t["state"] not in IN_TRANSITION for t in topics) or time.monotonic() > deadline:
-                return topics
-            await asyncio.sleep(STATE_POLL_S)
+            if all(t["state"] not in IN_TRANSITION for t in topics):
+                break
+        return topics
 
     async def _topics(self, name: str, names: list[str]) -> list[LinkTopic]:
         selected = set(names)
@@ -352,8 +346,7 @@ class LinkService:
     async def _sync(self, name: str, *, offsets_only: bool = False) -> SyncReport:
         """Have the active controller sync the link now."""
         request = {"name": name, "offsets_only": offsets_only}
-        deadline = time.monotonic() + LEADER_TIMEOUT_S
-        while time.monotonic() < deadline:
+        async for _ in attempts_async(LEADER_TIMEOUT_S, STATUS_POLL_S):
             controller = (await self._nodes.cluster_info())["controller_id"]
             if controller is not None and (
                 report := await self._peers.request(
@@ -361,7 +354,6 @@ class LinkService:
                 )
             ):
                 return SyncReport.model_validate(report)
-            await asyncio.sleep(STATUS_POLL_S)
         raise UnavailableError("no_leader", f"cannot sync link '{name}': no active controller")
 
     async def _try_sync(self, name: str, *, offsets_only: bool = False) -> SyncReport | None:

@@ -15,7 +15,7 @@ from headrace.cluster.api import Cluster
 from headrace.cluster.kafka import User
 from headrace.cluster.transport import EARLIEST, LATEST
 from headrace.errors import EngineError, InvalidArgumentError, NotFoundError, RefusedError
-from headrace.retry import LogOnce
+from headrace.retry import LogOnce, attempts_async
 from headrace.transforms import worker
 from headrace.transforms.catalog import REVISIONS_RETAINED, Catalog, Deployment, Owner, Revision
 from headrace.transforms.code import PARTIAL_SUFFIX, chunks_of, digest_of, language_of, unpack
@@ -351,13 +351,11 @@ class Transforms:
 
     async def _wait_until_stopped(self, name: str) -> None:
         """Wait, up to a timeout, until no reachable node is running the transform."""
-        deadline = time.monotonic() + STOP_TIMEOUT_S
-        while time.monotonic() < deadline:
-            _, nodes = await self.cluster_status()
+        async for _ in attempts_async(STOP_TIMEOUT_S, STOP_POLL_INTERVAL_S):
+            nodes = (await self.cluster_status())[1]
             statuses = (status for node in nodes.values() for status in node["transforms"])
             if not any(status["partitions"] for status in statuses if status["name"] == name):
                 return
-            await asyncio.sleep(STOP_POLL_INTERVAL_S)
 
     async def set_variables(self, name: str, environment: Any, compression: str | None) -> None:
         """Create a revision with the same code and a new environment or compression."""

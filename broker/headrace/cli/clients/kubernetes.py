@@ -1,12 +1,12 @@
 """A minimal Kubernetes API client for commands that run in a pod."""
 
 import os
-import time
 from http import HTTPStatus
 from pathlib import Path
 from typing import Any
 
 from headrace.cli.errors import FAILED, REJECTED, CliError
+from headrace.retry import attempts
 
 SERVICE_ACCOUNT = Path("/var/run/secrets/kubernetes.io/serviceaccount")
 API_GROUPS = {"statefulsets": "apis/apps/v1", "jobs": "apis/batch/v1"}
@@ -62,8 +62,5 @@ class Kubernetes:
 
     def delete_and_wait(self, resource: str, propagation: str) -> None:
         self.request("DELETE", resource, propagationPolicy=propagation)
-        deadline = time.monotonic() + DELETE_TIMEOUT_S
-        while self.request("GET", resource) is not None:
-            if time.monotonic() > deadline:
-                raise CliError(f"timed out deleting {resource}; run the command again", REJECTED)
-            time.sleep(1)
+        if all(self.request("GET", resource) is not None for _ in attempts(DELETE_TIMEOUT_S, 1)):
+            raise CliError(f"timed out deleting {resource}; run the command again", REJECTED)

@@ -15,7 +15,6 @@ import signal
 import site
 import subprocess
 import sys
-import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
@@ -26,6 +25,7 @@ from headrace.cli.dev.processes import ProcessIdentity, exit_with_parent, termin
 from headrace.cli.dev.security import SECURED_DIR, client_files, is_secured, with_security
 from headrace.cli.errors import CliError
 from headrace.files import write_atomically
+from headrace.retry import attempts
 from headrace.settings import local_socket
 
 HTTP_OK = 200
@@ -269,21 +269,18 @@ class DevCluster:
 
     def wait_ready(self, timeout_s: float) -> None:
         """Wait until all nodes are ready and the cluster is healthy, or raise CliError."""
-        deadline = time.monotonic() + timeout_s
-        while True:
+        for _ in attempts(timeout_s, PROBE_INTERVAL_S):
             for node in self.nodes:
                 if not node.is_running():
                     raise node_exit_error(node)
             waiting_for = self.not_ready_reason()
             if not waiting_for:
                 return
-            if time.monotonic() >= deadline:
-                raise ReadinessTimeoutError(
-                    f"not ready after {timeout_s:g} s: {waiting_for}; see "
-                    f"{self.directory}/node-*/log. The nodes are still running: stop them with "
-                    "`headrace dev down`, or retry with a longer --timeout"
-                )
-            time.sleep(PROBE_INTERVAL_S)
+        raise ReadinessTimeoutError(
+            f"not ready after {timeout_s:g} s: {waiting_for}; see "
+            f"{self.directory}/node-*/log. The nodes are still running: stop them with "
+            "`headrace dev down`, or retry with a longer --timeout"
+        )
 
     def not_ready_reason(self) -> str:
         """Return why the cluster is not ready, or an empty string if it is."""

@@ -7,10 +7,11 @@ such as those of uv and conda, may lack os.pidfd_open.
 
 import os
 import signal
-import time
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
+
+from headrace.retry import attempts
 
 PROC = Path("/proc")
 STATE_FIELD = 0
@@ -79,9 +80,7 @@ def terminate_all(processes: list[ProcessIdentity], timeout_s: float) -> list[Pr
 
 def wait_for_exit(processes: list[ProcessIdentity], timeout_s: float) -> list[ProcessIdentity]:
     """Wait up to `timeout_s` for the processes to exit. Return those that are still running."""
-    deadline = time.monotonic() + timeout_s
-    running = [process for process in processes if process.is_running()]
-    while running and time.monotonic() < deadline:
-        time.sleep(POLL_INTERVAL_S)
-        running = [process for process in running if process.is_running()]
-    return running
+    for _ in attempts(timeout_s, POLL_INTERVAL_S):
+        if not (processes := [process for process in processes if process.is_running()]):
+            break
+    return processes

@@ -3,7 +3,6 @@
 import json
 import re
 import sys
-import time
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -35,6 +34,7 @@ from headrace.cli.transform.project import (
 )
 from headrace.readers.dates import parse_time_ms
 from headrace.readers.units import parse_count
+from headrace.retry import attempts
 from headrace.transforms.logs import WARNING
 from headrace.transforms.status import STATES
 from headrace.words import counted
@@ -284,8 +284,7 @@ def _wait_until_running(
     api: AdminApi, name: str, revision: int, timeout: float, fmt: Format
 ) -> None:
     """Wait until the revision runs on all partitions. Raise CliError on failure or timeout."""
-    deadline = time.monotonic() + timeout
-    while True:
+    for _ in attempts(timeout, POLL_INTERVAL_S):
         transform = _get_transform(api, name)
         if transform["refused"]:
             node, reason = next(iter(transform["refused"].items()))
@@ -294,12 +293,11 @@ def _wait_until_running(
         running = [status for status in upgraded if status["state"] == "running"]
         waiting = [status for status in transform["status"] if status not in running]
         stopped = [status for status in upgraded if status["state"] == "stopped"]
-        if not waiting or transform["is_paused"]:
+        if not waiting or transform["is_paused"] or stopped:
             break
-        if stopped or time.monotonic() > deadline:
-            lines = [_format_partition_status(transform, status) for status in stopped or waiting]
-            raise CliError("\n".join(lines), FAILED)
-        time.sleep(POLL_INTERVAL_S)
+    if waiting and not transform["is_paused"]:
+        lines = [_format_partition_status(transform, status) for status in stopped or waiting]
+        raise CliError("\n".join(lines), FAILED)
     count = len(transform["status"])
     topics = f"{transform['input_topic']} → {', '.join(transform['output_topics'])}"
     partitions = counted(count, "partition")
