@@ -180,6 +180,12 @@ def test_other_wide_encodings_are_rejected_unless_named(saved, encoding):
         assert list(read_lines(file, encoding)) == [(1, text.strip().encode())]
 
 
+def test_a_certificate_appended_in_another_encoding_is_not_dropped(saved):
+    block = "-----BEGIN X-----\n"
+    with pytest.raises(InputError, match="mixes UTF-16 and UTF-8"):
+        read_pem(saved(block.encode("utf-16") + block.encode()))
+
+
 def test_binary_records_are_not_mistaken_for_wide_text(saved):
     for record in (b"\0\0\0\0\1\2", b"key\0value"):
         assert list(read_lines(saved(record + b"\n"))) == [(1, record)]

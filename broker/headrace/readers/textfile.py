@@ -141,11 +141,13 @@ def read_json(file: Path) -> Any:
 def read_pem(file: Path) -> str:
     """Read certificates or a key, undoing what editors and `cat` do to them, as the engine does."""
     raw = read_bytes(file, PEM_MAX_BYTES)
-    if b"-----BEGIN " not in raw.replace(b"\0", b""):
+    if not (blocks := raw.replace(b"\0", b"").count(b"-----BEGIN ")):
         reason = "is not a PEM file; convert DER and PKCS #12 with openssl, or JKS with keytool"
         raise InputError(file, reason)
     # PEM is ASCII. The text around its blocks is a comment.
     text = _decode(file, raw, comment=".*").encode("ascii", "ignore").decode()
+    if text.count("-----BEGIN ") < blocks:
+        raise InputError(file, "mixes UTF-16 and UTF-8; save each part as UTF-8")
     lines = text.replace("----------BEGIN", "-----\n-----BEGIN").splitlines()
     text = "".join(f"{line.strip()}\n" for line in lines if line.strip())
     # An empty line ends the headers of an encrypted key (RFC 1421).
