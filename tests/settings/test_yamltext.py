@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from headrace.readers.yamlfile import load_plain
-from headrace.settings.yamltext import EditError, flow, remove, set_value
+from headrace.settings.yamltext import EditError, block, flow, remove, set_value
 
 pytestmark = pytest.mark.random
 
@@ -227,6 +227,15 @@ def test_removing_a_key_keeps_other_comments(data: Any, document: Document) -> N
         in_emptied_parent = emptied and owner[: len(path) - 1] == path[:-1]
         if not is_inside and not in_emptied_parent:
             assert comment in after, f"{comment} at {owner} was removed with {path}"
+
+
+def test_layout_of_new_values() -> None:
+    shared = {"host": "a"}
+    value = {"z": "1.2", "a": {"seeds": [shared, shared], "none": [], "text": "x\ny"}}
+    assert flow(value["a"]["seeds"]) == "[{host: a}, {host: a}]"
+    assert block(value) == (
+        'z: "1.2"\na:\n  seeds:\n    - {host: a}\n    - {host: a}\n  none: []\n  text: "x\\ny"\n'
+    )
 
 
 @given(SCALARS)

@@ -115,8 +115,10 @@ class _Representer(SafeRepresenter):
     def represent_data(self, data: Any) -> Any:
         self.represented_objects.clear()  # Repeat a value instead of writing an alias.
         node = super().represent_data(data)
-        if isinstance(data, str) and not _PLAIN.fullmatch(data):
-            node.style = '"'  # No other style keeps every string on one line.
+        if isinstance(data, str):
+            is_text = self.dumper.resolver.resolve(ScalarNode, data, (True, False)) == node.tag
+            # Only double quotes keep every string on one line.
+            node.style = None if is_text and _PLAIN.fullmatch(data) else '"'
         # Small mappings in a list read best on one line: `- {host: 10.0.0.1, port: 33145}`.
         for item in node.value if isinstance(data, list) else ():
             if not isinstance(item, ScalarNode):
@@ -124,20 +126,21 @@ class _Representer(SafeRepresenter):
         return node
 
 
-def block(value: Any) -> str:
+def block(value: Any, list_indent: int = INDENT) -> str:
     """Render a non-empty mapping or list in block style."""
     yaml, text = YAML(typ="safe", pure=True), io.StringIO()
     yaml.Representer, yaml.default_flow_style, yaml.width = _Representer, False, sys.maxsize
     yaml.representer.sort_base_mapping_type_on_output = False
     yaml.brace_single_entry_mapping_in_flow_sequence = True
-    yaml.indent(mapping=INDENT, sequence=2 * INDENT, offset=INDENT)
+    yaml.indent(mapping=INDENT, sequence=INDENT + list_indent, offset=list_indent)
     yaml.dump(value, text)
     return textwrap.dedent(text.getvalue())
 
 
 def flow(value: Any) -> str:
     """Render a value on one line: `{a: 1, b: [x]}`."""
-    return block([[value]]).removeprefix("- [").removesuffix("]\n")
+    # ruamel pads the brackets inside an indented list.
+    return block([[value]], 0).removeprefix("- [").removesuffix("]\n")
 
 
 def _is_collection(value: Any) -> bool:
