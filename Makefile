@@ -10,9 +10,7 @@ export CARGO_TERM_QUIET ?= true
 export UV_CACHE_DIR ?= $(HEADRACE_CACHE)/uv
 export MYPY_CACHE_DIR ?= $(HEADRACE_CACHE)/mypy
 export PYTHONPATH := $(CURDIR)/broker:$(CURDIR)/pulumi
-# Keep PATH identical in recursive makes: a different PATH recompiles the Python binding.
-TOOL_PATH := $(HEADRACE_CACHE)/venv/bin:$(HOME)/.cargo/bin:
-export PATH := $(TOOL_PATH)$(subst $(TOOL_PATH),,$(PATH))
+export PATH := $(HEADRACE_CACHE)/venv/bin:$(HOME)/.cargo/bin:$(PATH)
 PY := $(HEADRACE_CACHE)/venv/bin/python
 ENGINE := broker/engine
 VERSION := $(shell sed -n 's/^version = "\(.*\)"/\1/p' $(ENGINE)/Cargo.toml | head -1)
@@ -73,18 +71,9 @@ down: ## remove the hosts of `make up`, their network and their state
 setup: ## install the build dependencies
 	@tools/setup build
 
-# Lets the next CI checkout reuse the crates that this make has compiled.
-mark_reusable = @$(PY) tools/claim_target.py --built $(CARGO_TARGET_DIR)
-# Every build and release of the engine writes this one file, and Cargo does not notice that another
-# has replaced it. The stamp records which build wrote it, and when.
 LIBRARY := $(CARGO_TARGET_DIR)/release/lib_engine.so
-library_stamp = stat -c '$@ $(VERSION) %y' $(LIBRARY)
 define build_engine
-@$(library_stamp) 2>/dev/null | cmp -s - $(LIBRARY).stamp || \
-	rm -f $(CARGO_TARGET_DIR)/release/deps/lib_engine.so
 cd $(ENGINE) && $(CARGO) build $(1) --release --locked --package headrace-pybridge
-@$(library_stamp) >$(LIBRARY).stamp
-$(mark_reusable)
 @cmp -s $(LIBRARY) broker/headrace/_engine.abi3.so || \
 	install -m 0755 $(LIBRARY) broker/headrace/_engine.abi3.so
 @$(PY) -m compileall -q broker/headrace
@@ -181,7 +170,7 @@ lint-python: setup-checks
 	$(call heading,Python lints and types)
 	ruff format --check -q . && ruff check -q .
 	mypy broker/headrace broker/headrace_tables pulumi/headrace_infra plugins bench examples \
-		roles/*/files/*.py tools/{claim_target,count_workers,gate}.py ansible/inventory_plugins
+		roles/*/files/*.py tools/{count_workers,gate}.py ansible/inventory_plugins
 	PYTHONPATH=broker lint-imports --no-cache
 
 lint-infra: setup-checks
@@ -199,7 +188,6 @@ lint-clients: test-tools
 build-tests: setup
 	$(call heading,Rust test programs)
 	cd $(ENGINE) && $(CARGO_TEST) $(DEVELOPMENT) $(CRATES) --no-run
-	$(mark_reusable)
 
 test-rust: setup ## run the Rust tests and the simulation; CRATE=cluster and FILTER=NAME select some
 	$(call heading,cargo test)
@@ -281,9 +269,9 @@ bench: build ## compare with Apache Kafka; or WHAT=proxy, transforms, mirror, ti
 ##@ Packages
 .PHONY: wheel deb rpm repo airgap image dev-image chart
 WHEEL_ARCHS ?= amd64 arm64
-wheel: build ## build dist/headrace-VERSION-*.whl for amd64 and arm64, or for WHEEL_ARCHS
-	@[ "$(WHEEL_ARCHS)" = "$$(dpkg --print-architecture)" ] || tools/setup image
-	@for arch in $(WHEEL_ARCHS); do packaging/wheel dist $$arch; done
+wheel: setup ## build dist/headrace-VERSION-*.whl for amd64 and arm64, or for WHEEL_ARCHS
+	@[ "$(WHEEL_ARCHS)" = "$$(dpkg --print-architecture)" ] || tools/setup cross
+	@for arch in $(WHEEL_ARCHS); do MATURIN_STRIP=true packaging/wheel dist $$arch; done
 
 deb: $(DEB) ## build and lint dist/headrace_VERSION_ARCH.deb
 	@tools/setup package
@@ -307,12 +295,12 @@ repo: deb rpm tables ## build signed apt and yum repositories and their setup sc
 airgap: deb rpm tables ## build dist/headrace-airgap-VERSION-ARCH.tar.gz, an offline installer with Ansible
 	@packaging/airgap/build
 
-image: build ## build dist/headrace-VERSION-image.tar, an OCI image for amd64 and arm64
+image: ## build dist/headrace-VERSION-image.tar, an OCI image for amd64 and arm64
 	@tools/setup image
 	@packaging/image/build $(IMAGE) $(WHEEL_ARCHS)
 	@ls -sh $(IMAGE)
 
-dev-image: build ## build dist/headrace-dev-VERSION-image[-arm64].tar for each of WHEEL_ARCHS
+dev-image: ## build dist/headrace-dev-VERSION-image[-arm64].tar for each of WHEEL_ARCHS
 	@tools/setup image
 	@for arch in $(WHEEL_ARCHS); do name=dist/headrace-dev-$(VERSION)-image-$$arch; \
 		packaging/image/build --dev $${name%-amd64}.tar $$arch; done

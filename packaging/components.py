@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Find the third-party components of the artifacts, and fail if one has no license text.
 
+packaging/components.py wheel                   print the licenses of the wheel
 packaging/components.py manual SITE_DIR         print the licenses of the documentation site
 packaging/components.py airgap SITE_PACKAGES    print the licenses of Ansible's environment
 packaging/components.py tables SITE_PACKAGES    print the licenses of headrace-tables' libraries
@@ -252,6 +253,8 @@ def notices(components: Iterable[Component]) -> str:
 
 def main() -> None:
     match sys.argv[1:]:
+        case ["wheel"]:
+            components = list(wheel_components())
         case ["manual", directory]:
             components = list(manual_components(Path(directory)))
         case ["airgap", site]:

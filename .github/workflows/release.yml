@@ -25,7 +25,8 @@ jobs:
     # An engine that is linked on Debian 12 runs on every supported distribution.
     container:
       image: debian:12
-      options: --init
+      # buildah needs a mount namespace.
+      options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined
     env:
       LANG: C.UTF-8
       URL: ${{ vars.REPOSITORY_URL }}

@@ -20,7 +20,7 @@ jobs:
   test:
     runs-on: ubuntu-24.04
     timeout-minutes: 150
-    # As in the release job, but the full-disk test may mount its file system.
+    # As in the release job. The full-disk test mounts a file system.
     container:
       image: debian:12
       options: --init --cap-add SYS_ADMIN --security-opt apparmor=unconfined

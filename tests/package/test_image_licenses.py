@@ -16,8 +16,8 @@ def test_every_component_has_a_license_and_its_text(options, tmp_path):
     archive = tmp_path / "image.tar"
     subprocess.run([ROOT / "packaging/image/build", *options, archive, arch], check=True)
     subprocess.run(["tar", "-xf", archive], cwd=tmp_path, check=True)
-    for blob in tmp_path.glob("blobs/sha256/*"):
-        if blob.read_bytes().startswith(GZIP_MAGIC):
+    for blob in tmp_path.glob("*" if options else "blobs/sha256/*"):
+        if blob.is_file() and blob.read_bytes().startswith(GZIP_MAGIC):
             subprocess.run(["tar", "-xzf", blob, "usr/share"], cwd=tmp_path, check=True)
 
     docs = tmp_path / "usr/share/doc"

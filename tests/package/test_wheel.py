@@ -1,5 +1,6 @@
 """Install Headrace into empty environments outside the checkout."""
 
+import filecmp
 import os
 import shutil
 import subprocess
@@ -14,6 +15,7 @@ from headrace import __version__
 from support.clients.javatools import cache_dir
 from support.nodes.devcluster import ROOT
 
+HOMEPAGE = "https://example.org/headrace"
 ROUND_TRIP = """
 headrace topic create flights -r 3 >&2
 echo 'EWR to IAH' | headrace topic produce flights >&2
@@ -41,7 +43,11 @@ def test_http_services(kafka):
 
 @pytest.fixture(scope="module")
 def wheel(tmp_path_factory):
-    return run(sys.executable, ROOT / "packaging/wheel", tmp_path_factory.mktemp("wheel")).strip()
+    return build(tmp_path_factory.mktemp("wheel"))
+
+
+def build(directory):
+    return run("env", f"HEADRACE_HOMEPAGE={HOMEPAGE}", ROOT / "packaging/wheel", directory).strip()
 
 
 @pytest.fixture(autouse=True)
@@ -60,6 +66,7 @@ def assert_three_nodes_serve_a_record(*headrace):
 
 
 def assert_installation_works(directory):
+    run("venv/bin/python", "-c", "from headrace import _engine; assert _engine.OPTIMIZED")
     assert_three_nodes_serve_a_record("venv/bin/headrace")
     shutil.copy(ROOT / "tests/testing/application.py", "test_application.py")
     (directory / "test_http.py").write_text(HTTP_TEST)
@@ -72,13 +79,18 @@ def test_pip_installs_the_wheel(wheel, tmp_path):
     assert_installation_works(tmp_path)
 
 
-def test_wheel_contains_third_party_licenses(wheel):
+def test_wheel_has_its_home_page_and_third_party_licenses(wheel):
     with zipfile.ZipFile(wheel) as archive:
         package = PathDistribution(zipfile.Path(archive, f"headrace-{__version__}.dist-info/"))
         files = package.metadata.get_all("License-File")
         texts = {file: package.read_text(f"licenses/{file}") for file in files}
+        assert package.metadata.get_all("Project-URL") == [f"Homepage, {HOMEPAGE}"]
     assert "Apache License" in texts["LICENSE"]
     assert "pkg:cargo/tokio@" in texts["THIRD-PARTY-LICENSES.txt"]
+
+
+def test_wheel_is_reproducible(wheel, tmp_path):
+    assert filecmp.cmp(build(tmp_path), wheel, shallow=False)
 
 
 def test_release_smoke_test_passes(wheel):

@@ -1,7 +1,6 @@
-"""The packaging scripts' checks of licenses and of the engine. No artifact is built."""
+"""The packaging scripts' checks of licenses. No artifact is built."""
 
 import runpy
-import shutil
 import subprocess
 import sys
 from pathlib import Path
@@ -19,13 +18,8 @@ def script(monkeypatch):
     return lambda name: SimpleNamespace(**runpy.run_path(str(ROOT / "packaging" / name)))
 
 
-@pytest.mark.parametrize("homepage", ["", "https://example.org/headrace"])
-def test_wheel_metadata(script, monkeypatch, homepage):
-    monkeypatch.setenv("HEADRACE_HOMEPAGE", homepage)
-    files = script("wheel").dist_info("1.0", "tag")
-    urls = [line for line in files["METADATA"].splitlines() if line.startswith("Project-URL")]
-    assert urls == ([f"Project-URL: Homepage, {homepage}"] if homepage else [])
-    texts = files["licenses/THIRD-PARTY-LICENSES.txt"]
+def test_licenses_of_the_wheel():
+    texts = subprocess.check_output([ROOT / "packaging/components.py", "wheel"], text=True)
     for name in ("cargo/tokio", "cargo/wasmi", "generic/rust-std", "generic/aws-lc"):
         assert f"\npkg:{name}" in texts
     # The copyright holders of jemalloc, LZ4, uPlot and Kafka.
@@ -81,23 +75,3 @@ def test_unknown_library_in_the_manual_fails(script, tmp_path):
     declared.write_text("Package: rxjs@7.8.2\nPackage: example@1.0.0\n")
     with pytest.raises(SystemExit, match="add example to THEME_LIBRARIES"):
         list(manual_components(tmp_path))
-
-
-@pytest.mark.parametrize(
-    ("engine", "message"),
-    [(None, "not built"), ("OPTIMIZED = False", "a development build"), ("", "cannot be loaded")],
-)
-def test_wheel_needs_the_optimized_engine(tmp_path, engine, message):
-    """A Python package stands in for the engine, because a checkout holds only one build."""
-    shutil.copytree(ROOT / "packaging", tmp_path / "packaging")
-    if engine is not None:
-        package = tmp_path / "broker/headrace"
-        (package / "_engine").mkdir(parents=True)
-        (package / "_engine/__init__.py").write_text(engine)
-        (package / "_engine.abi3.so").touch()
-        (package / "__init__.py").touch()
-    command = [sys.executable, "packaging/wheel", "dist"]
-    process = subprocess.run(command, cwd=tmp_path, capture_output=True, text=True, check=False)
-    assert process.returncode == 1
-    assert f"{message}; run `make build`" in process.stderr
-    assert not (tmp_path / "dist").exists()

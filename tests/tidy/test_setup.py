@@ -6,11 +6,17 @@ import sys
 
 import pytest
 
+from headrace import __version__
+
 from support.nodes.devcluster import ROOT
 
-REAL = ("bash", "cat", "cut", "dirname", "env", "grep", "mkdir", "rm", "sed", "sha256sum", "sort")
+REAL = (
+    *("bash", "cat", "comm", "cut", "dirname", "env", "grep", "mkdir", "rm", "sed", "sha256sum"),
+    *("sort", "touch", "xargs"),
+)
 STAND_INS = {
-    **dict.fromkeys(("cargo", "cc", "cmp", "flock", "git", "make", "python3"), ""),
+    # The real `find` would make this checkout's sources look new.
+    **dict.fromkeys(("cargo", "cc", "cmp", "find", "flock", "git", "make", "python3"), ""),
     "id": "echo 1000",
     "rustc": "echo rustc 1.100.0",
     "sudo": 'echo "$@" >>"$HOME/as-root"',
@@ -64,15 +70,11 @@ def test_refusals_name_the_remedy(setup, changes, message):
     assert message in process.stderr
 
 
-def test_crates_of_another_clone_are_compiled_again(setup, tmp_path):
-    setup()
-    ours, dependency = (
-        tmp_path / "target/release/.fingerprint" / n for n in ("headrace-log-1", "a")
-    )
-    ours.mkdir(parents=True)
-    dependency.mkdir()
-    setup()
-    assert ours.exists()
-    (tmp_path / "target/checkout").write_text("/another/clone\n")
-    setup()
-    assert (ours.exists(), dependency.exists()) == (False, True)
+def test_setup_makes_cargo_notice_the_engine_of_another_version(setup, tmp_path):
+    library = tmp_path / "target/release/deps/lib_engine.so"
+    library.parent.mkdir(parents=True)
+    library.touch()
+    for version, is_kept in ((__version__, True), ("0.0.1", False)):
+        library.with_name("_engine.d").write_text(f"# env-dep:CARGO_PKG_VERSION={version}\n")
+        assert setup().returncode == 0
+        assert library.exists() == is_kept
