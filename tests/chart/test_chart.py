@@ -12,6 +12,7 @@ import pytest
 import yaml
 
 from headrace import __version__
+from headrace.cli.app import run as run_cli
 from headrace.cli.cluster.apply import ClusterManifest
 from headrace.cli.errors import CliError
 from headrace.cli.kube.kerberos import KEYTAB_DIRECTORY, check_kerberos
@@ -257,8 +258,14 @@ def test_jobs_can_change_only_their_own_release(helm):
     assert {name.removeprefix("data-").split("-")[0] for name in names} == {"headrace"}
 
 
-def test_values_of_version_0_2_render_without_newer_defaults(helm):
-    """This is what `helm upgrade --reuse-values` does."""
+def test_the_stop_hook_is_a_command_of_the_cli(helm):
+    (container,) = pod_specs(render(helm))[0]["containers"]
+    _, *arguments = container["lifecycle"]["preStop"]["exec"]["command"]
+    assert run_cli([*arguments, "--help"]) == 0
+
+
+def test_reused_values_render_without_newer_defaults(helm):
+    """`helm upgrade --reuse-values` keeps the defaults of the chart that was first installed."""
     newer = "clusterProperties topics security rack prometheus jobPodTemplate fixedUser"
     newer += " commonLabels"
     removed = ",".join(f"{key}=null" for key in newer.split())

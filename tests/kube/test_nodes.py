@@ -11,9 +11,9 @@ from headrace import __version__
 
 from support.kube.kubecluster import ROOT, poll, run
 from support.kube.kubewatch import Watch, is_ready
+from support.released.releasedpackage import COMMIT
 
 pytestmark = pytest.mark.timeout(1200)
-RELEASED = "ea5c173"
 OUT_OF_SERVICE = "node.kubernetes.io/out-of-service"
 
 
@@ -93,18 +93,16 @@ def test_cluster_scales_in_by_rollback_and_by_upgrade(release, topic):
     assert watch.fewest_ready() >= 2
 
 
-def test_single_node_of_the_released_chart_scales_to_three(kube, new_release, tmp_path):
+def test_single_node_of_the_released_chart_scales_to_three(new_release, tmp_path):
     """Use Helm 3, and the current image with both charts."""
-    run("git", "archive", "-o", tmp_path / "tar", RELEASED, "packaging", "roles", cwd=ROOT)
+    run("git", "archive", "-o", tmp_path / "tar", COMMIT, "packaging", "roles", cwd=ROOT)
     run("tar", "-xf", "tar", cwd=tmp_path)
     grown = new_release("grown", disks=3, helm="helm3")
-    values = f"--set=replicas=1,cpu=1,external.enabled=true,image.tag={__version__}"
+    values = f"--set=replicas=1,cpu=1,image.tag={__version__}"
     grown.helm("install", "grown", str(tmp_path / "packaging/chart/headrace"), values)
     grown.wait(1)
     cluster = grown.headrace("cluster", "info").splitlines()[0]
-    config = kube.get("configmap", "grown-config")["data"]
     grown.upgrade("replicas=3", options=("--reuse-values",))
-    assert kube.get("configmap", "grown-config")["data"] == config
     grown.wait(3)
     assert grown.headrace("cluster", "info").splitlines()[0] == cluster
     wait_for_members(grown, 3)

@@ -68,7 +68,7 @@ class Release:
     def check_tls(self, replicas: int, rpc_tls: str, *, admin_tls: bool) -> None:
         """Reject TLS settings that the running nodes cannot reach in one rolling restart."""
         # Ignore unready pods: a rollback must be able to replace one that is already isolated.
-        configs = [self._config(pod) for pod in self._pods.values() if _is_ready(pod)]
+        configs = [_config(pod) for pod in self._pods.values() if _is_ready(pod)]
         if replicas > 1:
             check_rpc_tls({config.get("rpc_tls", "off") for config in configs}, rpc_tls)
         if self._surplus(replicas) and {c["admin"]["tls"] for c in configs} == {not admin_tls}:
@@ -156,20 +156,16 @@ class Release:
             return None
         return _size(self._stateful_set["spec"]["volumeClaimTemplates"][0])
 
-    def _config(self, pod: dict[str, Any]) -> Any:
-        text = pod["metadata"].get("annotations", {}).get(CONFIG_ANNOTATION)
-        if text is None:
-            # Pods of version 0.2 share a ConfigMap.
-            shared = self._kubernetes.request("GET", f"configmaps/{self._name}-config")
-            text = shared["data"]["headrace.yaml"]
-        return load_plain(text)["headrace"]
-
     def _by_ordinal(self, resource: str, prefix: str, **query: str) -> dict[int, Any]:
         return {
             int(name.removeprefix(prefix)): item
             for item in self._kubernetes.request("GET", resource, **query)["items"]
             if re.fullmatch(rf"{re.escape(prefix)}\d+", name := item["metadata"]["name"])
         }
+
+
+def _config(pod: dict[str, Any]) -> Any:
+    return load_plain(pod["metadata"]["annotations"][CONFIG_ANNOTATION])["headrace"]
 
 
 def _size(claim: dict[str, Any]) -> str:

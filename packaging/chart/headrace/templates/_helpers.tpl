@@ -67,16 +67,6 @@ defaultMode: 0440
 {{- if or (.Values.rack).nodeLabel (.Values.serviceAccount).create (.Values.serviceAccount).annotations }}true{{ end }}
 {{- end }}
 
-{{/* The next two are empty without a connection to the cluster, as under Argo CD. */}}
-{{- define "headrace.runsVersion02" -}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace .Release.Name }}
-{{- if hasPrefix "0.2." (dig "metadata" "labels" "app.kubernetes.io/version" "" $live) }}true{{ end }}
-{{- end }}
-
-{{- define "headrace.liveConfig" -}}
-{{- lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-config" .Release.Name) | dig "data" "headrace.yaml" "" }}
-{{- end }}
-
 {{/* Address advertised to external clients. */}}
 {{- define "headrace.externalHost" -}}
 {{- if eq .Values.external.type "LoadBalancer" }}

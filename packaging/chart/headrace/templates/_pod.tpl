@@ -127,7 +127,7 @@ spec:
         limits: {memory: {{ .Values.memory }}}
       lifecycle:
         preStop:
-          exec: {command: [/usr/bin/headrace, node, leave, --timeout, "280"]}
+          exec: {command: [/usr/bin/headrace, node, drain, --timeout, "280"]}
       startupProbe:
         httpGet: &live {path: /v1/status/live, port: admin, scheme: {{ ternary "HTTPS" "HTTP" (ne $tls "") }}}
         periodSeconds: 2

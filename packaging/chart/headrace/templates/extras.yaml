@@ -8,9 +8,7 @@ spec:
   secretName: {{ .Release.Name }}-tls
   issuerRef: {{- toYaml .Values.tls.issuerRef | nindent 4 }}
   usages: [digital signature, key encipherment, server auth, client auth]
-  {{- /* Version 0.2 rejects peers whose cluster URI differs, and pods receive a renewed
-         certificate at different times. Add the URI only once 0.2 is no longer running. */}}
-  {{- if and (dig "markNodes" true .Values.tls) (not (include "headrace.runsVersion02" .)) }}
+  {{- if dig "markNodes" true .Values.tls }}
   uris:
     - urn:headrace:cluster:{{ .Release.Name }}.{{ .Release.Namespace }}
   {{- end }}

@@ -10,7 +10,6 @@
 {{- end -}}
 - {apiGroups: [apps], resources: [statefulsets], verbs: [get, delete], resourceNames: [{{ .Release.Name }}]}
 - {apiGroups: [batch], resources: [jobs], verbs: [get, delete], resourceNames: [{{ .Release.Name }}-prepare]}
-- {apiGroups: [""], resources: [configmaps], verbs: [get], resourceNames: [{{ .Release.Name }}-config]}
 - {apiGroups: [""], resources: [pods, persistentvolumeclaims], verbs: [list]}
 - {apiGroups: [""], resources: [pods], verbs: [delete], resourceNames: {{ toJson $pods }}}
 - {apiGroups: [""], resources: [persistentvolumeclaims], verbs: [patch, delete], resourceNames: {{ toJson $claims }}}

@@ -1,15 +1,10 @@
 {{- /* Checks that involve more than one value. values.schema.json has the others. */ -}}
 
-{{- define "headrace.hasPlaintextExternal" -}}
-{{- range ((fromYaml .).headrace).kafka_api }}
-{{- if and (eq (int .port) 9094) (not (hasSuffix "SSL" (.security_protocol | default ""))) }}true{{ end }}
-{{- end }}
-{{- end }}
-
-{{- if and .Values.external.enabled (not .Values.external.allowPlaintext) (include "headrace.hasPlaintextExternal" (include "headrace.config" .)) }}
-{{- /* A release that already has such a listener can still be upgraded. */}}
-{{- if not (include "headrace.hasPlaintextExternal" (include "headrace.liveConfig" .)) }}
+{{- if and .Values.external.enabled (not .Values.external.allowPlaintext) }}
+{{- range ((fromYaml (include "headrace.config" .)).headrace).kafka_api }}
+{{- if and (eq (int .port) 9094) (not (hasSuffix "SSL" (.security_protocol | default ""))) }}
 {{- fail "external.enabled would expose Kafka without TLS; set tls.secretName or tls.issuerRef, or external.allowPlaintext=true on a trusted network" }}
+{{- end }}
 {{- end }}
 {{- end }}
 
