@@ -15,6 +15,14 @@
   vars:
     __headrace_decommission_remaining: "{{ groups['headrace'] | difference(ansible_play_hosts_all) }}"
     __headrace_decommission_peer: "{{ __headrace_decommission_probe.results[-1].item }}"
+    # From the latest `cluster info`.
+    __headrace_decommission_nodes: >-
+      {{ ((__headrace_decommission_info | default(__headrace_decommission_probe.results[-1])).stdout
+          | from_json).nodes }}
+    __headrace_decommission_is_member: >-
+      {{ headrace_advertised_address in
+         __headrace_decommission_nodes | map(attribute='internal_rpc_address')
+         + __headrace_decommission_nodes | map(attribute='kafka') | flatten | map(attribute='address') }}
   roles:
     - role: headrace_ansible
       tags: [always]
@@ -27,7 +35,7 @@
 
     - name: Find a remaining broker that is up
       ansible.builtin.command:
-        argv: [headrace, cluster, info]
+        argv: [headrace, cluster, info, --format=json]
       register: __headrace_decommission_probe
       loop: "{{ __headrace_decommission_remaining | sort }}"
       loop_control:
@@ -36,6 +44,7 @@
       delegate_to: "{{ item }}"
       changed_when: false
       failed_when: false
+      check_mode: false
       ignore_unreachable: true
       any_errors_fatal: false
 
@@ -43,24 +52,16 @@
       ansible.builtin.command:
         argv: [headrace, cluster, decommission, "{{ headrace_advertised_address }}", --no-wait]
       delegate_to: "{{ __headrace_decommission_peer }}"
-      register: __headrace_decommission_result
       changed_when: true
-      # On a rerun the node may already be gone. The error text depends on the broker version.
-      failed_when: >-
-        __headrace_decommission_result.rc != 0
-        and __headrace_decommission_result.stderr is not search('is (no node|not a member) of this cluster')
+      # On a rerun the node may already be gone. If no broker is up, the command reports that.
+      when: __headrace_decommission_probe.results[-1].rc | default(1) != 0 or __headrace_decommission_is_member
 
     - name: Wait until the node is removed (see `headrace cluster reassignments --watch`)
       ansible.builtin.command:
         argv: [headrace, cluster, info, --format=json]
       delegate_to: "{{ __headrace_decommission_peer }}"
       register: __headrace_decommission_info
-      until: >-
-        __headrace_decommission_info.rc == 0 and headrace_advertised_address not in
-        __headrace_decommission_nodes | map(attribute='internal_rpc_address')
-        + __headrace_decommission_nodes | map(attribute='kafka') | flatten | map(attribute='address')
-      vars:
-        __headrace_decommission_nodes: "{{ (__headrace_decommission_info.stdout | from_json).nodes }}"
+      until: __headrace_decommission_info.rc == 0 and not __headrace_decommission_is_member
       retries: "{{ (headrace_decommission_timeout_seconds | default(86400) | int / 5) | int }}"
       delay: 5
       changed_when: false

@@ -26,30 +26,39 @@
       run_once: true
       when: headrace_replaced is defined
 
+    - name: List the cluster's nodes
+      ansible.builtin.command:
+        argv: [headrace, cluster, info, --format=json]
+      register: __headrace_replace_info
+      changed_when: false
+      run_once: true
+      when: headrace_replaced is defined and not ansible_check_mode
+
     - name: Reassign the lost node's replicas to its replacement
       ansible.builtin.command:
         argv: >-
           {{ ['headrace', 'cluster', 'replace', '--no-wait', headrace_replaced,
               hostvars[groups.headrace_new[0] | default(inventory_hostname)].headrace_advertised_address] }}
-      register: __headrace_replace_result
-      changed_when: __headrace_replace_result.rc == 0
-      # On a rerun the lost node may already be gone.
-      failed_when:
-        - __headrace_replace_result.rc != 0
-        - groups.headrace_new is defined or 'is no node of this' not in __headrace_replace_result.stderr
+      changed_when: true
       run_once: true
-      when: headrace_replaced is defined
+      vars:
+        __headrace_replace_nodes: "{{ (__headrace_replace_info.stdout | from_json).nodes }}"
+      when:
+        - headrace_replaced is defined and not ansible_check_mode
+        # On a rerun the lost node may already be gone. The command rejects a wrong or a running node.
+        - >-
+          groups.headrace_new is defined
+          or __headrace_replace_nodes | rejectattr('is_alive') | length > 0
+          or headrace_replaced | string in
+             __headrace_replace_nodes | map(attribute='node_id') | map('string')
+             + __headrace_replace_nodes | map(attribute='internal_rpc_address')
+             + __headrace_replace_nodes | map(attribute='kafka') | flatten | map(attribute='address')
 
     - name: Wait until the cluster is healthy (see `headrace cluster reassignments --watch`)
       ansible.builtin.command:
         argv: [headrace, cluster, health, --format=json]
       register: __headrace_replace_health
-      # If the named node is no member but another is down, the address is wrong.
-      until: >-
-        __headrace_replace_health.rc == 0
-        or (__headrace_replace_result.rc | default(0) != 0
-            and (__headrace_replace_health.stdout | default('{}', true) | from_json).nodes_down | default([])
-                | length > 0)
+      until: __headrace_replace_health.rc == 0
       retries: "{{ (headrace_replace_timeout_seconds | default(86400) | int / 5) | int }}"
       delay: 5
       changed_when: false

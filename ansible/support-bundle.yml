@@ -52,17 +52,14 @@
         removes: /etc/headrace-connect
       register: __headrace_bundle_worker
       changed_when: false
-      failed_when:
-        - __headrace_bundle_worker.rc != 0
-        - "'No such command' not in __headrace_bundle_worker.stderr"
 
     - name: Report a worker without a bundle
       ansible.builtin.debug:
-        msg: "WARNING: a bundle needs an installed worker with Headrace 0.5.0 or newer"
-      when: "' files' not in __headrace_bundle_worker.stdout and not ansible_check_mode"
+        msg: "WARNING: this host has no installed worker, so it has no bundle"
+      when: __headrace_bundle_worker.start is none and not ansible_check_mode
 
     - name: Move the worker's bundle to the control node
-      when: "' files' in __headrace_bundle_worker.stdout"
+      when: __headrace_bundle_worker.start is not none
       block:
         - name: Download the worker's bundle
           ansible.builtin.fetch:

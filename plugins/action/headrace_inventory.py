@@ -25,8 +25,9 @@ class ActionModule(Action):
         findings.warnings += self._unread(hosts, list(brokers))
         if findings.errors:
             raise InventoryError("\n".join(findings.errors + findings.warnings))
-        is_strict = any(v.boolean("headrace_strict") for v in (self.variables, *hosts.values()))
-        if is_strict and findings.warnings:
+        # A group's setting also covers the hosts that have none, such as the monitoring host.
+        chosen = {v.get("headrace_strict", "bool") for v in (self.variables, *hosts.values())}
+        if findings.warnings and chosen - {None} != {False}:
             advice = "Nothing was changed. With headrace_strict set to false, these are warnings."
             raise InventoryError("\n".join([*findings.warnings, advice]))
         return {"warnings": findings.warnings, "unknown": findings.unknown}

@@ -24,7 +24,7 @@ options:
     type: int
     default: 30
 requirements:
-  - The Headrace CLI, version 0.2.0 or newer, on the managed host.
+  - The Headrace CLI, version 0.5.0 or newer, on the managed host.
 notes:
   - On a broker host, use C(become) and C(run_once). No connection option is needed there.
   - A task that names another cluster fails if an address that it needs leads to the local cluster.

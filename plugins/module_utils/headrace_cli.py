@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 import base64
-import contextlib
+import codecs
 import json
 import os
 import re
 import shutil
-import socket
 from pathlib import Path
 from typing import Any
 from uuid import UUID
@@ -31,38 +30,9 @@ _VARIABLES = {
 }
 
 
-def _bootstrap_servers(client_config: str) -> str:
-    """Return the brokers in a client file. The CLI reports a file that cannot be read."""
-    try:
-        text = Path(client_config).read_bytes().decode("ascii", "ignore")
-    except OSError:
-        return ""
-    # Drop the padding of UTF-16, line continuations and Java's escapes.
-    text = re.sub(r"\\(\r?\n\s*)?", "", text.replace("\0", ""))
-    values = re.findall(r"^\s*bootstrap\.servers[ \t=:]+(.*)", text, re.MULTILINE)
-    return values[-1].strip() if values else ""
-
-
 def _kafka_id(cluster: dict[str, Any]) -> str:
     """Return the ID in the output of `headrace cluster info` as Kafka clients see it."""
     return base64.urlsafe_b64encode(UUID(cluster["cluster_uuid"]).bytes).decode().rstrip("=")
-
-
-def _resolve(host: str) -> set[str]:
-    with contextlib.suppress(OSError, UnicodeError):
-        return {str(entry[4][0]) for entry in socket.getaddrinfo(host, None)}
-    return {host}
-
-
-def _is_listener(broker: str, cluster: dict[str, Any]) -> bool:
-    """Return whether HOST:PORT is a Kafka listener of the managed host's cluster."""
-    match = re.fullmatch(r"(?:\w+://)?\[?(.*?)\]?(?::(\d+))?", broker.strip())
-    return match is not None and any(
-        _resolve(match[1]) & {"127.0.0.1", "::1", *_resolve(listener["address"])}
-        for node in cluster["nodes"]
-        for listener in node["kafka"]
-        if listener["port"] == int(match[2] or 9092)
-    )
 
 
 class Cli:
@@ -91,7 +61,7 @@ class Cli:
 
         `used` lists the address options that the module's commands connect to.
         """
-        in_file = _bootstrap_servers(self._connection["client_config"])
+        in_file = self._bootstrap_servers()
         if in_file and self.params["client_config"] and not self.params["brokers"]:
             # The CLI would prefer $HEADRACE_BROKERS to the task's own option.
             self._connection["brokers"] = ""
@@ -103,7 +73,7 @@ class Cli:
         # Another cluster's credentials must not go to the local node without need.
         credentials = self._connection["client_config"] if defaults else ""
         local = self._probe("cluster info", admin="", client_config=credentials)
-        other = [o for o in named if not (local and self._is_local(o, addresses[o], local))]
+        other = [o for o in named if not (local and self._is_local(o, local))]
         if other and (wrong := [option for option in used if option not in other]):
             self._refuse(other[0], wrong[0])
         # Without root, the local cluster may be unidentifiable, and yet be one of the two.
@@ -112,6 +82,22 @@ class Cli:
             if cluster_id not in {None, _kafka_id(cluster)}:
                 self._refuse("admin", "brokers")
 
+    def _bootstrap_servers(self) -> str:
+        """Return the brokers in the client file. The CLI reports a file that cannot be read."""
+        path = self._connection["client_config"]
+        try:
+            raw = Path(path).read_bytes()
+        except OSError:
+            return ""
+        is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+        text = raw.decode("utf-16" if is_utf16 else "utf-8-sig", "replace")
+        if "\0" in text:
+            self.module.fail_json(f"{path} has an unsupported encoding; save it as UTF-8")
+        # Drop line continuations and Java's escapes.
+        text = re.sub(r"\\(\r?\n\s*)?", "", text)
+        values = re.findall(r"^\s*bootstrap\.servers[ \t=:]+(.*)", text, re.MULTILINE)
+        return values[-1].strip() if values else ""
+
     def _refuse(self, named: str, wrong: str) -> None:
         self.module.fail_json(
             f"cannot confirm that `{named}` and `{wrong}` belong to the same cluster, so nothing "
@@ -119,13 +105,10 @@ class Cli:
             "check `client_config` and the HEADRACE_* variables"
         )
 
-    def _is_local(self, option: str, addresses: str, local: dict[str, Any]) -> bool:
+    def _is_local(self, option: str, local: dict[str, Any]) -> bool:
         if option == "admin":
             return bool(self._probe("cluster info").get("cluster_uuid") == local["cluster_uuid"])
-        if cluster_id := self._probe("topic list").get("cluster_id"):
-            return bool(cluster_id == _kafka_id(local))
-        # Releases before 0.4.0 do not print the ID.
-        return all(_is_listener(broker, local) for broker in addresses.split(",") if broker)
+        return bool(self._probe("topic list").get("cluster_id") == _kafka_id(local))
 
     def _probe(self, command: str, **connection: str) -> dict[str, Any]:
         """Return a command's output, which is empty if it fails."""
@@ -173,9 +156,7 @@ class Cli:
         if status != 0:
             if tolerate and tolerate in stderr:
                 return None
-            is_outdated = re.search("No such (command|option)", stderr)
-            hint = "; upgrade Headrace on this host" if is_outdated else ""
-            self.module.fail_json(f"headrace {command}: {stderr.strip()}{hint}", rc=status)
+            self.module.fail_json(f"headrace {command}: {stderr.strip()}", rc=status)
         output = json.loads(stdout)
         self._warn(output.get("warnings", []) if isinstance(output, dict) else [])
         return output

@@ -18,7 +18,7 @@ description:
 author: Headrace maintainers
 version_added: 0.4.0
 requirements:
-  - The Headrace CLI, version 0.4.0 or newer, on the managed host.
+  - The Headrace CLI, version 0.5.0 or newer, on the managed host.
 attributes:
   check_mode:
     description: Validates the configuration and reports the change without applying it.
@@ -127,8 +127,7 @@ def main() -> None:
         expand_user_and_vars=False,
     )
     if status != 0:
-        hint = "; upgrade Headrace on this host" if "No such command" in stderr else ""
-        module.fail_json(stderr.strip() + hint, rc=status)
+        module.fail_json(stderr.strip(), rc=status)
     result = json.loads(stdout)
     changes = result.pop("changes")
     diff = {"diff": result} if module._diff and changes else {}  # noqa: SLF001 - no public name

@@ -144,7 +144,7 @@ def signing_request(key: str) -> str:
     """OpenSSL starts much faster than the CLI, but may be missing or reject the file's encoding."""
     options = ("-new", "-batch", "-passin", "pass:", "-subj", "/CN=localhost", "-key", key)
     return output("openssl", "req", *options) or output(
-        "headrace", "security", "request", "--key", key, "localhost"
+        "headrace", "security", "csr", "--key", key, "localhost"
     )
 
 

@@ -213,15 +213,12 @@ class Node:
         return {"changed": bool(created)}
 
     def acquire_permit(self) -> dict[str, Any]:
-        """Return the permit's holder. It is empty if the cluster is too old to have permits."""
+        """Return the permit's holder, and the refusal if that is another run."""
         holder = self._params["holder"]
         body = {"holder": holder, "seconds": self._params["permit_seconds"]}
         response = self._admin.request("PUT", PERMIT, body)
         if response.ok:
             return {"holder": holder}
-        is_missing = response.status in {HTTPStatus.NOT_FOUND, HTTPStatus.METHOD_NOT_ALLOWED}
-        if is_missing or "once all nodes run" in response.error:
-            return {"holder": ""}
         if response.status != HTTPStatus.CONFLICT:
             raise StepError(response.error)
         return {"holder": self._admin.get(PERMIT).body.get("holder"), "refusal": response.error}

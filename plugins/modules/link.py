@@ -11,7 +11,7 @@ module: link
 short_description: Manage Headrace links
 description:
   - Creates, updates and deletes a link that mirrors another Kafka cluster.
-  - Never switches or fails over a topic. Requires Headrace 0.3.0 or newer.
+  - Never switches or fails over a topic.
 author: Headrace maintainers
 version_added: 0.4.0
 extends_documentation_fragment: [headrace.cluster.connection]

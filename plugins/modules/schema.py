@@ -13,7 +13,6 @@ module: schema
 short_description: Manage Headrace schemas
 description:
   - Registers a schema under a subject, unless one of its versions already has that schema.
-  - Requires Headrace 0.4.0 or newer.
 author: Headrace maintainers
 version_added: 0.4.0
 extends_documentation_fragment: [headrace.cluster.connection]

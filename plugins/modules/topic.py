@@ -37,7 +37,7 @@ options:
   config:
     description:
       - Topic configuration. Durations and sizes accept units, such as V(7d) or V(1GiB).
-      - V(null) removes an override, and requires Headrace 0.4.0 or newer.
+      - V(null) removes an override.
     type: dict
   topics:
     description:

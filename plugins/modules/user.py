@@ -95,13 +95,15 @@ def main() -> None:
         for name, password in passwords.items()
         if name not in before or cli.params["update_password"] == "always"  # noqa: S105
     }
-    changes = cli.apply("security", {"users": users})
-    after = dict.fromkeys(passwords, "present")
-    for name in before:
-        # The second wording is that of release 0.2.0.
-        if {f"changed the password of {name}", f"{name} has another password"} & set(changes):
-            after[name] = "present, with a new password"
-    cli.finish(changes, before, after)
+    after, changes = dict.fromkeys(passwords, "present"), []
+    if cli.diff_mode and not cli.check_mode:
+        # Only setting a password reveals whether it differs, so validate all and then set each.
+        cli.apply("security", {"users": users}, dry_run=True)
+        for name in sorted(users.keys() & before.keys()):
+            if changed := cli.apply("security", {"users": {name: users.pop(name)}}):
+                after[name] = "present, with a new password"
+                changes += changed
+    cli.finish(changes + cli.apply("security", {"users": users}), before, after)
 
 
 if __name__ == "__main__":

@@ -175,7 +175,7 @@ class NodeConfig:
         console = (self._address, LOGIN) if self._is_secured else ("127.0.0.1", {})
         admin = {"address": self._text("admin_address"), "port": self._port("admin"), **login}
         services: dict[str, Any] = {"admin": admin}
-        # A service yields its port to those before it, so that inventories that predate it work.
+        # A service is disabled if one before it has its port.
         taken = {0, *map(self._port, ("kafka", "secure", "rpc", "admin"))}
         for key, name, (address, options) in (
             ("schema_registry", "registry", (self._address, login)),

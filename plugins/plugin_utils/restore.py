@@ -1,4 +1,4 @@
-"""Decide what restore.yml restores. An unclear request is refused, even without headrace_strict."""
+"""Decide what restore.yml restores. An unclear request is refused, whatever headrace_strict is."""
 
 from collections.abc import Collection, Mapping
 from difflib import get_close_matches

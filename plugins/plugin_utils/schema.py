@@ -82,7 +82,7 @@ OUTPUTS = {"node": "output", "ports_open": "output", "settings": "output"}
 @dataclass
 class Findings:
     errors: list[str] = field(default_factory=list)
-    # These are errors only with headrace_strict: released inventories may cause them.
+    # These are errors too, unless headrace_strict is false.
     warnings: list[str] = field(default_factory=list)
     # Each unknown variable, with the nearest valid name or an empty string.
     unknown: dict[str, str] = field(default_factory=dict)

@@ -190,9 +190,6 @@ def write(
     ssh_config = directory.resolve() / "ssh_config"
     _write_atomically(ssh_config, _HEADER + ssh_config_text(stack, known_hosts))
     document = hosts(stack, ssh_config, package)
-    # An older inventory may have `headrace_*` variables of its own, which must not become errors.
-    if not previous:
-        _broker_variables(document)["headrace_strict"] = True
     additions.keep(document, previous)
     if lost := [name for name in additions.lost(document, previous) if name != _PACKAGE]:
         shutil.copy(directory / "hosts.yml", directory / _PREVIOUS)

@@ -26,10 +26,9 @@ class Machine:
     # None when using instance store.
     volume_id: Input[str] | None
     is_retired: bool
+    ami: Input[str]
+    instance_type: str
     is_replaced: bool = False
-    # None selects the value in NodesArgs.
-    ami: Input[str] | None = None
-    instance_type: str | None = None
     tags: Mapping[str, str] = field(default_factory=dict)
 
 
@@ -45,11 +44,6 @@ class NodesArgs:
     tags: Mapping[str, Input[str]] = field(default_factory=dict)
     # The first boot downloads the SSM agent, so routes and rules must exist by then.
     boot_dependencies: Sequence[Resource] = ()
-    # The arguments of release 0.1.0, which apply to all machines.
-    ami: Input[str] | None = None
-    instance_type: str | None = None
-    security_group_id: Input[str] | None = None
-
     root_gib: int | None = None
 
 
@@ -59,9 +53,6 @@ class Nodes(ComponentResource):
     def __init__(self, name: str, args: NodesArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Nodes", name, {}, opts)
         self._args = args
-        self._security_group_ids = list(args.security_group_ids)
-        if args.security_group_id is not None:
-            self._security_group_ids.append(args.security_group_id)
         self._group = aws.ec2.PlacementGroup(
             f"{name}-spread",
             strategy="spread",
@@ -96,8 +87,8 @@ class Nodes(ComponentResource):
         interface = self._interface(host, machine) if args.keep_addresses else None
         return aws.ec2.Instance(
             host,
-            ami=machine.ami or args.ami,
-            instance_type=machine.instance_type or args.instance_type,
+            ami=machine.ami,
+            instance_type=machine.instance_type,
             availability_zone=machine.zone,
             placement_group=self._group.id,
             iam_instance_profile=args.profile,
@@ -140,7 +131,7 @@ class Nodes(ComponentResource):
         if interface is None:
             return {
                 "subnet_id": machine.subnet_id,
-                "vpc_security_group_ids": self._security_group_ids,
+                "vpc_security_group_ids": self._args.security_group_ids,
                 "associate_public_ip_address": False,
             }
         primary = aws.ec2.InstancePrimaryNetworkInterfaceArgs(network_interface_id=interface.id)
@@ -151,7 +142,7 @@ class Nodes(ComponentResource):
         return aws.ec2.NetworkInterface(
             f"{host}-address",
             subnet_id=machine.subnet_id,
-            security_groups=self._security_group_ids,
+            security_groups=self._args.security_group_ids,
             description=f"{host}: outlives the machine",
             tags={**self._args.tags, "Name": f"{host}-address"},
             opts=ResourceOptions(

@@ -31,6 +31,7 @@ def state() -> Path:
 
 def stack_directory(stack: str) -> Path:
     """Return the directory of a local stack's SSH key, which is deleted with the stack."""
-    # Stacks created by release 0.1.0 have their key in the cache.
+    # Stacks created by release 0.1.0 have their key in the cache. It cannot move, because its path
+    # is in the stack's state, and a new path would replace the key and with it the hosts.
     legacy = cache() / "stacks" / stack
     return legacy if legacy.exists() else state() / "stacks" / stack

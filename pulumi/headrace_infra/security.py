@@ -14,7 +14,6 @@ from headrace_infra import plan
 from headrace_infra.config import Egress, ListenerSettings
 from headrace_infra.outputs import KAFKA_PORT, Role
 
-KAFKA_NAMES = plan.KAFKA_NAMES
 # Used in resource names, so these must not change.
 _GROUP_NAMES = {"broker": "brokers", "monitor": "monitors", "connect": "connect-workers"}
 
@@ -36,7 +35,7 @@ class SecurityArgs:
 
 
 class Security(ComponentResource):
-    """Security `groups` by role. `group` is that of the brokers."""
+    """Security `groups` by role."""
 
     def __init__(self, name: str, args: SecurityArgs, opts: ResourceOptions | None = None) -> None:
         super().__init__("headrace:infra:Security", name, {}, opts)
@@ -54,7 +53,6 @@ class Security(ComponentResource):
             )
             for role in args.roles
         }
-        self.group = self.groups["broker"]
         firewall = plan.Firewall(
             args.roles,
             args.client_ports,

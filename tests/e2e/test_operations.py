@@ -138,7 +138,7 @@ def test_failed_rolling_restart_resumes_at_the_failed_node(hosts):
     steadyload.make_topic(hosts.bootstrap, "broken", 6)
     hosts.wait_healthy()
     broken, started = hosts.names[-1], hosts.started()
-    config = '--extra-vars={"headrace_tuners": {"tune_aio_events": false}}'
+    config = '--extra-vars={"headrace_tuners": {"tune_numa_balancing": false}}'
     with steadyload.SteadyLoad(hosts.bootstrap, "broken", RATE) as load:
         load.wait_for(RATE)
         with unable_to_start(hosts, broken):
@@ -165,7 +165,7 @@ def test_failed_rolling_restart_resumes_at_the_failed_node(hosts):
     assert hosts.wait_healthy()["nodes_in_maintenance"] == []
     for name in hosts.names:
         output = hosts.run(name, "headrace config print --format json")
-        assert json.loads(output)["tuner"]["tune_aio_events"] is False
+        assert json.loads(output)["tuner"]["tune_numa_balancing"] is False
     load.check()
 
 

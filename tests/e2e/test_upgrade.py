@@ -40,8 +40,7 @@ def cluster(tmp_path_factory) -> dict:
             cwd=source,
             env={**os.environ, "PYTHONPATH": str(source / "pulumi")},
         )
-        described = json.loads((INVENTORY / "cluster.json").read_text())
-        yield described | {"released_level": feature_level(described)}
+        yield json.loads((INVENTORY / "cluster.json").read_text())
     finally:
         down.down(STACK, INVENTORY)
 
@@ -50,8 +49,9 @@ def admin_get(cluster: dict, path: str):
     return httpx.get(f"http://{cluster['nodes'][0]['admin']}{path}", timeout=10).json()
 
 
-def feature_level(cluster: dict) -> int:
-    return admin_get(cluster, "/v1/cluster/info")["feature_level"]
+def is_at_latest_level(cluster: dict) -> bool:
+    features = admin_get(cluster, "/v1/features")
+    return features["cluster_version"] == features["node_latest_version"]
 
 
 def brokers_started(cluster: dict) -> set[tuple[int, str]]:
@@ -86,5 +86,5 @@ def test_the_cluster_is_upgraded_under_load(cluster):
     assert set(play("site.yml", HOSTS, option).must_pass().changed.values()) == {0}
 
 
-def test_the_feature_level_rises(cluster):
-    eventually(lambda: feature_level(cluster) > cluster["released_level"], "a new level", SECONDS)
+def test_the_cluster_reaches_the_latest_feature_level(cluster):
+    eventually(lambda: is_at_latest_level(cluster), "the latest level", SECONDS)

@@ -17,7 +17,7 @@ from support.released.releasedpackage import COMMIT, released_command
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 PARTITIONS, WORKERS, SECONDS = 6, 8, 120
 COMMITS_PER_STEP = 30
-RELEASED_LEVEL = 4
+RELEASED_LEVEL = 5
 
 
 def start_release(folder, *options):
@@ -35,6 +35,11 @@ def cluster(tmp_path):
 
 def feature_level(cluster):
     return admin_get(cluster.node(0)["admin"], "/v1/cluster/info")["feature_level"]
+
+
+def is_at_latest_level(cluster):
+    features = admin_get(cluster.node(0)["admin"], "/v1/features")
+    return features["cluster_version"] == features["node_latest_version"]
 
 
 def wait_for_commits(load):
@@ -64,7 +69,7 @@ def test_no_record_is_lost_or_duplicated(cluster):
                 wait_for_commits(transactions)
                 assert feature_level(cluster) == RELEASED_LEVEL
                 upgrade(cluster, node_id)
-            eventually(lambda: feature_level(cluster) > RELEASED_LEVEL, "a new level", SECONDS)
+            eventually(lambda: is_at_latest_level(cluster), "the latest level", SECONDS)
             wait_for_commits(transactions)
         finally:
             transactions.stop()

@@ -12,8 +12,6 @@ import recording  # import first: it suppresses the SDK's import warnings
 import yaml
 
 from headrace_infra import cloud, compose, config, inventory, network, outputs
-from headrace_infra.nodes import Machine, Nodes, NodesArgs
-from headrace_infra.security import Security, SecurityArgs
 
 from support.inputs.manual import example
 
@@ -397,26 +395,6 @@ def test_documented_program_uses_only_the_callers_provider():
     (provider,) = {r.provider for r in stack.resources if r.type.startswith("aws:")}
     assert "::mine::" in provider
     assert stack.lookup_providers == {provider}
-
-
-def test_components_accept_the_keyword_arguments_of_release_0_1() -> None:
-    def program() -> dict[str, object]:
-        stack = settings()
-        hosts = cloud.AwsHosts("hr", cloud.AwsHostsArgs(stack, stack.aws, stack.region))
-        cidrs = {"client_cidrs": (IPv4Network("10.1.0.0/16"),), "operator_cidrs": ()}
-        group = Security("old", SecurityArgs(vpc_id=hosts.network.vpc.id, **cidrs, tags={})).group
-        machine = Machine("eu-central-1a", "subnet-1", "vol-1", is_retired=False)
-        arguments = NodesArgs(
-            machines={"old-a1": machine}, ami="ami-1", instance_type="m7i.large",
-            security_group_id=group.id, profile="profile", user_data="", tags={},
-        )  # fmt: skip
-        return {"id": Nodes("old", arguments).instances["old-a1"].id}
-
-    recorded = recording.run_program(program)
-    inputs = recorded.of(INSTANCE)["old-a1"].inputs
-    assert (inputs["ami"], inputs["instanceType"]) == ("ami-1", "m7i.large")
-    assert inputs["vpcSecurityGroupIds"] == ["old-brokers-id"]
-    assert "old-kafka-from-10-1-0-0-16" in recorded.of(INGRESS)
 
 
 @pytest.fixture(scope="module")

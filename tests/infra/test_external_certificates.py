@@ -85,6 +85,14 @@ def test_a_chain_is_accepted_as_people_save_it(pki, tmp_path):
         assert plan(pki)["changes"]["a"]["certificate"] == chain
 
 
+@pytest.mark.parametrize("encoding", ["utf-16-le", "utf-32"])
+def test_a_file_in_another_encoding_must_be_saved_again(pki, tmp_path, encoding):
+    file = pki.answer(pki.request(tmp_path / "a", NAMES))
+    file.write_bytes(file.read_text().encode(encoding))
+    (problem,) = plan(pki)["problems"]
+    assert "save PEM as UTF-8" in problem
+
+
 @pytest.mark.parametrize(
     ("issuing", "answer", "message"),
     [

@@ -10,6 +10,7 @@ import yaml
 
 from support.hosts.ansibleplugins import load, variables
 from support.hosts.playbooks import ROOT, encrypt, play
+from support.released.releasedpackage import COMMIT
 
 schema, settings = load("plugin_utils.schema"), load("plugin_utils.settings")
 unread = load("plugin_utils.unread")
@@ -115,7 +116,7 @@ def test_every_variable_that_a_role_or_playbook_reads_is_known():
 
 @pytest.mark.long  # needs the history, which a shallow clone lacks
 def test_the_variables_of_the_last_release_are_known():
-    command = ["git", "grep", "-ohE", "^headrace_[a-z_]+", "1810c16a", "--", "roles/*/defaults/*"]
+    command = ["git", "grep", "-ohE", "^headrace_[a-z_]+", COMMIT, "--", "roles/*/defaults/*"]
     names = subprocess.check_output([*command, "inventories"], cwd=ROOT, text=True).split()
     assert len(names) > 100
     assert set(names) <= TYPES.keys()
@@ -217,13 +218,13 @@ def run(tmp_path):
     return run
 
 
-def test_findings_stop_every_host_only_with_the_strict_setting(run, tmp_path):
+def test_findings_stop_every_host_unless_the_strict_setting_is_false(run, tmp_path):
     (tmp_path / "group_vars/headrce").mkdir(parents=True)
     values = {"absent_user": ["leaver"], "security": "{{ enable_security }}"}
     values |= {"dns_names": ["a", "{{ typo }}"], "roll_reboot": "nevr"}
     options = {"play_vars": {"headrace_storage_uri": "x"}, **values}
-    lenient = run("-e", "headrace_rak=1 a", **options).must_pass().one_line
-    strict = run("-e", "headrace_rak=1 a", strict=True, **options).must_fail().one_line
+    lenient = run("-e", "headrace_rak=1 a", strict=False, **options).must_pass().one_line
+    strict = run("-e", "headrace_rak=1 a", **options).must_fail().one_line
     for output in (lenient, strict):
         assert "did you mean headrace_absent_users?" in output
         assert "did you mean headrace_storage_url?" in output
@@ -240,7 +241,8 @@ def test_findings_stop_every_host_only_with_the_strict_setting(run, tmp_path):
 def test_an_unknown_reboot_policy_stops_patching_of_connect_hosts(tmp_path, policy):
     workers = {"hosts": {"a": {"headrace_roll_reboot": policy, "ansible_connection": "local"}}}
     (tmp_path / "hosts.yml").write_text(yaml.safe_dump({"headrace_connect": workers}))
-    run = play(ROOT / "ansible/roll-patch.yml", tmp_path / "hosts.yml", "--check")
+    options = ("--check", "-e", "headrace_strict=false")
+    run = play(ROOT / "ansible/roll-patch.yml", tmp_path / "hosts.yml", *options)
     assert "must be if_needed, always or never" in run.must_fail().one_line
 
 
@@ -254,4 +256,4 @@ def test_the_check_needs_neither_facts_nor_the_vault_password(run, tmp_path):
     names = ("superuser_password", "superuser")
     (directory / "headrace.yml").write_text("".join(f"headrace_{n}: {vaulted}" for n in names))
     address = "{{ ansible_facts['default_ipv4']['address'] }}"
-    assert "WARNING" not in run(strict=True, advertised_address=address).must_pass().text
+    assert "WARNING" not in run(advertised_address=address).must_pass().text

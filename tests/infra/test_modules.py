@@ -26,10 +26,9 @@ from headrace.cli.security.apply import _parse_acl
 from support.hosts.playbooks import ROOT, PlaybookResult
 from support.nodes.devcluster import DevCluster
 from support.nodes.securedcluster import deliver, secured_cluster, settings
-from support.released.releasedpackage import released_command
+from support.released.releasedpackage import COMMIT, released_command
 
 SECRET = "$HOME 'é\" \\ \u2028 \U0001f511"
-current_only = pytest.mark.parametrize("task", ["current"], indirect=True)
 
 
 @pytest.fixture(scope="module")
@@ -64,14 +63,11 @@ def run_in_process(_module, argv, data, environ_update, **_options):
 @pytest.fixture(
     params=[
         "current",
-        *(
-            pytest.param(commit, marks=[pytest.mark.long, pytest.mark.timeout(3600)])
-            for commit in ("ea5c173", "66cce3b3")
-        ),
+        pytest.param(COMMIT, marks=[pytest.mark.long, pytest.mark.timeout(3600)]),
     ]
 )
 def task(request, cluster, load, monkeypatch, tmp_path):
-    """Return a function that runs a module with the current or a released CLI."""
+    """Return a function that runs a module with the current CLI or that of the previous release."""
     if request.param == "current":
         monkeypatch.setattr(AnsibleModule, "run_command", run_in_process)
         executable = sys.executable
@@ -149,7 +145,6 @@ def test_acl_lifecycle(task):
     assert rules(exclusive=True) == []
 
 
-@current_only
 def test_null_removes_a_topic_override(task):
     converge(task, "topic", name="reset", config={"retention.ms": 5000, "segment.ms": None})
     before, after = converge(task, "topic", name="reset", config={"retention.ms": None})
@@ -157,7 +152,6 @@ def test_null_removes_a_topic_override(task):
     assert "retension.ms" in task("topic", name="reset", config={"retension.ms": None})["msg"]
 
 
-@current_only
 def test_warnings_reach_ansible(task, monkeypatch):
     # Once another test has loaded Ansible's controller, it prints warnings instead of keeping them.
     warnings = []
@@ -182,7 +176,6 @@ def test_quota_lifecycle(task):
     assert converge(task, "quota", **entity, state="absent") == (stored, {})
 
 
-@current_only
 def test_schema_lifecycle(task, cluster):
     subject = {"subject": "orders-value", "registry": cluster.node(0)["registry"]}
     assert task("schema", **subject, schema="{", _ansible_check_mode=True).get("failed")
@@ -198,7 +191,6 @@ def test_schema_lifecycle(task, cluster):
     assert converge(task, "schema", **subject, state="absent") == ({"schema": '"int"'}, {})
 
 
-@current_only
 def test_link_lifecycle(task, pair):
     link = {"name": "old", "source": pair[1].bootstrap, "acls": False, "quotas": False}
     _, created = converge(task, "link", **link, topics=["a*"])
@@ -260,7 +252,21 @@ def test_a_task_that_names_another_cluster_leaves_the_local_one_unchanged(task, 
         assert task("topic", name="kept", **address)["changed"] is False
 
 
-@current_only
+@pytest.mark.parametrize(
+    ("encoding", "message"),
+    [
+        ("utf-8-sig", "same cluster"),
+        ("utf-16", "same cluster"),
+        ("utf-16-le", "save it as UTF-8"),
+        ("utf-32", "save it as UTF-8"),
+    ],
+)
+def test_the_brokers_of_a_client_file_are_never_overlooked(task, nodes, encoding, message):
+    Path("saved").write_bytes(f"bootstrap.servers={nodes[1]['kafka']}\r\n".encode(encoding))
+    arguments = {"admin": None, "brokers": None, "client_config": "saved"}
+    assert message in task("user", name="new", password="secret", **arguments)["msg"]
+
+
 def test_two_clusters_are_rejected_without_access_to_the_local_node(task, nodes, monkeypatch):
     monkeypatch.setenv("HEADRACE_CONFIG", "missing")
     addresses = {"admin": nodes[1]["admin"], "brokers": nodes[0]["kafka"]}

@@ -96,14 +96,6 @@ def test_an_edit_that_the_stack_overrides_is_named_and_saved(tmp_path):
     assert not tmp_path.exists()
 
 
-def test_only_a_new_inventory_becomes_strict(tmp_path):
-    assert write(tmp_path)["headrace"]["vars"]["headrace_strict"] is True
-    groups = write(tmp_path)
-    assert groups["headrace"]["vars"].pop("headrace_strict") is True
-    save(tmp_path, groups)
-    assert "headrace_strict" not in write(tmp_path)["headrace"]["vars"]
-
-
 def test_an_unreadable_inventory_is_not_replaced(tmp_path):
     text = "all: {vars: {password: !vault secret}}\n"
     (tmp_path / "hosts.yml").write_text(text)

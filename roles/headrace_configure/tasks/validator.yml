@@ -14,8 +14,7 @@
         *.deb) dpkg-deb --extract "$file" unpacked ;;
         *) rpm2archive - <"$file" | tar --extract --gzip --directory unpacked ;;
       esac
-      # Release 0.1.0 depends on the system Python and cannot run unpacked.
-      if [ -x unpacked/opt/headrace/python/bin/python3 ]; then echo unpacked; else rm -r unpacked; fi
+      echo unpacked
     executable: /bin/bash
     chdir: "{{ headrace_configure_package_directory }}"
     removes: "{{ headrace_configure_package_directory }}"

@@ -14,8 +14,5 @@
 
 - name: Report errors in headrace_connectors
   ansible.builtin.fail:
-    msg: >-
-      {{ 'Kafka Connect needs Headrace 0.4.0 or newer'
-         if 'No such command' in __headrace_connect_prepared.stderr
-         else __headrace_connect_prepared.stderr }}
+    msg: "{{ __headrace_connect_prepared.stderr }}"
   when: __headrace_connect_prepared.rc != 0

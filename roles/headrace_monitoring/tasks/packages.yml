@@ -24,9 +24,6 @@
       ansible.builtin.package:
         name: "{{ __headrace_monitoring_packages }}"
         state: present
-      environment:
-        # needrestart would restart the brokers of older releases on all hosts at once.
-        NEEDRESTART_SUSPEND: "1"
   rescue:
     - name: Report the missing packages
       ansible.builtin.fail:

@@ -26,14 +26,8 @@
         stdin: "{{ lookup('ansible.builtin.file', __headrace_restore_folder ~ '/cluster.yaml') }}"
       register: __headrace_restore_import
       changed_when: true
-      # Nodes before 0.5.0 have no dry run for a file.
-      failed_when:
-        - __headrace_restore_import.rc != 0
-        - not (ansible_check_mode and '--dry-run' in __headrace_restore_import.stderr)
       check_mode: false
 
     - name: Report the import
       ansible.builtin.debug:
-        msg: >-
-          {{ __headrace_restore_import.stdout_lines if __headrace_restore_import.rc == 0
-             else 'WARNING: only Headrace 0.5.0 and newer can preview an import' }}
+        msg: "{{ __headrace_restore_import.stdout_lines }}"

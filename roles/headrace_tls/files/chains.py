@@ -3,6 +3,7 @@
 As a script, verifies the output of `authority.py sign` on stdin.
 """
 
+import codecs
 import datetime as dt
 import ipaddress
 import json
@@ -22,6 +23,7 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 CAN_VERIFY = hasattr(verification, "ExtensionPolicy")
 PURPOSES = {ExtendedKeyUsageOID.SERVER_AUTH, ExtendedKeyUsageOID.CLIENT_AUTH}
 RSA_BITS, CURVES = range(2048, 8193), ("secp256r1", "secp384r1")
+UNREADABLE = "is not an unencrypted certificate in PEM, DER or PKCS #7 format; save PEM as UTF-8"
 Extension = TypeVar("Extension", bound=x509.ExtensionType)
 
 
@@ -30,8 +32,9 @@ class CertificateError(Exception):
 
 
 def to_ascii(raw: bytes) -> bytes:
-    """Remove byte order marks and indentation from PEM, and decode UTF-16."""
-    text = re.sub(rb"[\0\x80-\xff]", b"", raw)
+    """Remove byte order marks, indentation and other characters that PEM does not have."""
+    is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
+    text = raw.decode("utf-16" if is_utf16 else "utf-8", "replace").encode("ascii", "ignore")
     return b"".join(line.strip() + b"\n" for line in text.splitlines() if line.strip())
 
 

@@ -126,7 +126,7 @@ def _plan_host(
     if not file.is_file():
         raise CertificateError(f"does not exist; {REQUEST}")
     if not (certificates := chains.parse(file.read_bytes())):
-        raise CertificateError("is not an unencrypted certificate in PEM, DER or PKCS #7 format")
+        raise CertificateError(chains.UNREADABLE)
     chain = chains.verify(certificates + bundle, [ca for ca in bundle if ca.issuer == ca.subject])
     names = node.names(request["hosts"][host]["names"])
     if missing := chains.missing_names(chain[0], names):
@@ -161,7 +161,7 @@ def _check_supplied_key(file: Path, pem: str | None, certificate: x509.Certifica
     try:
         key = load_pem_private_key(normalized, password=None)
     except (TypeError, ValueError):
-        raise CertificateError(f"needs {name} as PEM without a passphrase") from None
+        raise CertificateError(f"needs {name} as PEM without a passphrase, in UTF-8") from None
     if not chains.is_strict_pem(normalized.decode()):
         raise CertificateError(f"cannot be used, because {name} {DAMAGED}")
     if key.public_key() != certificate.public_key():

@@ -20,6 +20,8 @@ def check(params: dict[str, Any]) -> str:
     request = file.with_suffix(".csr")
     advice = f"have {request} signed, and rerun the playbook"
     certificates = chains.parse(file.read_bytes()) if file.exists() else []
+    if file.exists() and not certificates:
+        raise chains.CertificateError(chains.UNREADABLE)
     key = x509.load_pem_x509_csr(params["request"].encode()).public_key()
     own = next((each for each in certificates if each.public_key() == key), None)
     if own is None or chains.missing_names(own, params["names"]):

@@ -10,7 +10,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[3]
 # The previous release.
-COMMIT = "1810c16a"
+COMMIT = "fb7f02cf"
 BUILD_SECONDS = 3600
 CACHE = Path(os.environ.get("HEADRACE_CACHE") or Path.home() / ".cache/headrace") / "released"
 

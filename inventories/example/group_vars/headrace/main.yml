@@ -2,9 +2,6 @@
 # SSH user: unprivileged, with sudo access.
 ansible_user: admin
 
-# A misspelled headrace_* variable is an error instead of a warning.
-headrace_strict: true
-
 headrace_cluster_name: stream
 headrace_package_file: "{{ inventory_dir }}/../../dist/headrace_0.5.0_amd64.deb"
 
