@@ -130,6 +130,19 @@ def test_stored_reference_into_the_default_context_still_resolves(
         assert client.register(name, body["schema"], references=qualified)["version"] == 2
 
 
+def test_qualifying_a_stored_reference_changes_the_guid(registry, mirror, name, subject):
+    """So references cannot be migrated: records carry the GUID in their headers."""
+    registry.register(target := f"{subject}.target", RECORD % ("R", "int", 0))
+    stored = {"name": "R", "subject": target, "version": 1}
+    qualified = stored | {"subject": f":.:{target}"}
+    mirror(name, '["R","int"]', references=[stored])
+    guid = registry.get(f"/subjects/{name}/versions/1")["guid"]
+    mirror(name, '["R","int"]', references=[qualified])
+    migrated = registry.get(f"/subjects/{name}/versions/1")
+    assert migrated["references"] == [qualified]
+    assert migrated["guid"] != guid
+
+
 def test_stored_reference_prefers_its_own_context(registry, mirror, name, subject):
     target = f"{subject}.target"
     registry.register(target, RECORD % ("R", "int", 0))

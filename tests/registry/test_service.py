@@ -1,30 +1,24 @@
-"""Registration during a rolling upgrade, and the scope of the write lock."""
+"""Registration when the controller fails, and the scope of the write lock."""
 
 from __future__ import annotations
 
 import asyncio
 
-import pytest
-
 from headrace import workers
 from headrace.bridge.generated.operations import Operations
 from headrace.errors import DeadlineError
-from headrace.registry.errors import RegistryError
 from headrace.registry.models import SchemaBody
 from headrace.registry.service import Registry
 
 
 class InMemoryEngine(Operations):
-    """A test double, because a cluster of this release cannot start at an older feature level."""
+    """A test double, so that a test can delay or fail single requests."""
 
-    def __init__(self, feature_level):
-        self.feature_level = feature_level
+    def __init__(self):
         self.records = []
 
     async def call(self, operation, arguments=None, _timeout_s=None):
         end = len(self.records)
-        if operation == "cluster_info":
-            return {"feature_level": self.feature_level}
         if operation == "advance_schema_id":
             return arguments["highest_used"] + 1
         if operation == "append_schema_log":
@@ -38,21 +32,6 @@ async def register(registry, subject, text, **fields):
     return await registry.register(subject, SchemaBody(schema=text, **fields), normalize=False)
 
 
-def test_records_stay_usable_by_release_0_2_until_the_upgrade_is_finished():
-    async def scenario():
-        engine = InMemoryEngine(feature_level=2)
-        registry, text = Registry(engine), '{"type":"int","doc":"d"}'
-        before = await register(registry, "a", text)
-        assert before.content.text == text
-        with pytest.raises(RegistryError, match="feature level 3"):
-            await register(registry, "b", text, ruleSet={"enableAt": "CLIENT"})
-        engine.feature_level = 3
-        assert (await register(registry, "c", text)).id == before.id
-        assert (await register(registry, "d", text.replace("int", "long"))).content.text == '"long"'
-
-    asyncio.run(scenario())
-
-
 def test_registration_survives_a_controller_that_fails_during_the_request():
     failures = [DeadlineError("timed_out", "the controller request timed out")]
 
@@ -62,12 +41,12 @@ def test_registration_survives_a_controller_that_fails_during_the_request():
                 raise failures.pop()
             return await super().call(operation, arguments)
 
-    assert asyncio.run(register(Registry(FailingOnce(feature_level=3)), "a", '"int"')).id == 1
+    assert asyncio.run(register(Registry(FailingOnce()), "a", '"int"')).id == 1
     assert not failures
 
 
 def test_other_subjects_can_be_written_while_a_job_is_pending(monkeypatch):
-    registry, run, jobs = Registry(InMemoryEngine(feature_level=3)), workers.run, []
+    registry, run, jobs = Registry(InMemoryEngine()), workers.run, []
 
     async def run_after_another_write(job, *arguments, key, **limits):
         if key == ("subject", "slow"):
@@ -97,4 +76,4 @@ def test_writer_waits_for_the_uncommitted_record_of_another_node():
                     return False
             return await super().call(operation, arguments)
 
-    assert asyncio.run(register(Registry(SlowCommit(feature_level=3)), "a", '"int"')).id == 1
+    assert asyncio.run(register(Registry(SlowCommit()), "a", '"int"')).id == 1

@@ -1,7 +1,8 @@
-"""The decisions that keep the schemas and nodes of release 0.2 working.
+"""The decisions that keep the schemas that release 0.2 stored working.
 
 That release printed schemas differently (`Parsed.legacy_text`), and resolved every reference in the
-default context (`State.legacy_referenced`).
+default context (`State.legacy_referenced`). Neither can be migrated: the text and the references
+are part of a schema's GUID, which records carry in their headers.
 """
 
 from __future__ import annotations
@@ -10,13 +11,12 @@ from typing import TYPE_CHECKING
 
 from headrace.registry.contracts import Contract
 from headrace.registry.errors import RegistryError
-from headrace.registry.formats import AVRO, Source
+from headrace.registry.formats import Source
 from headrace.registry.reading import source_of
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from headrace.registry.log import SchemaLog
     from headrace.registry.reading import Reader
     from headrace.registry.state import State, Version
     from headrace.registry.submission import Submission
@@ -38,23 +38,6 @@ async def find(submission: Submission, versions: list[Version]) -> Version | Non
     }
     candidates = [v for v in reversed(versions) if v.is_legacy and submission.matches(v, keys)]
     return submission.by_text(candidates, [(await submission.canonical()).legacy_text])
-
-
-async def registered(
-    log: SchemaLog, submission: Submission, versions: list[Version]
-) -> Version | None:
-    """Like `find`, until the upgrade is complete. A new version then stores what was dropped."""
-    version = await find(submission, versions)
-    return None if version is None or await log.is_upgraded() else version
-
-
-async def required_text(log: SchemaLog, submission: Submission) -> str | None:
-    """Return the text to store while nodes run that find only what they would print themselves."""
-    if submission.verbatim.type != AVRO or not submission.body.has_schema:
-        return None
-    canonical = await submission.canonical()
-    is_required = canonical.legacy_text != canonical.text and not await log.is_upgraded()
-    return canonical.legacy_text if is_required else None
 
 
 async def dependent(

@@ -5,13 +5,10 @@ from __future__ import annotations
 import asyncio
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 from headrace.bridge.shared_log import SharedLog
-from headrace.cluster.kafka import UPGRADED_LEVEL
-from headrace.cluster.nodes import Nodes
 from headrace.errors import DeadlineError, EngineError
-from headrace.registry.content import ENABLE_AT
 from headrace.registry.errors import NOT_PERMITTED, TOO_LARGE, UNAVAILABLE, RegistryError
 from headrace.registry.state import State
 
@@ -40,16 +37,6 @@ class SchemaLog(SharedLog[State]):
         """Read new records if possible. Reads by ID must work while the log is unavailable."""
         with suppress(EngineError, TimeoutError):
             await asyncio.wait_for(self.read(), REFRESH_TIMEOUT_S)
-
-    async def is_upgraded(self) -> bool:
-        """Return whether records no longer have to be usable by release 0.2."""
-        return (await Nodes(self._engine).cluster_info())["feature_level"] >= UPGRADED_LEVEL
-
-    async def check_storable(self, rules: dict[str, Any] | None) -> None:
-        """Reject `enableAt` during an upgrade: release 0.2 corrupts it when it merges rule sets."""
-        if rules and ENABLE_AT in rules and not await self.is_upgraded():
-            reason = f"{ENABLE_AT} needs feature level {UPGRADED_LEVEL}; finish the upgrade first"
-            raise RegistryError(NOT_PERMITTED, reason)
 
     async def next_id(self, context: str) -> int:
         """Allocate an ID that has never been used in the context."""

@@ -118,7 +118,6 @@ class Registry:
             if subject.startswith(names.GLOBAL):
                 reason = f"The context {context} holds only settings, not schemas"
                 raise RegistryError(INVALID_SUBJECT, reason)
-            await self.log.check_storable(version.content.rules)
             if version.id == UNASSIGNED:
                 # Kept for the next attempt if another node writes first.
                 new_id = new_id or await self.log.next_id(context)
@@ -139,7 +138,6 @@ class Registry:
         live, all_versions = state.versions(subject), state.versions(subject, deleted=True)
         candidates = live[-1:] if body.version == -1 or not body.has_schema else live
         existing = await submission.find(candidates)
-        existing = existing or await legacy.registered(self.log, submission, candidates)
         if existing is not None:
             return existing, False
         contracts.check_rules(submission.own_contract.rules)
@@ -179,8 +177,7 @@ class Registry:
             for context, existing in state.by_guid(content.digest):
                 if context == names.split(subject)[0] and existing.content.type == content.type:
                     return existing.id, existing.content
-        text = await legacy.required_text(self.log, submission)
-        return UNASSIGNED, submission.content(text, contract) if text else contents[0]
+        return UNASSIGNED, contents[0]
 
     async def _import(self, state: State, subject: str, body: SchemaBody) -> tuple[Version, bool]:
         """Plan the import of a schema that keeps its ID from another registry."""

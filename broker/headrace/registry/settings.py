@@ -106,7 +106,6 @@ async def change(log: SchemaLog, subject: str, updates: dict[str, Any]) -> dict[
     changes = _validate(updates)
     for key in ("defaultRuleSet", "overrideRuleSet"):
         check_rules(changes.get(key))
-        await log.check_storable(changes.get(key))
 
     async def decide(state: State) -> tuple[list[Change], dict[str, Any]]:
         check_writable(state, subject)
