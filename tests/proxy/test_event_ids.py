@@ -15,20 +15,19 @@ from headrace.proxy.event_ids import from_id, ids_for, to_id
 from support.inputs.seed import SEED
 
 
-@pytest.mark.parametrize("compact", [False, True])
 @pytest.mark.parametrize(("topics", "partitions"), [(1, 1), (2, 3), (1, 1000), (50, 20)])
-def test_round_trip(topics, partitions, compact):
+def test_round_trip(topics, partitions):
     generator = random.Random(SEED)
     positions = {
         TopicPartition(f"shop.orders-{topic}", partition): generator.randrange(10**12)
         for topic in range(topics)
         for partition in range(partitions)
     }
-    assert from_id(to_id(positions, compact=compact)) == positions
+    assert from_id(to_id(positions)) == positions
     moved = generator.choice(list(positions))
-    event_id = ids_for(positions, moved, compact=compact)(7)
+    event_id = ids_for(positions, moved)(7)
     assert from_id(event_id) == positions | {moved: 7}
-    assert len(event_id) < 8000 if compact else "~" not in event_id
+    assert len(event_id) < 8000
 
 
 def test_short_ids_keep_the_plain_form():
@@ -37,7 +36,7 @@ def test_short_ids_keep_the_plain_form():
         TopicPartition("orders", 1): 20,
         TopicPartition("payments", 0): 3,
     }
-    assert to_id(positions, compact=True) == "orders:0=15,1=20;payments:0=3"
+    assert to_id(positions) == "orders:0=15,1=20;payments:0=3"
 
 
 def test_malformed_ids_are_rejected():

@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 
 OFFSETS_TIMEOUT_MS = 3_000
-# From this feature level on, every node runs version 0.3 or later.
-UPGRADED_LEVEL = 3
 ANONYMOUS = ("User:ANONYMOUS",)
 
 
@@ -114,10 +112,6 @@ class Kafka(Transport):
             timeout_ms=None if waits else OFFSETS_TIMEOUT_MS,
         )
         return await as_request(lookup)
-
-    async def is_upgraded(self) -> bool:
-        """Return whether all nodes support compact event IDs and this node's consumer requests."""
-        return (await as_request(self.engine.cluster_info()))["feature_level"] >= UPGRADED_LEVEL
 
     async def describe_cluster(self) -> messages.DescribeClusterResponse:
         return await self.broker().describe_cluster({})

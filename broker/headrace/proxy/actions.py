@@ -6,11 +6,10 @@ and results travel as JSON, in which tuples become lists.
 
 from __future__ import annotations
 
-import json
 from abc import ABC, abstractmethod
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Any, ClassVar, Generic, NotRequired, TypedDict, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Generic, TypedDict, TypeVar
 
 from headrace.cluster.transport import TopicPartition
 
@@ -25,8 +24,8 @@ Rows = Sequence[Sequence[Any]]
 class Description(TypedDict):
     format: str
     timeout_ms: int
-    # Absent on a node of version 0.2, which has only `Records`.
-    deliveries: NotRequired[bool]
+    # Always true. A node of 0.5.0 sends `Deliveries` only if it is.
+    deliveries: bool
 
 
 class Action(ABC, Generic[T]):
@@ -112,19 +111,6 @@ class Deliveries(Action[Rows]):
 
     async def run(self, consumer: Consumer) -> Rows:
         return await consumer.records(self.timeout_ms, self.max_bytes)
-
-
-@dataclass
-class Records(Action[list[dict[str, Any]]]):
-    """Poll for or on a node of version 0.2, which exchanges parsed records."""
-
-    name = "records"
-    timeout_ms: int | None
-    max_bytes: int
-
-    async def run(self, consumer: Consumer) -> list[dict[str, Any]]:
-        deliveries = await consumer.records(self.timeout_ms, self.max_bytes)
-        return [record for delivery in deliveries for record in json.loads(f"[{delivery.text}]")]
 
 
 @dataclass

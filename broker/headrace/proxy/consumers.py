@@ -115,7 +115,7 @@ class Consumers:
                 peers = await self._peers.broadcast(PEER_SERVICE, {"has": key}, LOOKUP_TIMEOUT_S)
                 if any(response["result"] for response in peers.values()):
                     return False
-                claimants = [node for node, response in peers.items() if response.get("claimed")]
+                claimants = [node for node, response in peers.items() if response["claimed"]]
                 if not claimants or min(claimants) < self._node_id():
                     return not claimants
                 await asyncio.sleep(CLAIM_RETRY_S)
@@ -171,10 +171,7 @@ class Consumers:
         """Run an action on the node `owner`. Raises RequestError."""
         if owner == self._node_id():
             return await self._run_local(user, key, action)
-        arguments = dict(vars(action))
-        if isinstance(action, actions.Commit) and not await Kafka(self.engine, user).is_upgraded():
-            del arguments["metadata"]
-        request = {"user": [user.names, user.host], "key": key, "do": action.name, **arguments}
+        request = {"user": [user.names, user.host], "key": key, "do": action.name, **vars(action)}
         try:
             timeout_s = wait_ms / 1000 + PEER_TIMEOUT_S
             response = await self._peers.request(owner, PEER_SERVICE, request, timeout_s)
@@ -270,11 +267,10 @@ class Consumers:
 
     async def _revoke(self, key: ConsumerKey) -> None:
         owner, credentials, finished_at = self._recent.pop(key)
-        # If the owner is unreachable or too old, the consumer still expires when idle.
+        # If the owner is unreachable, the consumer still expires when idle.
         with contextlib.suppress(RequestError):
-            if owner == self._node_id() or await Kafka(self.engine, credentials.user).is_upgraded():
-                idle_s = time.monotonic() - finished_at
-                await self._send(owner, credentials.user, key, actions.Revoke(idle_s))
+            idle_s = time.monotonic() - finished_at
+            await self._send(owner, credentials.user, key, actions.Revoke(idle_s))
 
     async def close(self) -> None:
         """Close all consumers, so that their groups rebalance without a session timeout."""

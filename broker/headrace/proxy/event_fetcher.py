@@ -46,8 +46,6 @@ class EventFetcher:
         self._engine = engine
         self._decoder = decoder
         self._reads: SingleFlight[tuple[bytes, Positions]] = SingleFlight()
-        # Whether every node can resume from a compact ID.
-        self.compact_ids = False
 
     async def read(self, user: User, format_: str, positions: Positions) -> tuple[bytes, Positions]:
         """Return the next events (none on timeout) and the new positions. Raises RequestError."""
@@ -56,8 +54,7 @@ class EventFetcher:
 
     async def _read(self, user: User, format_: str, before: Positions) -> tuple[bytes, Positions]:
         kafka, decode = Kafka(self._engine, user), self._decoder(user, format_)
-        compact = self.compact_ids = self.compact_ids or await kafka.is_upgraded()
-        max_records = OVERHEAD_BYTES // (len(to_id(before, compact=compact)) + FIELD_BYTES)
+        max_records = OVERHEAD_BYTES // (len(to_id(before)) + FIELD_BYTES)
         responses = await kafka.fetch(
             before, wait_s=FETCH_S, max_bytes=FETCH_BYTES, max_records=max_records
         )
@@ -67,7 +64,7 @@ class EventFetcher:
             if response["error"]:
                 continue
             partition = TopicPartition(response["topic"], response["partition"])
-            id_at = ids_for(positions, partition, compact=compact)
+            id_at = ids_for(positions, partition)
             events += _events(response, id_at)
             positions[partition] = response["next_offset"]
             # Encoding the IDs of a thousand partitions must not block other requests.

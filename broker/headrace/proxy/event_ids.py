@@ -34,26 +34,25 @@ TOPIC = rf"[\w.-]+:{ENTRY}(?:,{ENTRY})*"
 ID = re.compile(rf"(?:~[\w=-]+|{TOPIC})(?:;{TOPIC})*", re.ASCII)
 
 
-def to_id(positions: Positions, *, compact: bool = False) -> str:
-    """Encode positions, which cover all partitions of their topics.
+def to_id(positions: Positions) -> str:
+    """Encode positions, which cover all partitions of their topics."""
+    plain = _plain(positions)
+    return f"~{_pack(positions)}" if len(plain) > PLAIN_MAX_CHARS else plain
 
-    `compact` permits the compact form, which version 0.2 cannot parse.
-    """
+
+def _plain(positions: Positions) -> str:
     by_topic: dict[str, list[str]] = {}
     for (topic, partition), offset in positions.items():
         by_topic.setdefault(topic, []).append(f"{partition}={offset}")
-    plain = ";".join(f"{topic}:{','.join(entries)}" for topic, entries in by_topic.items())
-    return f"~{_pack(positions)}" if compact and len(plain) > PLAIN_MAX_CHARS else plain
+    return ";".join(f"{topic}:{','.join(entries)}" for topic, entries in by_topic.items())
 
 
-def ids_for(
-    positions: Positions, partition: TopicPartition, *, compact: bool
-) -> Callable[[int], str]:
+def ids_for(positions: Positions, partition: TopicPartition) -> Callable[[int], str]:
     """Return a function from the next offset of `partition` to the event ID."""
-    base = to_id(positions, compact=compact)
+    base = to_id(positions)
     if base.startswith("~"):
         return lambda offset: f"{base};{partition.topic}:{partition.partition}={offset}"
-    return lambda offset: to_id(positions | {partition: offset})
+    return lambda offset: _plain(positions | {partition: offset})
 
 
 def from_id(text: str) -> Positions:

@@ -95,9 +95,7 @@ class EventStream:
             if not isinstance(error, RequestError):
                 raise error
             payload = {"error_code": error.code, "message": error.message}
-            last_event = event(
-                payload, to_id(self._positions, compact=self._fetcher.compact_ids), "error"
-            )
+            last_event = event(payload, to_id(self._positions), "error")
         with contextlib.suppress(OSError):
             await send({"type": "http.response.body", "body": last_event})
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import contextlib
-import json
 from typing import Annotated, Any, Literal, TypeVar
 from urllib.parse import quote
 
@@ -236,31 +235,19 @@ async def records(
         )
         raise RequestError(FORMAT_MISMATCH, message)
     limit = READ_BYTES if max_bytes < 0 else min(max_bytes, READ_BYTES_MAX)
-    deliveries: list[Delivery]
-    if config.get("deliveries"):
-        rows = await consumer.call(actions.Deliveries(wait_ms, limit), config["timeout_ms"])
-        deliveries = rewindable = [Delivery(*row) for row in rows]
-    else:
-        parsed = await consumer.call(actions.Records(wait_ms, limit), config["timeout_ms"])
-        # Consumers on nodes of version 0.2 cannot rewind.
-        deliveries, rewindable = [_delivery(record) for record in parsed], []
+    rows = await consumer.call(actions.Deliveries(wait_ms, limit), config["timeout_ms"])
+    deliveries = [Delivery(*row) for row in rows]
     try:
         # The credentials may have been revoked during the long poll.
         await credentials.verify()
     except RequestError:
-        await _rewind(consumer, rewindable)
+        await _rewind(consumer, deliveries)
         raise
     if await request.is_disconnected():
-        await _rewind(consumer, rewindable)
+        await _rewind(consumer, deliveries)
     return Response(
         json_array(delivery.text for delivery in deliveries), media_type="application/json"
     )
-
-
-def _delivery(record: dict[str, Any]) -> Delivery:
-    """Convert a record from a consumer on a node of version 0.2, where NaN becomes null."""
-    text = json.dumps(json.loads(json.dumps(record), parse_constant=lambda _: None))
-    return Delivery(record["topic"], record["partition"], record["offset"], text)
 
 
 async def _rewind(consumer: ConsumerHandle, undelivered: list[Delivery]) -> None:
