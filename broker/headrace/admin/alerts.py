@@ -97,8 +97,8 @@ def _node_mark(node: NodeSettings) -> Iterator[Alert]:
     if node.rpc_tls != "off" and node.tls is not None and lacks_node_mark(node.tls):
         text = (
             "this node's certificate is not marked as a node certificate, so the internal RPC port "
-            "trusts any certificate served at the address of a seed or member: once all nodes run "
-            "0.3.0 or later, reissue their certificates with the URI urn:headrace:cluster:NAME "
+            "trusts any certificate served at the address of a seed or member: reissue the "
+            "nodes' certificates with the URI urn:headrace:cluster:NAME "
             "(headrace security csr --cluster NAME), which needs no restart, or list them in "
             "tls.node_certificates"
         )

@@ -1,8 +1,4 @@
-"""Request and response bodies of the admin API.
-
-These models are the released contract, and validate the engine's results against
-it. Class names appear in the OpenAPI schema and must not change.
-"""
+"""Request and response bodies of the admin API. They also validate the engine's results."""
 
 from __future__ import annotations
 
@@ -194,7 +190,7 @@ class RestartProbe(ResponseModel):
         return cls.model_validate({**raw, "in_sync_percent": percent})
 
 
-class Move(ResponseModel):
+class Reassignment(ResponseModel):
     """An ongoing partition reassignment."""
 
     topic: str
@@ -206,7 +202,7 @@ class Move(ResponseModel):
     waiting_for: str | None = Field(default=None, description="What blocks it, if anything.")
 
 
-class LeavingNode(ResponseModel):
+class DecommissioningNode(ResponseModel):
     """A node that is being decommissioned."""
 
     node_id: int
@@ -218,12 +214,12 @@ class LeavingNode(ResponseModel):
     waiting_for: str | None = Field(default=None, description="What blocks it, if anything.")
 
 
-class Moves(ResponseModel):
+class Reassignments(ResponseModel):
     """Ongoing reassignments and decommissions."""
 
-    moves: list[Move]
+    moves: list[Reassignment]
     left_bytes: int
-    leaving: list[LeavingNode]
+    leaving: list[DecommissioningNode]
     balancer: bool = Field(description="Whether the partition balancer is enabled.")
 
 
@@ -234,10 +230,10 @@ class Decommission(ResponseModel):
     replicas_left: int
     left_bytes: int
     leaderless: int
-    partitions: list[Move] = Field(description="Ongoing reassignments away from the node.")
+    partitions: list[Reassignment] = Field(description="Ongoing reassignments away from the node.")
 
     @classmethod
-    def of(cls, leaving: LeavingNode, moves: list[Move]) -> Decommission:
+    def of(cls, leaving: DecommissioningNode, moves: list[Reassignment]) -> Decommission:
         return cls(
             replicas_left=leaving.replicas,
             left_bytes=leaving.left_bytes,
@@ -261,7 +257,7 @@ class Permit(ResponseModel):
         return cls(holder=raw["holder"], node_id=raw["node_id"], until=until)
 
 
-class Leave(ResponseModel):
+class DrainStatus(ResponseModel):
     """Whether this node may stop now."""
 
     may_stop: bool
@@ -275,7 +271,7 @@ class Leave(ResponseModel):
     )
 
 
-class LeaveWish(RequestModel):
+class DrainRequest(RequestModel):
     """A request to stop this node."""
 
     seconds: Annotated[int, NUMBER] = Field(
@@ -303,7 +299,7 @@ class PlannedReassignment(ResponseModel):
     replicas: list[int] = Field(description="The new replicas.")
 
 
-class PermitWish(RequestModel):
+class PermitRequest(RequestModel):
     """A request for the restart permit."""
 
     holder: str = Field(
@@ -380,7 +376,7 @@ class InternalTopicBelowTarget(ResponseModel):
     target_replication_factor: int
 
 
-class NodeTrouble(ResponseModel):
+class OutOfServiceNode(ResponseModel):
     """A node that is running but out of service."""
 
     node_id: int
@@ -447,7 +443,7 @@ class HealthOverview(ResponseModel):
     controller_id: int | None
     all_nodes: list[int]
     nodes_down: list[int]
-    nodes_out_of_service: list[NodeTrouble]
+    nodes_out_of_service: list[OutOfServiceNode]
     nodes_in_maintenance: list[int]
     nodes_with_wrong_clock: list[int] = Field(
         description="Nodes whose clock disagrees with the majority; they suspend time-based "

@@ -9,7 +9,7 @@ from pydantic import Field
 from headrace.admin.models import ResponseModel
 
 
-class Copy(ResponseModel):
+class ReplicaLog(ResponseModel):
     """The recoverable data of one replica."""
 
     node_id: int
@@ -34,17 +34,17 @@ class Copy(ResponseModel):
     is_recommended: bool = Field(
         default=False,
         description="Whether it has the latest leader epoch, and then the last record. False for "
-        "all replicas if one of them runs a release before 0.4.0, or if the latest epoch may be "
-        "corrupt and another replica has more and newer records.",
+        "all replicas if the latest epoch may be corrupt and another replica has more and newer "
+        "records.",
     )
     error: str | None = Field(description="Why the replica could not be inspected; otherwise null.")
 
 
-class Copies(ResponseModel):
+class ReplicaLogs(ResponseModel):
     """The recoverable data of each replica of a partition."""
 
     leader_id: int | None = Field(description="Null if the partition is leaderless.")
-    copies: list[Copy]
+    copies: list[ReplicaLog]
 
 
 class Recovered(ResponseModel):
@@ -52,7 +52,7 @@ class Recovered(ResponseModel):
 
     leader_id: int
     replicas: list[int] = Field(description="The new replica assignment.")
-    copy_: Copy = Field(
+    copy_: ReplicaLog = Field(
         alias="copy", description="The replica from which the partition was recovered."
     )
     lost: list[tuple[int, int]] = Field(

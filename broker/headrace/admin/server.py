@@ -67,8 +67,6 @@ class AdminServer:
         serving = asyncio.create_task(server.serve(listener))
         self._local = server, serving, data_directory
 
-    open_local_door = open_local_socket  # The name in earlier releases.
-
     async def _local_app(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._app({**scope, LOCAL: True}, receive, send)
 

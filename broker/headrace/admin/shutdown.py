@@ -16,7 +16,7 @@ from typing import TYPE_CHECKING, Any
 from headrace.errors import EngineError, RefusedError, UnavailableError
 
 if TYPE_CHECKING:
-    from headrace.admin.models import Leave
+    from headrace.admin.models import DrainStatus
     from headrace.admin.state import AdminState
     from headrace.bridge.generated.models import RestartProbe
 
@@ -51,25 +51,25 @@ class ShutdownCoordinator:
         """The permit holder's name. Unlike the node ID, the address survives the loss of a disk."""
         return f"node at {self._state.settings.rpc_advertised()}"
 
-    async def request_stop(self, seconds: int) -> Leave:
+    async def request_stop(self, seconds: int) -> DrainStatus:
         """Return whether the node may stop now. Poll every second until it may."""
-        from headrace.admin.models import Leave  # noqa: PLC0415 - slow to import
+        from headrace.admin.models import DrainStatus  # noqa: PLC0415 - slow to import
 
         now = time.monotonic()
         if now - self._renewed_at > REQUEST_TTL_S:
             self._requested_at, self._permitted_at, self._cluster_stopping = now, None, False
         self._renewed_at = now
         if self._state.phase != "ready":
-            return Leave(may_stop=True, reason="this node is not serving clients")
+            return DrainStatus(may_stop=True, reason="this node is not serving clients")
         if self._cluster_stopping or await self._are_all_stopping():
-            return Leave(may_stop=True, reason="all nodes are stopping")
+            return DrainStatus(may_stop=True, reason="all nodes are stopping")
         if now - self._requested_at < PEER_DISCOVERY_S:
-            return Leave(may_stop=False, reason="checking the health of the other nodes")
+            return DrainStatus(may_stop=False, reason="checking the health of the other nodes")
         return await self._drain(now, seconds)
 
-    async def _drain(self, now: float, seconds: int) -> Leave:
+    async def _drain(self, now: float, seconds: int) -> DrainStatus:
         """Acquire the restart permit, then wait for leadership to be transferred."""
-        from headrace.admin.models import Leave  # noqa: PLC0415 - slow to import
+        from headrace.admin.models import DrainStatus  # noqa: PLC0415 - slow to import
 
         probe = await self._probe()
         risks = probe["risks"]
@@ -77,17 +77,17 @@ class ShutdownCoordinator:
         if self._permitted_at is None:
             if transient_risks := probe["passing_risks"]:
                 partitions = ", ".join(transient_risks[:MAX_LISTED])
-                return Leave(may_stop=False, reason=f"too few in-sync replicas: {partitions}")
+                return DrainStatus(may_stop=False, reason=f"too few in-sync replicas: {partitions}")
             try:
                 await self._nodes.acquire_restart_permit(self.holder, probe["node_id"], seconds)
             except (RefusedError, UnavailableError) as error:
-                return Leave(may_stop=False, reason=str(error))
+                return DrainStatus(may_stop=False, reason=str(error))
             self._permitted_at = now
         leaderships = max(0, probe["leaders"] - len(single_replica)) + probe["is_controller"]
         if leaderships and now - self._permitted_at < TRANSFER_TIMEOUT_S:
-            return Leave(may_stop=False, reason="transferring leadership")
+            return DrainStatus(may_stop=False, reason="transferring leadership")
         at_risk = [*single_replica, *risks["unavailable"], *risks["full_acks_produce_unavailable"]]
-        return Leave(may_stop=True, suffering=at_risk[:MAX_LISTED])
+        return DrainStatus(may_stop=True, suffering=at_risk[:MAX_LISTED])
 
     async def cancel_stop(self) -> None:
         self._renewed_at = -math.inf

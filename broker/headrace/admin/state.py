@@ -70,11 +70,6 @@ class AdminState:
         status = self.engine.status()
         return stall_reason(status) or status["broken"]
 
-    # The names in earlier releases.
-    trouble = out_of_service_reason
-    lost = restart_reason
-    neighbours = property(lambda self: self.peers)
-
     def node_id(self) -> int:
         """Return this node's ID. Raises UnavailableError until it has one."""
         node_id: int | None = self.engine.status()["node_id"]

@@ -26,7 +26,7 @@ class RedpandaError(ResponseModel):
     message: str = Field(description="Human-readable error message.")
 
 
-class ReplicaPlace(ResponseModel):
+class ReplicaLocation(ResponseModel):
     """The location of a replica."""
 
     node_id: int = Field(ge=0, le=2**31 - 1)
@@ -35,7 +35,7 @@ class ReplicaPlace(ResponseModel):
     )
 
     @classmethod
-    def all(cls, nodes: Iterable[int]) -> list[ReplicaPlace]:
+    def all(cls, nodes: Iterable[int]) -> list[ReplicaLocation]:
         return [cls(node_id=node) for node in nodes]
 
 
@@ -50,7 +50,7 @@ class RedpandaPartition(ResponseModel):
     )
     leader_id: int = Field(description="-1 if the partition is leaderless.")
     raft_group_id: int
-    replicas: list[ReplicaPlace]
+    replicas: list[ReplicaLocation]
     disabled: Literal[False] = False
 
     @classmethod
@@ -61,7 +61,7 @@ class RedpandaPartition(ResponseModel):
             partition_id=raw["partition_id"],
             leader_id=leader_or_minus_one(raw["leader_id"]),
             raft_group_id=raw["group"],
-            replicas=ReplicaPlace.all(raw["replicas"]),
+            replicas=ReplicaLocation.all(raw["replicas"]),
         )
 
 
@@ -83,7 +83,7 @@ class MajorityLost(ResponseModel):
     """A partition that has no quorum without the dead nodes."""
 
     ntp: PartitionName
-    replicas: list[ReplicaPlace]
+    replicas: list[ReplicaLocation]
     dead_nodes: list[int] = Field(description="Dead nodes that host a replica.")
 
 
@@ -156,8 +156,8 @@ class Reconfiguration(ResponseModel):
     ns: Literal["kafka"] = "kafka"
     topic: str
     partition: int
-    previous_replicas: list[ReplicaPlace] = Field(description="Replicas being removed.")
-    current_replicas: list[ReplicaPlace] = Field(description="Replicas being added.")
+    previous_replicas: list[ReplicaLocation] = Field(description="Replicas being removed.")
+    current_replicas: list[ReplicaLocation] = Field(description="Replicas being added.")
     partition_size: int
     bytes_left_to_move: int
     bytes_moved: int
@@ -168,8 +168,8 @@ class Reconfiguration(ResponseModel):
         return cls(
             topic=raw["topic"],
             partition=raw["partition_id"],
-            previous_replicas=ReplicaPlace.all(raw["from"]),
-            current_replicas=ReplicaPlace.all(raw["to"]),
+            previous_replicas=ReplicaLocation.all(raw["from"]),
+            current_replicas=ReplicaLocation.all(raw["to"]),
             partition_size=raw["size_bytes"],
             bytes_left_to_move=raw["left_bytes"],
             bytes_moved=max(total_bytes - raw["left_bytes"], 0),

@@ -16,7 +16,7 @@ from headrace.admin.redpanda.models import (
     MajorityLost,
     PartitionName,
     RedpandaPartition,
-    ReplicaPlace,
+    ReplicaLocation,
 )
 from headrace.admin.routes.partitions import (
     CONTROLLER,
@@ -49,7 +49,7 @@ async def _controller(state: AdminState) -> RedpandaPartition:
         status="done",
         leader_id=leader_or_minus_one(health["controller_id"]),
         raft_group_id=0,
-        replicas=ReplicaPlace.all(health["all_nodes"]),
+        replicas=ReplicaLocation.all(health["all_nodes"]),
     )
 
 
@@ -136,7 +136,7 @@ async def majority_lost(
     return [
         MajorityLost(
             ntp=PartitionName(ns=p["ns"], topic=p["topic"], partition=p["partition_id"]),
-            replicas=ReplicaPlace.all(p["replicas"]),
+            replicas=ReplicaLocation.all(p["replicas"]),
             dead_nodes=sorted(dead.intersection(p["replicas"])),
         )
         for p in await state.cluster.partitions.states()
@@ -150,7 +150,7 @@ async def majority_lost(
     responses=NOT_FOUND | CONFLICT,
 )
 async def move_partition(
-    ns: Namespace, topic: TopicName, partition: Index, replicas: list[ReplicaPlace], state: State
+    ns: Namespace, topic: TopicName, partition: Index, replicas: list[ReplicaLocation], state: State
 ) -> None:
     """Start reassigning a partition to the given nodes."""
     group = resolve_group(ns, topic, partition)

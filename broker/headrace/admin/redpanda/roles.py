@@ -37,7 +37,7 @@ class NewRole(RequestModel):
     )
 
 
-class OtherMembers(RequestModel):
+class MembershipChange(RequestModel):
     """Members to add to and remove from a role."""
 
     add: list[Member] = Field(default=[], max_length=1000)
@@ -50,12 +50,12 @@ class RoleFilter(RequestModel):
     principal_type: PrincipalType = Field(default="User", description="The type of `principal`.")
 
 
-class RoleLine(ResponseModel):
+class RoleSummary(ResponseModel):
     name: str
 
 
 class RoleList(ResponseModel):
-    roles: list[RoleLine]
+    roles: list[RoleSummary]
 
 
 class Role(ResponseModel):
@@ -86,7 +86,7 @@ async def list_roles(query: Annotated[RoleFilter, Query()], state: State) -> Rol
         for name, members in roles.items()
         if name.startswith(query.filter) and (member is None or member in members)
     )
-    return RoleList(roles=[RoleLine(name=name) for name in matching])
+    return RoleList(roles=[RoleSummary(name=name) for name in matching])
 
 
 @router.post("/roles", status_code=201, responses=CONFLICT)
@@ -97,7 +97,7 @@ async def create_role(new: NewRole, state: State) -> NewRole:
 
 
 @router.get("/roles/{role}", responses=NOT_FOUND)
-async def one_role(role: RoleName, state: State) -> Role:
+async def get_role(role: RoleName, state: State) -> Role:
     """Get a role and its members."""
     return Role(name=role, members=await _members(state, role))
 
@@ -118,7 +118,7 @@ async def role_members(role: RoleName, state: State) -> Members:
 @router.post("/roles/{role}/members", responses=NOT_FOUND)
 async def change_members(
     role: RoleName,
-    change: OtherMembers,
+    change: MembershipChange,
     state: State,
     create: Annotated[bool, Query(description="Create the role if it does not exist.")] = False,
 ) -> Changed:
@@ -146,7 +146,7 @@ async def own_roles(request: Request, state: State) -> RoleList:
     names = set(user.names if user else ())
     roles = await state.cluster.access.roles()
     matching = (name for name, members in roles.items() if names.intersection(members))
-    return RoleList(roles=[RoleLine(name=name) for name in matching])
+    return RoleList(roles=[RoleSummary(name=name) for name in matching])
 
 
 async def _members(state: AdminState, role: str) -> list[Member]:

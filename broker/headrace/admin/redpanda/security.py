@@ -75,7 +75,7 @@ Permission = Annotated[Literal["allow", "deny"], AnyCase]
 Pattern = Annotated[Literal["literal", "prefixed"], AnyCase]
 
 
-class Rule(RequestModel):
+class AclEntry(RequestModel):
     """An ACL."""
 
     principal: Principal = Field(description="For example `User:ann`; `User:*` matches all users.")
@@ -103,7 +103,7 @@ class Rule(RequestModel):
         return self
 
 
-class RuleFilter(RequestModel):
+class AclFilter(RequestModel):
     """Matches the ACLs that equal all of the given fields."""
 
     principal: str | None = Field(default=None, description="Filter by principal.")
@@ -115,7 +115,7 @@ class RuleFilter(RequestModel):
     pattern: Pattern | None = Field(default=None, description="Filter by pattern type.")
 
 
-class Question(RequestModel):
+class AccessCheck(RequestModel):
     """An operation to check against the ACLs."""
 
     principal: str = Field(description="For example `User:ann`.")
@@ -130,13 +130,13 @@ class Question(RequestModel):
     resource: str = Field(default=CLUSTER, description="The resource name.")
 
 
-class NewRules(RequestModel):
+class NewAcls(RequestModel):
     """ACLs to create."""
 
-    rules: list[Rule] = Field(max_length=1000)
+    rules: list[AclEntry] = Field(max_length=1000)
 
 
-class Verdict(ResponseModel):
+class AccessDecision(ResponseModel):
     """The result of an authorization check."""
 
     allowed: bool
@@ -147,7 +147,7 @@ class Verdict(ResponseModel):
         description="`uncovered` means that no ACL matches the resource, so "
         "allow.everyone.if.no.acl.found applies."
     )
-    rule: Rule | None
+    rule: AclEntry | None
 
 
 class Alert(ResponseModel):
@@ -170,20 +170,22 @@ class Stored(ResponseModel):
 
 
 @router.get("/acls")
-async def access_rules(query: Annotated[RuleFilter, Query()], state: State) -> list[Rule]:
+async def list_acls(query: Annotated[AclFilter, Query()], state: State) -> list[AclEntry]:
     """List ACLs."""
-    return [Rule.model_validate(acl) for acl in await state.cluster.access.acls(query.model_dump())]
+    return [
+        AclEntry.model_validate(acl) for acl in await state.cluster.access.acls(query.model_dump())
+    ]
 
 
 @router.post("/acls")
-async def add_access_rules(new: NewRules, state: State) -> Stored:
+async def create_acls(new: NewAcls, state: State) -> Stored:
     """Create ACLs. Existing ones are left unchanged."""
     await state.cluster.access.create_acls(acl.model_dump() for acl in new.rules)
     return Stored()
 
 
 @router.delete("/acls", responses=NOT_FOUND)
-async def delete_access_rule(rule: Annotated[Rule, Query()], state: State) -> Rule:
+async def delete_acl(rule: Annotated[AclEntry, Query()], state: State) -> AclEntry:
     """Delete an ACL."""
     if not await state.cluster.access.delete_acls(rule.model_dump()):
         raise NotFoundError("not_found", "ACL not found")
@@ -191,13 +193,13 @@ async def delete_access_rule(rule: Annotated[Rule, Query()], state: State) -> Ru
 
 
 @router.post("/acls/test")
-async def test_access(check: Question, state: State) -> Verdict:
+async def check_access(check: AccessCheck, state: State) -> AccessDecision:
     """Check whether a principal is authorized for an operation, and by which ACL."""
     user = User((check.principal, *check.groups), str(check.host))
     decision = await state.cluster.access.explain(
         user, check.operation, check.resource_type, check.resource
     )
-    return Verdict.model_validate(decision)
+    return AccessDecision.model_validate(decision)
 
 
 @router.get("/report")

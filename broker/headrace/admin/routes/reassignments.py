@@ -9,11 +9,11 @@ from headrace.admin.errors import CONFLICT, NOT_FOUND
 from headrace.admin.models import (
     NOT_BLANK,
     Decommission,
-    Leave,
-    LeaveWish,
-    Moves,
+    DrainRequest,
+    DrainStatus,
     Permit,
-    PermitWish,
+    PermitRequest,
+    Reassignments,
 )
 from headrace.admin.routes.brokers import NodeId
 from headrace.errors import NotFoundError
@@ -54,7 +54,7 @@ async def recommission(node_id: NodeId, state: State) -> None:
 @router.get("/brokers/{node_id}/decommission", responses=NOT_FOUND)
 async def decommission_progress(node_id: NodeId, state: State) -> Decommission:
     """Get a node's decommissioning progress. Returns 404 once the node has been removed."""
-    status = await moves(state)
+    status = await list_reassignments(state)
     progress = next((node for node in status.leaving if node.node_id == node_id), None)
     if progress is None:
         raise NotFoundError("not_found", f"node {node_id} is not being decommissioned")
@@ -62,13 +62,13 @@ async def decommission_progress(node_id: NodeId, state: State) -> Decommission:
 
 
 @router.get("/moves")
-async def moves(state: State) -> Moves:
+async def list_reassignments(state: State) -> Reassignments:
     """List the ongoing reassignments and decommissions, with the bytes left to copy."""
-    return Moves.model_validate(await state.cluster.reassignments.explained_status())
+    return Reassignments.model_validate(await state.cluster.reassignments.explained_status())
 
 
 @router.delete("/moves")
-async def cancel_moves(state: State) -> dict[str, int]:
+async def cancel_reassignments(state: State) -> dict[str, int]:
     """Cancel all ongoing reassignments.
 
     The balancer may start new ones unless `partition.balancer.enable` is false. To cancel a
@@ -96,7 +96,7 @@ async def restart_permit(state: State) -> Permit | None:
 
 
 @router.put("/restart_permit", responses=NOT_FOUND | CONFLICT)
-async def take_restart_permit(body: PermitWish, state: State) -> Permit | None:
+async def acquire_restart_permit(body: PermitRequest, state: State) -> Permit | None:
     """Acquire or renew the restart permit.
 
     The permit has one holder at a time; other callers get an error that names the holder. With
@@ -111,14 +111,14 @@ async def take_restart_permit(body: PermitWish, state: State) -> Permit | None:
 
 
 @router.delete("/restart_permit", status_code=204, responses=CONFLICT)
-async def end_restart_permit(holder: Holder, state: State) -> Response:
+async def release_restart_permit(holder: Holder, state: State) -> Response:
     """Release the restart permit and take its node out of maintenance mode."""
     await state.cluster.nodes.release_restart_permit(holder)
     return Response(status_code=204)
 
 
 @router.put("/leave")
-async def leave(body: LeaveWish, state: State) -> Leave:
+async def drain(body: DrainRequest, state: State) -> DrainStatus:
     """Request permission to stop this node. Poll every second until `may_stop` is true.
 
     The node waits for lagging replicas and for other restarts, then transfers its leaderships. If
@@ -129,7 +129,7 @@ async def leave(body: LeaveWish, state: State) -> Leave:
 
 
 @router.delete("/leave", status_code=204, responses=CONFLICT)
-async def stay(state: State) -> Response:
+async def cancel_drain(state: State) -> Response:
     """Cancel the request to stop this node, so that it can lead partitions again."""
     await state.leaving.cancel_stop()
     return Response(status_code=204)

@@ -7,7 +7,13 @@ from fastapi import APIRouter, Query
 from headrace.admin.dependencies import State
 from headrace.admin.errors import CONFLICT, NOT_FOUND
 from headrace.admin.models import LostOffsets
-from headrace.admin.recovery_models import Copies, Copy, Recovered, RecoveryStep, VerificationStep
+from headrace.admin.recovery_models import (
+    Recovered,
+    RecoveryStep,
+    ReplicaLog,
+    ReplicaLogs,
+    VerificationStep,
+)
 from headrace.admin.routes.partitions import Index, Namespace, TopicName, not_found, resolve_group
 from headrace.cluster import recovery
 from headrace.cluster.recovery import Outcome, Recovery
@@ -45,14 +51,16 @@ async def acknowledge_losses(state: State, topic: TopicFilter = None) -> list[Lo
 
 
 @router.get("/partitions/{ns}/{topic}/{partition}/copies", responses=NOT_FOUND)
-async def copies(ns: Namespace, topic: TopicName, partition: Index, state: State) -> Copies:
+async def replica_logs(
+    ns: Namespace, topic: TopicName, partition: Index, state: State
+) -> ReplicaLogs:
     """List the recoverable data of each replica of a partition.
 
     For the controller, use `headrace/controller/0`.
     """
     leader, logs = await Recovery(state.engine, resolve_group(ns, topic, partition)).inspect()
-    replicas = [Copy.model_validate({"node_id": node, **log}) for node, log in logs.items()]
-    return Copies(leader_id=leader, copies=replicas)
+    replicas = [ReplicaLog.model_validate({"node_id": node, **log}) for node, log in logs.items()]
+    return ReplicaLogs(leader_id=leader, copies=replicas)
 
 
 @router.post("/partitions/{ns}/{topic}/{partition}/recover", responses=NOT_FOUND | CONFLICT)
@@ -105,7 +113,7 @@ async def recover_empty(
 
 def _recovered(outcome: Outcome) -> Recovered:
     source, replicas, log, lost = outcome
-    copy = Copy.model_validate({"node_id": source, "log_start": 0, "log_end": 0, **log})
+    copy = ReplicaLog.model_validate({"node_id": source, "log_start": 0, "log_end": 0, **log})
     return Recovered(leader_id=source, replicas=replicas, copy=copy, lost=lost)
 
 
