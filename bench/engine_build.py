@@ -6,8 +6,7 @@ import sys
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
-# Releases before 0.4.0 have no such attribute and no development engine.
-PROBE = "from headrace import _engine; print(getattr(_engine, 'OPTIMIZED', True))"
+PROBE = "from headrace import _engine; print(_engine.OPTIMIZED)"
 
 
 def require_optimized(checkout: Path = ROOT) -> None:

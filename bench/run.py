@@ -368,16 +368,6 @@ def check_raw_options(parser: argparse.ArgumentParser, options: argparse.Namespa
             parser.error(f"--{name.replace('_', '-')} must be at least {minimum}")
 
 
-def translate_earlier_options(options: argparse.Namespace) -> None:
-    """Select the workloads that have replaced `--tls` and `consume`."""
-    if options.tls:
-        log("--tls runs only the tls workload; the others do not use TLS")
-        options.only, options.long = ["tls"], False
-    if options.only:
-        names = ("consumers" if name == "consume" else name for name in options.only)
-        options.only = list(dict.fromkeys(names))
-
-
 def parse_args() -> argparse.Namespace:
     parser = argparse.ArgumentParser(description=(__doc__ or "").splitlines()[0])
     parser.add_argument(
@@ -391,7 +381,6 @@ def parse_args() -> argparse.Namespace:
         help=f"comma-separated subset of {', '.join(SIDES)}; the last runs the built checkout "
         f"in ${BEFORE_VARIABLE}",
     )
-    parser.add_argument("--tls", action="store_true", help="the same as --only tls")
     parser.add_argument(
         "--no-tuning", action="store_true", help="change no scheduler or memory settings"
     )
@@ -421,7 +410,6 @@ def parse_args() -> argparse.Namespace:
     add_raw_options(parser)
     options = parser.parse_args()
     check_raw_options(parser, options)
-    translate_earlier_options(options)
     if not options.sides:
         skipped = ["headrace_before", *(["headrace_caching"] if options.raw else [])]
         options.sides = [name for name in SIDES if name not in skipped]

@@ -13,9 +13,8 @@ def checkout_with(directory, engine):
     return directory
 
 
-@pytest.mark.parametrize("engine", ["OPTIMIZED = True", "__version__ = '0.3.0'"])
-def test_optimized_engines_are_accepted(tmp_path, engine):
-    assert require_optimized(checkout_with(tmp_path, engine)) is None
+def test_an_optimized_engine_is_accepted(tmp_path):
+    assert require_optimized(checkout_with(tmp_path, "OPTIMIZED = True")) is None
 
 
 @pytest.mark.parametrize(

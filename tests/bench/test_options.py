@@ -26,19 +26,6 @@ def test_a_ladder_without_a_pair_of_sides_is_refused(monkeypatch, capsys, sides)
     assert "the ladder needs two sides" in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(
-    ("arguments", "names"),
-    [
-        ("--tls", ["tls"]),
-        ("--tls --long", ["tls"]),
-        ("--tls --only throughput", ["tls"]),
-        ("--only consume,small,consumers", ["consumers", "small"]),
-    ],
-)
-def test_earlier_options_select_their_successors(monkeypatch, arguments, names):
-    assert run.Bench(parse(monkeypatch, *arguments.split())).names == names
-
-
 def test_other_workloads_run_on_one_side(monkeypatch):
     assert parse(monkeypatch, "--sides", "headrace").sides == ["headrace"]
 
