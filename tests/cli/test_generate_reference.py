@@ -5,10 +5,8 @@ import re
 import subprocess
 
 import pytest
-import typer
 
 from headrace.cli import generate_reference as reference
-from headrace.cli.app import app
 
 
 def test_man_page_is_current():
@@ -32,25 +30,3 @@ def test_reference_lists_every_environment_variable():
     for source in (reference.ROOT / "broker" / "headrace").rglob("*.py"):
         for variable in re.findall(r'"(HEADRACE_[A-Z_]+)"', source.read_text(encoding="utf-8")):
             assert variable in reference.ENVIRONMENT, source
-
-
-def parse(command_line):
-    """Return the handler and the parameters that a command line resolves to."""
-    group, name, *arguments = command_line.split()
-    command = typer.main.get_command(app).commands[group].commands[name]
-    return command.callback.__wrapped__, command.make_context(name, arguments).params
-
-
-@pytest.mark.parametrize(
-    ("old", "new"),
-    [
-        ("cluster moves --cancel", "cluster reassignments --cancel"),
-        ("cluster maintenance 2 --end", "cluster maintenance 2 --exit"),
-        ("cluster restart-permit end --end", "cluster restart-permit end --release"),
-        ("cluster restart-permit ann --seconds 5", "cluster restart-permit ann --ttl 5"),
-        ("node leave --end --seconds=5", "node drain --cancel --ttl=5"),
-        ("security request host --key k", "security csr host --key k"),
-    ],
-)
-def test_old_names_remain_as_aliases(old, new):
-    assert parse(old) == parse(new)

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import importlib
 import json
 import re
 from contextlib import suppress
@@ -441,7 +440,3 @@ def test_local_registry_address_brackets_ipv6(saved, monkeypatch):
     monkeypatch.setenv("HEADRACE_CONFIG", str(file))
     monkeypatch.chdir(file.parent)
     assert resolve().endpoint(Service.REGISTRY).addresses == ["http://[::1]:8081"]
-
-
-def test_readers_keep_their_released_import_path():
-    assert importlib.import_module("headrace.textfile") is textfile

@@ -57,7 +57,6 @@ ARGUMENTS = {
     "acl test": "ann read topic:x",
     "cluster apply": "empty.yaml",
     "cluster config": "--set a=b",
-    "cluster moves": "--cancel",
     "cluster reassignments": "--cancel",
     "cluster restore": "backup.yaml",
     "connect apply": "connectors.yaml",
@@ -84,7 +83,7 @@ ARGUMENTS = {
 # They get an address from the chart, use another system's, or act on this machine.
 WITHOUT_TARGET = re.compile(
     r"(config|dev|kube|migrate|node|profile) .*|mode|start|tune|version|transform init"
-    r"|security (csr|request)|connect (bundle|prepare|check-plugins)"
+    r"|security csr|connect (bundle|prepare|check-plugins)"
 )
 # These do the rest of their work without the cluster, and report that.
 OPTIONAL_TARGET = {"debug bundle", "link plan"}

@@ -33,7 +33,7 @@ def issue_certificate(directory: Path, name: str) -> None:
     request = {
         "ca": (directory / "ca.crt").read_text(),
         "ca_key": (directory / "ca.key").read_text(),
-        "request": headrace("security", "request", "--key", key, "any.name"),
+        "request": headrace("security", "csr", "--key", key, "any.name"),
         "present": "",
         "names": [name],
         "cluster": "test",

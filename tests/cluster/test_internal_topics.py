@@ -83,10 +83,9 @@ def test_cli_needs_an_explicit_option(cluster, topic):
     cli(cluster, f"topic delete {topic} --allow-internal --dry-run")
 
 
-def test_a_script_can_still_produce_to_them(cluster):
-    process = run_cli("topic", "produce", "_schemas", "--brokers", cluster.bootstrap, stdin="")
-    assert process.returncode == 0, process.stderr
-    assert f"warning: _schemas {REFUSAL}" in process.stderr
+def test_producing_to_them_needs_the_option(cluster):
+    assert "--allow-internal" in cli(cluster, "topic produce _schemas", 3, "")
+    cli(cluster, "topic produce _schemas --allow-internal", 0, "")
 
 
 def test_safe_settings_stay_open_and_compaction_stays_on(cluster):

@@ -153,7 +153,7 @@ def test_lag_respects_acls_but_the_monitor_sees_all_groups(run, engine, kafka, a
     assert monitor.by_group_and_topic == {}
 
 
-def test_leader_of_an_older_release_yields_the_offset_difference():
+def test_apache_kafka_yields_the_offset_difference():
     tp = TopicPartition("orders", 0)
     [lag] = partition_lags({tp: 2}, {tp: 5}, {tp: 9}, {(tp, LAG_FROM + 2): (-1, -1)})
     assert (lag.lag, lag.seconds) == (4, None)

@@ -39,10 +39,3 @@ def test_search_works_under_the_content_security_policy(page):
     page.get_by_role("button", name="Search").first.click()
     page.get_by_role("combobox").fill("retention")
     expect(page.get_by_role("option").first).to_be_visible(timeout=60_000)
-
-
-def test_a_released_address_leads_to_its_section(browser, dev_cluster):
-    # The fixture `page` would fail: with a fragment, Chromium logs that it skips the autofocus.
-    with browser.new_page(base_url=dev_cluster.info["nodes"][0]["console"]) as page:
-        page.goto("/manual/operate/recovery.html#limits", wait_until="commit")
-        page.wait_for_url("**/manual/troubleshoot/recovery.html#limits")

@@ -110,9 +110,7 @@ def test_dead_letters_are_redriven(page, violations, make_topic, bootstrap):
     assert read(bootstrap, source) == [(1, b"k", v, [("h", b"1")]) for v in (b"v", b"v", b"fixed")]
 
 
-def test_search_results_are_exported_as_the_cli_does(
-    page, make_topic, dev_cluster, register, tmp_path
-):
+def test_search_results_are_exported_as_the_cli_does(page, make_topic, dev_cluster, register):
     topic, bootstrap = make_topic(), dev_cluster.bootstrap
     prefix = register(f"{topic}-value", json.dumps(ORDER))
     values = [prefix + b"\4" + (1000 + n).to_bytes(2) for n in range(5000)]
@@ -124,8 +122,6 @@ def test_search_results_are_exported_as_the_cli_does(
     addresses = ("-b", bootstrap, "-r", dev_cluster.info["nodes"][0]["registry"])
     options = ("-e", "--decode", "--filter", "47.1", "--format", "json", *addresses)
     assert download.value.path().read_text() == headrace("topic", "consume", topic, *options)
-    earlier, copy = tmp_path / "download.jsonl", make_topic()
-    earlier.write_bytes(page.request.get(f"/topics/{topic}/download?q=47.1").body())
-    assert json.loads(earlier.read_text().splitlines()[0])["headers"] == [["h", None]]
-    headrace("topic", "produce", copy, "--input", "json", "-f", str(earlier), *addresses)
+    file, copy = str(download.value.path()), make_topic()
+    headrace("topic", "produce", copy, "--input", "json", "-f", file, *addresses)
     assert read(bootstrap, copy) == read(bootstrap, topic)[3710:3720]

@@ -153,7 +153,7 @@ def test_masks_apply_to_pages_downloads_and_search(tmp_path, browser):
         assert producer.flush(60) == 0
         with browser.new_context(base_url=cluster.info["nodes"][0]["console"]) as context:
             page = context.new_page()
-            for path in ("", "/records/0/0", "/download?start=oldest"):
+            for path in ("", "/records/0/0", "/export?start=oldest"):
                 text = context.request.get(f"/topics/payments{path}").text()
                 assert "•••" in text
                 assert "8155" not in text

@@ -1,4 +1,4 @@
-"""`headrace node leave` lets nodes stop one at a time, or all together."""
+"""`headrace node drain` lets nodes stop one at a time, or all together."""
 
 from __future__ import annotations
 
@@ -19,8 +19,8 @@ SECONDS = 90
 
 
 def leave(cluster, node: int, timeout: int = SECONDS) -> subprocess.Popen:
-    """Start `headrace node leave` in the background."""
-    command = [sys.executable, "-m", "headrace", "node", "leave", "--timeout", str(timeout)]
+    """Start `headrace node drain` in the background."""
+    command = [sys.executable, "-m", "headrace", "node", "drain", "--timeout", str(timeout)]
     return subprocess.Popen(
         [*command, "--admin", cluster.node(node)["admin"]],
         env={**os.environ, "PYTHONPATH": str(ROOT / "broker")},
@@ -79,7 +79,7 @@ def test_one_node_at_a_time_may_stop(start_cluster):
         stdout, stderr = second.communicate(timeout=SECONDS)
         assert second.returncode == 0, stderr
         assert permit(cluster, 0)["node_id"] == 2
-        headrace("node", "leave", "--end", "--admin", cluster.node(2)["admin"])
+        headrace("node", "drain", "--cancel", "--admin", cluster.node(2)["admin"])
         assert permit(cluster, 0) is None
         # A crashed node blocks the stop too, even immediately after the crash.
         cluster.kill(0)

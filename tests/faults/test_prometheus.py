@@ -160,7 +160,7 @@ def restart(cluster: DevCluster, prometheus: Prometheus, node_id: int) -> None:
     os.kill(pid, signal.SIGTERM)
     eventually(lambda: has_exited(pid), "the node to stop")
     cluster.restart_stopped()
-    cli("cluster", "maintenance", node_id, "--end", *admin)
+    cli("cluster", "maintenance", node_id, "--exit", *admin)
     eventually(lambda: health(cluster)["is_healthy"], "a healthy cluster", interval=1)
     prometheus.wait_for(f'headrace_leaders{{host="n{node_id}"}} > 0')
 

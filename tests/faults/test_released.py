@@ -8,7 +8,7 @@ from support.nodes.devcluster import DevCluster
 from support.released.releasedarchive import ARCHIVE_DIR, NODES, unpack
 from support.released.releaseddata import check
 
-ARCHIVES = sorted(ARCHIVE_DIR.glob("*.tar.xz"))
+ARCHIVES = sorted(ARCHIVE_DIR.glob("data-*.tar.xz"))
 
 
 @pytest.mark.parametrize("cluster_name", NODES)

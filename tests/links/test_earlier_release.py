@@ -1,4 +1,4 @@
-"""A link between this release and 0.4.0 works in both directions, up to a failback."""
+"""A link between this release and the previous one works in both directions, up to a failback."""
 
 from __future__ import annotations
 
@@ -10,15 +10,13 @@ import pytest
 from support.clients.records import eventually
 from support.nodes.devcluster import DevCluster, headrace
 from support.nodes.linking import Side
-from support.released.releasedpackage import released_command
+from support.released.releasedpackage import COMMIT, released_command
 
 pytestmark = [pytest.mark.long, pytest.mark.timeout(3600)]
 
-RELEASE = "1810c16a"
-
 
 def earlier(*arguments: str) -> str:
-    return subprocess.check_output([*released_command(RELEASE), *arguments], text=True)
+    return subprocess.check_output([*released_command(COMMIT), *arguments], text=True)
 
 
 @pytest.fixture
@@ -54,6 +52,6 @@ def test_standby_copies_roles_and_the_primary_fails_back(
     file = tmp_path / "saved.jsonl"
     options = (f"--from={standby.bootstrap}", f"--save={file}", "--yes")
     on(primary, "link", "failback", "promoted", *options)
-    cli("link", "replay", str(file), f"--brokers={standby.bootstrap}")
+    headrace("link", "replay", str(file), f"--brokers={standby.bootstrap}")
     assert len(target.records("orders")) == 6
     eventually(lambda: source.records("orders") == target.records("orders"), "it is mirrored")

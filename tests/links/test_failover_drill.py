@@ -197,13 +197,15 @@ class Drill:
         # The sort is stable, so this also checks the order within each partition.
         assert sorted(saved, key=lambda record: record["partition"]) == [
             {
+                "fence": saved[0]["fence"],
+                "encoding": "base64",
                 "topic": TOPIC,
                 "partition": partition,
                 "offset": offset,
-                "timestamp": timestamp[1],
+                "timestamp_ms": timestamp[1],
                 "key": encoded(key),
                 "value": encoded(value),
-                "headers": [[name, encoded(data)] for name, data in headers],
+                "headers": [{"key": name, "value": encoded(data)} for name, data in headers],
             }
             for (partition, offset), (value, key, timestamp, headers) in sorted(self.lost.items())
         ]

@@ -141,7 +141,7 @@ def test_a_json_schema_value_is_exact_everywhere(proxy, topic, register, cli, co
     assert TRICKY_JSON in fetch(proxy, topic, "jsonschema").text
     spaced = TRICKY_JSON.replace(",", ", ").replace(":", ": ")
     assert spaced in cli("consume", topic, "-n", "1", "--decode", "--format", "json").stdout
-    console_shows("/download", spaced, q="value.huge > 1")
+    console_shows("/export", spaced, q="value.huge > 1")
 
 
 def test_an_invalid_envelope_fails_only_its_record(proxy, topic, v3):

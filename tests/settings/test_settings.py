@@ -23,7 +23,7 @@ from headrace.settings.generate_reference import page
 from headrace.settings.loader import split_key
 from headrace.settings.modes import apply_mode, parse_mode
 from headrace.settings.source import text_value
-from headrace.settings.table import NodeSettings
+from headrace.settings.tuning import TunerSettings
 
 ROOT = Path(__file__).parents[2]
 TEMPLATE = ROOT / "broker" / "headrace" / "settings" / "default_config.yaml"
@@ -229,9 +229,11 @@ def test_advertised_addresses_follow_the_listeners() -> None:
         ("b", "10.1.1.1", 2),
     ]
     assert node.shard_count() >= 1
-    assert NodeSettings().offsets_replication() == 1
-    seeds = [{"host": host} for host in ("a", "b", "c", "d")]
-    assert NodeSettings.model_validate({"seed_servers": seeds}).offsets_replication() == 3
+
+
+def test_a_saved_switch_of_the_removed_aio_tuner_is_ignored(file: Path) -> None:
+    file.write_text("tuner:\n  tune_aio_events: true\n  tune_network: false\n")
+    assert load(file).tuner == TunerSettings(tune_network=False)
 
 
 @pytest.mark.parametrize(

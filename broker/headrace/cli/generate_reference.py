@@ -77,14 +77,6 @@ FILES = {
     "~/.config/headrace/profiles.json": "Profiles, with their credentials.",
     "/var/lib/headrace": "Data. Removing the package keeps it; purging the package deletes it.",
 }
-ALIASES = {
-    "cluster moves": "`cluster reassignments`",
-    "node leave": "`node drain`",
-    "security request": "`security csr`",
-    "--end": "`cluster maintenance --exit`, `cluster restart-permit --release` and "
-    "`node drain --cancel`",
-    "--seconds": "`--ttl`",
-}
 EXAMPLE = """\
 headrace mode production
 headrace config bootstrap --self 10.0.0.1 \\
@@ -134,7 +126,6 @@ def _sections() -> Iterator[Section]:
     summaries = {name: command.help.splitlines()[0] for name, command in root.commands.items()}
     yield Section("Commands", definitions=summaries)
     yield from (_command_section(name, command) for name, command in commands())
-    yield Section("Aliases", "These names from earlier releases still work.", ALIASES)
 
 
 def _command_section(name: str, command: Any) -> Section:

@@ -16,7 +16,6 @@ DESTRUCTIVE = {
     "cluster config": "changing cluster properties",
     "cluster decommission": "decommissioning a node",
     "cluster finalize": "finalizing the upgrade",
-    "cluster moves": "canceling reassignments",
     "cluster reassign": "reassigning a partition",
     "cluster reassignments": "canceling reassignments",
     "cluster replace": "replacing a node",
@@ -37,7 +36,6 @@ DESTRUCTIVE = {
     "link resync": "copying a topic again",
     "link switch": "switching topics",
     "node drain": "draining a node",
-    "node leave": "draining a node",
     "operation cancel": "canceling an operation",
     "partition acknowledge-loss": "acknowledging lost records",
     "partition recover": "recovering partitions",
@@ -64,12 +62,10 @@ DESTRUCTIVE = {
 # Those that are destructive only with certain arguments.
 _CONDITIONS: dict[str, Callable[[Mapping[str, Any]], Any]] = {
     "cluster config": lambda arguments: arguments["assignments"] or arguments["unset"],
-    "cluster moves": lambda arguments: arguments["cancel"],
     "cluster reassignments": lambda arguments: arguments["cancel"],
     "cluster restore": lambda arguments: arguments["file"],
     "connect apply": lambda arguments: not arguments["compare"],
     "node drain": lambda arguments: not arguments["cancel"],
-    "node leave": lambda arguments: not arguments["cancel"],
     "partition recover": lambda arguments: (
         arguments["source"] is not None or arguments["every"] or arguments["empty"]
     ),

@@ -174,11 +174,6 @@ def command_group(description: str) -> typer.Typer:
     return _Group(help=description, no_args_is_help=True, rich_markup_mode=None)
 
 
-def option_aliases(**aliases: str) -> dict[str, Any]:
-    """Return context settings that accept `--OLD` as a hidden alias for each `OLD="new"`."""
-    return {"token_normalize_func": lambda name: aliases.get(name, name)}
-
-
 def dev_cluster() -> "DevCluster | None":
     """Return the running dev cluster in the current directory or one of its parents, if any."""
     from headrace.cli.dev.temporary import started_in

@@ -121,8 +121,7 @@ def _add_activity(evidence: Evidence, by_node: dict[int, Any]) -> None:
             if (client["client_id"], client["host"]) in clients
             and (not users or client["user"] in users)
         ]
-        # Nodes of release 0.4.0 keep no client metrics.
-        for client in activity.get("clients", ()):
+        for client in activity["clients"]:
             key = client["client_id"], client["host"]
             is_consumer = "poll_idle_ratio" in client["metrics"]
             if is_consumer and key in clients and (not users or client["user"] in users):

@@ -94,7 +94,7 @@ def partition_lags(
         if (response := responses.get((tp, LAG_FROM + offset))) is None:
             return PartitionLag(tp, offset)
         records, timestamp_ms = response
-        # Older releases respond with -1. The count may include records appended after `ends`.
+        # Apache Kafka responds with -1. The count may include records appended after `ends`.
         lag = span if records < 0 else min(records, span)
         next_timestamp_ms = timestamp_ms if timestamp_ms >= 0 else None
         return PartitionLag(tp, offset, starts[tp], ends[tp], lag, next_timestamp_ms)

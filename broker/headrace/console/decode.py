@@ -135,8 +135,6 @@ def editable(part: Part) -> Editable:
 class Export(NamedTuple):
     topic: str
     is_masked: bool
-    # The `download` route keeps the spellings that scripts have been written against.
-    has_earlier_fields: bool
 
 
 def export_line(
@@ -145,12 +143,7 @@ def export_line(
     """Return a record as a line of a record file."""
     schemas = [part.serialized.schema if part.serialized else None for part in (key, value)]
     record = from_base64(export.topic, partition, fetched)
-    fields = jsonl.to_fields(
-        record, schemas, Style.CONSOLE if export.has_earlier_fields else Style.CLI
-    )
-    if export.has_earlier_fields:
-        fields["timestamp"] = record.timestamp_ms
-        fields["headers"] = [[header["key"], header["value"]] for header in fields["headers"]]
+    fields = jsonl.to_fields(record, schemas)
     return jsonl.to_line(fields | {"masked": True} if export.is_masked else fields)
 
 

@@ -30,7 +30,7 @@ BOUND = re.compile(r'le="([^"]+)"')
 REPORTED_TOPICS_MAX = 5_000
 
 # What nodes send each other: NODE_SERIES, the buckets of HISTOGRAMS, and "topics" with records per
-# second. Older releases send only some of the series.
+# second.
 Report = dict[str, Any]
 
 

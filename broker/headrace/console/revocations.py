@@ -18,7 +18,6 @@ if TYPE_CHECKING:
 log = logging.getLogger(__name__)
 
 SIGN_OUT_SERVICE = "console"
-# Separate, because 0.2.0 nodes treat every request to SIGN_OUT_SERVICE as a sign-out.
 QUERY_SERVICE = "console sessions"
 PEER_TIMEOUT_S = 2
 PEER_CACHE_S = 5

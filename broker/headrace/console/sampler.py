@@ -63,9 +63,8 @@ class Sampler:
         self.unsampled: list[int] = []
         state.peers.serve(PEER_SERVICE, self._on_peer_request)
 
-    async def _on_peer_request(self, request: dict[str, Any]) -> Report | None:
-        # Older releases also request single series, and ignore a node that has none.
-        return None if request else self._report
+    async def _on_peer_request(self, _request: dict[str, Any]) -> Report:
+        return self._report
 
     async def run(self) -> None:
         """Sample until canceled."""

@@ -83,7 +83,7 @@ class Sessions:
         # None would disable the check, so a user that was just deleted gets "", which never
         # matches.
         fingerprint = None if from_provider else await self._fingerprint(names[0]) or ""
-        # The expiry is part of the ID because 0.2.0 nodes reject additional cookie fields.
+        # `is_active` reads the expiry from the ID.
         id_ = secrets.token_urlsafe(12) + ("" if expires is None else f".{expires}")
         session = Session(names, time.time(), fingerprint, id_)
         return await self._signed(session)

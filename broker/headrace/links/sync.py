@@ -37,8 +37,6 @@ log = logging.getLogger(__name__)
 IDLE_FACTOR, IDLE_MAX_S = 10, 60.0
 GROUPS_TIMEOUT_S = 25.0
 OFFSETS_FAILED = "offsets_not_synced"
-# The feature level from which every node syncs its groups, and omissions can be stored.
-OWNERS_LEVEL = 4
 OMISSIONS_MAX, RESOURCES_MAX = 20, 100
 
 
@@ -100,7 +98,7 @@ class LinkSync:
             )
             live = {broker["id"] for broker in await self._nodes.brokers() if broker["is_alive"]}
             for node in live - reports.keys():
-                cause = f"node {node} did not respond, or runs an older release"
+                cause = f"node {node} did not respond"
                 reports[node] = {"active": {}, "errors": {cause: []}}
             report.add_groups(reports.values())
         return report.model_dump()
@@ -190,9 +188,7 @@ class LinkSync:
             ).model_dump_json()
             for p in errors[:OMISSIONS_MAX]
         ]
-        if sorted(omissions) != link["omissions"] and (
-            (await self._nodes.cluster_info())["feature_level"] >= OWNERS_LEVEL
-        ):
+        if sorted(omissions) != link["omissions"]:
             # If the source has failed during this sync, the earlier errors remain.
             await self._remote.cluster()
             await self._links.set_omissions(self._name, sorted(omissions))

@@ -27,8 +27,7 @@ HASH_CHARS = 16
 SENDFILE_MIN_BYTES = 64 * 1024
 STORAGE_CREDENTIALS = "storage-credentials"
 REPLAY_CACHE = "kerberos.rcache"
-# The Helm chart sets it. Not a configuration key, because pods of the previous release share the
-# file during an upgrade and reject unknown keys.
+# The Helm chart sets it.
 INITIAL_AUTHORIZATION = "HEADRACE_INITIAL_AUTHORIZATION"
 
 

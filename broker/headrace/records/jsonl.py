@@ -53,9 +53,7 @@ def bytes_to_json(data: bytes | None) -> Any:
         return {BASE64: b64encode(data).decode()}
 
 
-def to_fields(
-    record: Record, schemas: Sequence[Schema | None] = (None, None), style: Style = Style.CLI
-) -> Json:
+def to_fields(record: Record, schemas: Sequence[Schema | None] = (None, None)) -> Json:
     """Return a record's JSON object, with its key and value decoded by their `schemas`."""
     fields: Json = {
         "topic": record.topic,
@@ -69,7 +67,7 @@ def to_fields(
         ],
     }
     for part, schema in zip(PARTS, schemas, strict=True):
-        if schema and (decoded := decode(record, part, schema, style)):
+        if schema and (decoded := decode(record, part, schema, Style.CLI)):
             fields[part] = decoded.value
             fields[f"{part}_schema"] = _describe_schema(record, part, schema, decoded.value)
     return fields

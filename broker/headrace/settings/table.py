@@ -577,10 +577,6 @@ class NodeSettings(Model):
             host = self.rpc_advertised().host
         return HostPort(host=host, port=self.admin.port)
 
-    def offsets_replication(self) -> int:
-        """Return `offsets_topic_replication_factor`, or its default for these seeds."""
-        return self.offsets_topic_replication_factor or max(1, min(3, len(self.seed_servers)))
-
     def shard_count(self) -> int:
         """Return `shards`, or its default for this host."""
         return self.shards or min(SHARDS_BY_DEFAULT_MAX, usable_cores())

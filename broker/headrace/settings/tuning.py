@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from typing import Annotated, Any
 
-from pydantic import AfterValidator, Field
+from pydantic import AfterValidator, Field, model_validator
 
 from headrace.settings.addresses import Model
 
@@ -42,9 +42,6 @@ class TunerSettings(Model):
 
     tune_file_limits: bool = switch(
         "Raise fs.file-max and fs.nr_open, and check the unit's LimitNOFILE."
-    )
-    tune_aio_events: bool = switch(
-        "Has no effect: Headrace does not use kernel AIO. Accepted for compatibility."
     )
     tune_autogroup: bool = switch(
         "Disable scheduler autogrouping (kernel.sched_autogroup_enabled)."
@@ -93,3 +90,11 @@ class TunerSettings(Model):
         description="Cores that handle interrupts and RPS, as a CPU list such as `0-3,8`. By "
         "default, all online cores that are not isolated.",
     )
+
+    @model_validator(mode="before")
+    @classmethod
+    def _drop_removed_switch(cls, data: Any) -> Any:
+        """Saved files can have the switch of a tuner that never had an effect."""
+        if isinstance(data, dict):
+            return {key: value for key, value in data.items() if key != "tune_aio_events"}
+        return data

@@ -63,15 +63,3 @@ def unit_nofile(host: Host) -> str | None:
             if key.strip() == "LimitNOFILE":
                 value = text.strip().rpartition(":")[2]
     return value
-
-
-class AioEvents(Tuner):
-    """A no-op, kept for scripts and configuration files that name it."""
-
-    name = "aio_events"
-    summary = "no effect: Headrace does not use kernel AIO"
-    explanation = (
-        "This tuner has no effect. Headrace does not use kernel asynchronous I/O, so "
-        "fs.aio-max-nr needs no tuning. The name is accepted for compatibility with existing "
-        "scripts."
-    )

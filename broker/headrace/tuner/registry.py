@@ -10,7 +10,7 @@ from headrace.tuner.cpu import Autogroup, ClockSource, Governor, IdleStates, Num
 from headrace.tuner.disk import DiskReads, DiskScheduler, DiskWriteCache
 from headrace.tuner.host import Host
 from headrace.tuner.interrupts import DiskInterrupts, InterruptAffinity
-from headrace.tuner.limits import AioEvents, FileLimits
+from headrace.tuner.limits import FileLimits
 from headrace.tuner.memory import DirtyPages, Swappiness, TransparentHugePages
 from headrace.tuner.network import Network
 from headrace.tuner.steering import PacketSteering
@@ -24,7 +24,6 @@ def tuners() -> list[Tuner]:
     """Return all tuners in execution order."""
     return [
         FileLimits(),
-        AioEvents(),
         Autogroup(),
         Swappiness(),
         TransparentHugePages(),

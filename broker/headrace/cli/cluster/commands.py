@@ -289,39 +289,39 @@ def _format_health(overview: dict[str, Any]) -> str:
     return pairs(
         [
             ("healthy", bool(overview.get("is_healthy"))),
-            ("reasons", overview.get("unhealthy_reasons", [])),
+            ("reasons", overview["unhealthy_reasons"]),
             ("controller", overview.get("controller_id")),
-            ("nodes", overview.get("all_nodes", [])),
-            ("nodes down", overview.get("nodes_down", [])),
-            *((f"node {node['node_id']}", node["message"]) for node in overview.get("healing", [])),
+            ("nodes", overview["all_nodes"]),
+            ("nodes down", overview["nodes_down"]),
+            *((f"node {node['node_id']}", node["message"]) for node in overview["healing"]),
             *(
                 (f"node {node['node_id']}", node["why"])
-                for node in overview.get("nodes_out_of_service", [])
+                for node in overview["nodes_out_of_service"]
             ),
-            ("nodes with clock skew", overview.get("nodes_with_wrong_clock", [])),
+            ("nodes with clock skew", overview["nodes_with_wrong_clock"]),
             ("leaderless partitions", summarize("leaderless")),
             ("under-replicated partitions", summarize("under_replicated")),
-            *_offline_lines(overview.get("offline_partitions", [])),
+            *_offline_lines(overview["offline_partitions"]),
             *(
                 ("warning", "a controller replica is down or lagging")
-                for name in overview.get("under_replicated_partitions", [])
+                for name in overview["under_replicated_partitions"]
                 if name == CONTROLLER_NAME
             ),
             *(
                 ("warning", BELOW_TARGET.format_map(topic))
-                for topic in overview.get("internal_topics_below_target", [])
+                for topic in overview["internal_topics_below_target"]
             ),
             *(
                 (
                     "warning",
                     f"losing {describe_quorum_risk(risk)}; if this persists, {quorum_remedy(risk)}",
                 )
-                for risk in overview.get("quorum_risks", [])
+                for risk in overview["quorum_risks"]
             ),
-            *_loss_lines(overview.get("lost_offsets", [])),
-            *_backup_lines(overview.get("backup_problems", [])),
-            *_missing_topic_lines(overview.get("missing_topics", [])),
-            *(("security", alert) for alert in overview.get("security_alerts", [])),
+            *_loss_lines(overview["lost_offsets"]),
+            *_backup_lines(overview["backup_problems"]),
+            *_missing_topic_lines(overview["missing_topics"]),
+            *(("security", alert) for alert in overview["security_alerts"]),
         ]
     )
 

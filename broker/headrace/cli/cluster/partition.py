@@ -136,9 +136,7 @@ def _inspect(api: AdminApi, path: str, name: str, number: int, fmt: Format) -> N
 
 
 def _format_recovery(recovery: dict[str, Any], name: str, number: int) -> str:
-    # Nodes before 0.5.0 do not report what they give up.
-    end = recovery["copy"]["log_end"]
-    lost = recovery.get("lost", [*recovery["copy"]["missing"], (end, end)])
+    lost = recovery["lost"]
     replicas = ", ".join(map(str, recovery["replicas"]))
     lines = [describe_loss(f"{name}/{number}", lost), ""]
     if name == CONTROLLER:
@@ -206,12 +204,12 @@ def _preview(status: dict[str, Any], name: str, number: int, *, has_controller: 
         )
         command = f"headrace partition recover {arguments} --empty"
     text = f"{replicas}\n\nThe partition has no leader. {advice}\n  {command}"
-    ends = [replica["log_end"] for replica in status["copies"] if replica.get("is_recommended")]
+    ends = [replica["log_end"] for replica in status["copies"] if replica["is_recommended"]]
     if ends and name != CONTROLLER and any(replica["error"] for replica in status["copies"]):
         text += (
             f"\nThat also gives up any records from offset {ends[0]} onward on the missing ones."
         )
-    if any(replica.get("is_recommended") and replica["missing"] for replica in status["copies"]):
+    if any(replica["is_recommended"] and replica["missing"] for replica in status["copies"]):
         text += (
             "\n\nThe recommended replica has lost records, which another one may still have. "
             "Copy the data directories first."
@@ -238,10 +236,9 @@ def _replica_table(replicas: list[dict[str, Any]], *, recommends: bool) -> str:
 def _remark(replica: dict[str, Any], *, recommends: bool) -> str:
     if replica["log_end"] is None:
         return str(replica["error"] or "no records")
-    # Nodes before 0.4.0 send neither field.
     remarks = {
-        "damaged": replica.get("is_damaged"),
-        "recommended": recommends and replica.get("is_recommended"),
+        "damaged": replica["is_damaged"],
+        "recommended": recommends and replica["is_recommended"],
     }
     return ", ".join(remark for remark, applies in remarks.items() if applies)
 

@@ -15,7 +15,6 @@ from headrace.cli.options import (
     Format,
     FormatOption,
     TimeoutOption,
-    option_aliases,
     seconds_option,
 )
 from headrace.cli.output import emit, escape, note, table
@@ -98,7 +97,7 @@ def wait_for_decommission(api: AdminApi, node_id: int) -> None:
 def _stall_reason(state: dict[str, Any]) -> str:
     if state["leaderless"]:
         return f"{state['leaderless']} of its partitions have no leader (see `cluster health`)"
-    if waiting_for := state.get("waiting_for"):
+    if waiting_for := state["waiting_for"]:
         return f"it is waiting for {waiting_for}"
     return "no other node can host the remaining replicas (see `cluster health`)"
 
@@ -106,7 +105,7 @@ def _stall_reason(state: dict[str, Any]) -> str:
 def _format_progress(state: dict[str, Any], elapsed_s: float, initial_bytes: int) -> str:
     remaining_bytes = state["left_bytes"]
     text = f"{state['replicas']} replicas left, {format_size(remaining_bytes)}"
-    if state.get("waiting_for"):
+    if state["waiting_for"]:
         return text + _format_waiting(state)
     if elapsed_s > POLL_INTERVAL_S and 0 < remaining_bytes < initial_bytes:
         remaining_s = remaining_bytes * elapsed_s / (initial_bytes - remaining_bytes)
@@ -115,8 +114,7 @@ def _format_progress(state: dict[str, Any], elapsed_s: float, initial_bytes: int
 
 
 def _format_waiting(state: dict[str, Any]) -> str:
-    # Nodes before 0.5.0 do not send the field.
-    return f"; waiting for {state['waiting_for']}" if state.get("waiting_for") else ""
+    return f"; waiting for {state['waiting_for']}" if state["waiting_for"] else ""
 
 
 def warn_if_waiting(api: AdminApi, topic: str, partitions: set[int]) -> None:
@@ -131,7 +129,7 @@ def warn_if_waiting(api: AdminApi, topic: str, partitions: set[int]) -> None:
         for move in moves
         if move["topic"] == topic and move["partition_id"] in partitions
         # An election that waits for no node ends in a moment.
-        if "node" in (move.get("waiting_for") or "")
+        if "node" in (move["waiting_for"] or "")
     )
     for reason, count in reasons.items():
         note(f"warning: {counted(count, 'reassignment')} will wait for {reason}")
@@ -161,9 +159,8 @@ def find_node(api: AdminApi, selector: str) -> dict[str, Any]:
     node_list = ", ".join(f"{node['node_id']} ({node['internal_rpc_address']})" for node in nodes)
     if matches:
         raise CliError(f"{selector} matches more than one node; nodes: {node_list}", USAGE)
-    # Released decommission playbooks match "is no node of this cluster".
     raise CliError(
-        f"there is no node of this cluster with ID or address {selector}; nodes: {node_list}",
+        f"no node has the ID or address {selector}; nodes: {node_list}",
         REJECTED,
     )
 
@@ -291,7 +288,7 @@ def _format_reassignments(state: dict[str, Any]) -> str:
             reassignment["from"],
             reassignment["to"],
             format_size(reassignment["left_bytes"]),
-            reassignment.get("waiting_for"),
+            reassignment["waiting_for"],
         )
         for reassignment in state["moves"]
     ]
@@ -299,7 +296,7 @@ def _format_reassignments(state: dict[str, Any]) -> str:
         headers = ("TOPIC", "PARTITION", "FROM", "TO", "REMAINING", "WAITING FOR")
         width = len(headers) if any(row[-1] for row in rows) else len(headers) - 1
         lines.append(table(headers[:width], [row[:width] for row in rows]))
-    if any(entry.get("waiting_for") for entry in [*state["moves"], *state["leaving"]]):
+    if any(entry["waiting_for"] for entry in [*state["moves"], *state["leaving"]]):
         lines.append(WAITING_ADVICE)
     if not lines:
         idle = "no reassignments in progress"
@@ -410,6 +407,5 @@ def register(app: typer.Typer) -> None:
     """Add this module's commands to `headrace cluster`."""
     for command in (decommission, recommission, replace, rebalance, reassign, reassignments):
         app.command()(command)
-    app.command("moves", hidden=True)(reassignments)
-    app.command(context_settings=option_aliases(end="exit"))(maintenance)
-    app.command(context_settings=option_aliases(end="release", seconds="ttl"))(restart_permit)
+    app.command()(maintenance)
+    app.command()(restart_permit)

@@ -89,6 +89,6 @@ def reconcile(api: AdminApi, specs: dict[str, dict[str, Any]], *, dry_run: bool)
 def update(api: AdminApi, name: str, spec: dict[str, Any]) -> bool:
     """Return whether the link changed, and name the topics that this has added."""
     result = api.put(link_path(name), spec)
-    if added := result.get("added_topics"):
+    if added := result["added_topics"]:
         note(f"link {name} now also mirrors {abridged(added, 50)}")
     return bool(result["changed"])

@@ -380,7 +380,7 @@ def failback(
         if result["uncompared"] and result["restored"] is None:
             raise CliError(f"{abridged(result['uncompared'])}: {UNCOMPARED}", USAGE)
         if save:
-            check_resumable(save, result.get("fences", {}))
+            check_resumable(save, result["fences"])
         if not yes:
             confirm(text.failback_question(result))
         try:
@@ -399,9 +399,9 @@ def _save_records(
     """Save the unmirrored records of fenced topics, and return their count and file."""
     from headrace.cli.link.saved_records import RecordFile
 
-    fenced = time.gmtime(plan["fenced_ms"] / 1000 if plan.get("fenced_ms") else None)
+    fenced = time.gmtime(plan["fenced_ms"] / 1000 if plan["fenced_ms"] else None)
     file = file or Path(time.strftime("unmirrored-%Y%m%dT%H%M%SZ.jsonl", fenced))
-    with RecordFile(api, f"{path}/unmirrored", file, plan.get("fences", {})) as records:
+    with RecordFile(api, f"{path}/unmirrored", file, plan["fences"]) as records:
         records.save(plan["partitions"])
         records.save_deletions([p for p in plan["partitions"] if p["topic"] in plan["recopied"]])
     return {"saved": records.count, "file": str(file) if records.count else None}
@@ -413,9 +413,11 @@ def _replace_diverged(api: AdminApi, path: str, result: dict[str, Any], fmt: For
     if result["saved"] and fmt is Format.TEXT:
         note(f"keep {result['file']}: it is about to be the only copy of its records")
     if result["recopied"]:
-        # Release 0.4.0 has no fences, and refuses the field.
-        fences = {"fences": result["fences"]} if "fences" in result else {}
-        resync = {"topics": result["recopied"], "discard_diverged": True, **fences}
+        resync = {
+            "topics": result["recopied"],
+            "discard_diverged": True,
+            "fences": result["fences"],
+        }
         api.post(f"{path}/resync", resync)
     if result["saved"]:
         SaveState(Path(result["file"])).remove()

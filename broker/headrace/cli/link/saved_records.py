@@ -16,6 +16,7 @@ from headrace.cli.operation import describe_progress
 from headrace.cli.output import StatusLine, note
 from headrace.files import write_atomically
 from headrace.readers.textfile import InputError, read_lines
+from headrace.records.jsonl import to_headers
 from headrace.words import counted
 
 # A line number, a topic and the other arguments of `produce`.
@@ -105,6 +106,14 @@ def _line(record: Json) -> bytes:
     return f"{json.dumps(record)}\n".encode()
 
 
+def _fields(record: Json, fence: str | None) -> Json:
+    """Convert a record of the admin API to the fields of a record file."""
+    fields = {"fence": fence, **record, "encoding": "base64"}
+    fields["timestamp_ms"] = fields.pop("timestamp")
+    fields["headers"] = [{"key": key, "value": value} for key, value in record["headers"]]
+    return fields
+
+
 def check_resumable(path: Path, fences: dict[str, str]) -> None:
     """Raise CliError unless the path is free, or has the file of an interrupted run."""
     if path.is_file():
@@ -182,9 +191,7 @@ class RecordFile:
                     line.show(f"saving: {describe_progress(total, total - done, remaining_ms)}")
 
     def _read(self, partition: Json, **query: object) -> Json:
-        # Release 0.4.0 has no fences, and refuses the field.
-        if fence := self._fences.get(partition["topic"]):
-            query["fence"] = fence
+        query["fence"] = self._fences.get(partition["topic"])
         return dict(self._api.post(self._url, partition | query))
 
     def _start(self, partition: Json) -> int:
@@ -209,14 +216,7 @@ class RecordFile:
 
     def _append(self, records: list[Json]) -> None:
         """Append all of the records or none, so that the file does not end in part of a line."""
-        # The last two fields make it a record file. Scripts read the others as 0.4.0 wrote them.
-        lines = [
-            _line(
-                {"fence": self._fences.get(record["topic"]), **record}
-                | {"timestamp_ms": record["timestamp"], "encoding": "base64"}
-            )
-            for record in records
-        ]
+        lines = [_line(_fields(record, self._fences.get(record["topic"]))) for record in records]
         data = b"".join(lines)
         try:
             while data:
@@ -241,12 +241,15 @@ def read_records(file: Path) -> Iterator[Entry]:
             continue
         try:
             fields = json.loads(line)
+            # Files that release 0.5.0 or earlier saved have `timestamp`, and headers as pairs.
+            timestamp = fields["timestamp_ms" if "timestamp_ms" in fields else "timestamp"]
+            headers = to_headers(fields["headers"], decode)
             record = {
                 "partition": int(fields["partition"]),
-                "timestamp": _timestamp(int(fields["timestamp"])),
+                "timestamp": _timestamp(int(timestamp)),
                 "key": decode(fields["key"]),
                 "value": decode(fields["value"]),
-                "headers": [(str(name), decode(value)) for name, value in fields["headers"]],
+                "headers": [(name.decode(), value) for name, value in headers],
             }
             topic = str(fields["topic"])
         except (ValueError, KeyError, TypeError, OverflowError, RecursionError):

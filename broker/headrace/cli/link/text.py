@@ -95,7 +95,7 @@ def failed_over(name: str, result: Json, *, dry_run: bool) -> str:
 def losses(partitions: list[Json]) -> str:
     """List where each partition was promoted, and what is known to be missing."""
     missing = counted(sum(p["records"] or 0 for p in partitions), "record")
-    if all(p.get("exact") for p in partitions):
+    if all(p["exact"] for p in partitions):
         missing += " of these partitions"
     else:
         at_least = f", but at least {missing}" if any(p["records"] for p in partitions) else ""
@@ -103,15 +103,15 @@ def losses(partitions: list[Json]) -> str:
     rows = [
         (
             *(p[key] for key in ("topic", "partition", "end", "source_end")),
-            _at_least(p["records"], is_exact=p.get("exact", False)),
-            _time(p.get("contact_ms")),
+            _at_least(p["records"], is_exact=p["exact"]),
+            _time(p["contact_ms"]),
         )
         for p in partitions
     ]
     headers = ("TOPIC", "PARTITION", "END", "SOURCE END", "MISSING", "LAST CONTACT")
     lines = [f"not mirrored: {missing}", table(headers, rows)]
     if aborted := [
-        f"{p['topic']}-{p['partition']}" for p in partitions if p.get("aborted_transactions")
+        f"{p['topic']}-{p['partition']}" for p in partitions if p["aborted_transactions"]
     ]:
         lines.append(f"open transactions were aborted in {abridged(aborted)}")
     return "\n".join(lines)
@@ -160,7 +160,7 @@ def failed_back(name: str, result: Json, *, dry_run: bool) -> str:
     lines = [*_divergence(result), f"standby link {name} {verb} {topics(result['topics'])}"]
     if result["recopied"]:
         verb = "would copy" if dry_run else "copying"
-        hint = f"; {watch_hint(result['operation'])}" if result.get("operation") else ""
+        hint = f"; {watch_hint(result['operation'])}" if result["operation"] else ""
         lines.append(f"{verb} {topics(result['recopied'])} anew{hint}")
     if result["saved"]:
         command = f"headrace link replay {result['file']}"
@@ -173,14 +173,14 @@ def _at_least(count: int | None, *, is_exact: bool) -> int | str | None:
 
 
 def _lag(entry: Json) -> int | str | None:
-    return _at_least(entry["lag"], is_exact=entry.get("lag_known", True))
+    return _at_least(entry["lag"], is_exact=entry["lag_known"])
 
 
 def _total_lag(link: Json) -> str:
     if link["topics"] and not link["topic_states"].keys() - {"switched", "failed_over"}:
         return "-"
     records = counted(link["lag"], "record")
-    if not link.get("lag_known", True):
+    if not link["lag_known"]:
         records = f"at least {records}" if link["lag"] else "unknown"
     return f"{records}, {_duration(link['lag_ms'])}"
 
@@ -192,7 +192,7 @@ def _time(unix_ms: int | None) -> str:
 
 
 def _state(topic: Json) -> str:
-    is_verifying = any(partition.get("verifying") for partition in topic["partitions"])
+    is_verifying = any(partition["verifying"] for partition in topic["partitions"])
     detail = " (stopped)" if topic["error"] else " (verifying)" if is_verifying else ""
     return f"{topic['state']}{detail}"
 

@@ -11,14 +11,13 @@ from headrace.cli.clients.clusters import LocalNode
 from headrace.cli.clients.endpoint import Service
 from headrace.cli.clients.target import local_node, resolve
 from headrace.cli.errors import REJECTED, CliError
-from headrace.cli.options import Format, FormatOption, command_group, option_aliases, seconds_option
+from headrace.cli.options import Format, FormatOption, command_group, seconds_option
 from headrace.cli.output import emit, note
 
 app = command_group("Prepare the local node for shutdown.")
 # Must exceed the time that the node needs to query all its peers.
 REQUEST_TIMEOUT_S = 30
 POLL_INTERVAL_S = 1.0
-DRAIN_ALIASES = option_aliases(end="cancel", seconds="ttl")
 
 
 def _connect(admin: str | None) -> AdminApi:
@@ -29,8 +28,7 @@ def _connect(admin: str | None) -> AdminApi:
     return AdminApi(replace(endpoint, local=LocalNode().socket_directory()), REQUEST_TIMEOUT_S)
 
 
-@app.command("drain", context_settings=DRAIN_ALIASES)
-@app.command("leave", context_settings=DRAIN_ALIASES, hidden=True)
+@app.command("drain")
 def drain(
     cancel: Annotated[bool, typer.Option("--cancel", help="Cancel the drain.")] = False,
     timeout: Annotated[

@@ -95,7 +95,6 @@ def apply(
 
 
 @app.command("csr")
-@app.command("request", hidden=True)
 def csr(
     names: Annotated[
         list[str],

@@ -168,8 +168,7 @@ def parse_id(option: str, text: str | None) -> str | None:
 
 
 def at_field(text: str | None) -> dict[str, int | None]:
-    """Return nothing without --at, because older nodes refuse the field."""
-    return {} if text is None else {"at_ms": _parse_time("--at", text)}
+    return {"at_ms": _parse_time("--at", text)}
 
 
 def selection_field(**options: list[str] | None) -> dict[str, dict[str, list[str]]]:
@@ -204,7 +203,7 @@ def run(
                 line.note(f"the restore continues unless the cluster refuses it; {hint}")
             raise
         # There is none until an upgrade is finalized.
-        operation = report.get("operation")
+        operation = report["operation"]
         watch = watch_hint(operation) if operation else WATCH
         try:
             if is_complete:

@@ -76,9 +76,9 @@ def _summary(status: dict[str, Any]) -> list[tuple[str, str]]:
 
 
 def _restore_points(status: dict[str, Any]) -> str | None:
-    retention_ms, oldest_ms = status.get("backup_retention_ms"), status.get("oldest_point_ms")
+    retention_ms, oldest_ms = status["backup_retention_ms"], status["oldest_point_ms"]
     if not retention_ms:
-        return None if retention_ms is None else "none; set remote.backup.retention.ms to keep them"
+        return "none; set remote.backup.retention.ms to keep them"
     kept = "kept forever" if retention_ms < 0 else f"kept for {_duration(retention_ms)}"
     return kept if oldest_ms is None else f"since {_point(oldest_ms)}, {kept}"
 

@@ -7,6 +7,7 @@ from headrace.cli.clients.target import resolve
 from headrace.cli.errors import USAGE, CliError
 from headrace.cli.names import TopicArgument
 from headrace.cli.options import (
+    AllowInternalOption,
     BrokersOption,
     Format,
     FormatOption,
@@ -14,7 +15,6 @@ from headrace.cli.options import (
     TimeoutOption,
     split_assignment,
 )
-from headrace.cli.output import note
 from headrace.cli.topic.produce_options import (
     AcksOption,
     CompressionOption,
@@ -37,7 +37,8 @@ from headrace.cli.topic.produce_options import (
     SchemaOption,
     TombstonesOption,
 )
-from headrace.cluster.internal_topics import INTERNAL_TOPICS
+from headrace.cluster.errors import INVALID, RequestError
+from headrace.cluster.internal_topics import refusal
 from headrace.readers.textfile import AUTO, BINARY, STDIN
 
 
@@ -64,6 +65,7 @@ def produce(
     key_message_type: KeyMessageTypeOption = "",
     key_columns: KeyColumnsOption = None,
     decimal_mark: DecimalMarkOption = None,
+    allow_internal: AllowInternalOption = False,
 ) -> None:
     """Produce records from lines of text, JSON Lines or CSV.
 
@@ -94,7 +96,8 @@ def produce(
     chosen: Selections = {"key": (key_schema, key_message_type), "value": (schema, message_type)}
     target = resolve(brokers=brokers, registry=registry)
     require_registry(target, chosen)
-    _warn_if_internal(topic)
+    if not allow_internal and (reason := refusal(topic, "write to it")):
+        raise RequestError(INVALID, reason)
     session = Session(target, timeout)
     lines = LineProducer(session, options, acks) if input_ is Input.TEXT else None
     destination = Destination(session, topic)
@@ -117,11 +120,6 @@ def _check_applicable(input_: Input, options: dict[str, tuple[bool, set[Input]]]
     for option, (is_given, inputs) in options.items():
         if is_given and input_ not in inputs:
             raise CliError(f"{option} does not apply to --input {input_}", USAGE)
-
-
-def _warn_if_internal(topic: str) -> None:
-    if topic in INTERNAL_TOPICS:
-        note(f"warning: {topic} is an internal topic, which holds {INTERNAL_TOPICS[topic]}")
 
 
 def _check_partition(options: Options) -> None:

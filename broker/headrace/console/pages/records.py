@@ -196,7 +196,6 @@ async def _records(context: RequestContext) -> Response:
 
 
 @ROUTES.get("/topics/{topic:quoted}/export")
-@ROUTES.get("/topics/{topic:quoted}/download")
 async def _download_results(context: RequestContext) -> Response:
     """Download all search results as a record file."""
     _check_records_enabled(context)
@@ -207,8 +206,7 @@ async def _download_results(context: RequestContext) -> Response:
     start = await _start_offsets(context, partitions, log_start, end)
     decoder = RecordDecoder(context.console.schemas(context.user), context.params["topic"])
     headers = _attachment(f"{name}.ndjson")
-    is_masked, path = bool(context.kafka.masked_fields(name)), context.request.url.path
-    export = Export(name, is_masked, has_earlier_fields=path.endswith("/download"))
+    export = Export(name, is_masked=bool(context.kafka.masked_fields(name)))
     chunks = lines(context.kafka, decoder, (start, end), context.query("q"), export)
     return StreamingResponse(chunks, media_type="application/x-ndjson", headers=headers)
 
