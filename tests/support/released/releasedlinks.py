@@ -26,7 +26,7 @@ SETTINGS = (
     "offsets_topic_num_partitions=2",
 )
 # The archive must not expire.
-PROPERTIES = ("log.retention.ms=-1", f"offsets.retention.minutes={2**31 - 1}")
+PROPERTIES = ("--set=log.retention.ms=-1", f"--set=offsets.retention.minutes={2**31 - 1}")
 # Links store their source's address, so the ports are fixed. Dev clusters choose higher ones.
 BASE_PORTS = {"source": 18700, "target": 18710}
 BATCH = 10
