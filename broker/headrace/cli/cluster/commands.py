@@ -277,10 +277,8 @@ def finalize(
 
 def _format_health(overview: dict[str, Any]) -> str:
     def summarize(key: str) -> str:
-        partitions = [
-            name for name in overview.get(f"{key}_partitions", []) if name != CONTROLLER_NAME
-        ]
-        count = overview.get(f"{key}_count", len(partitions))
+        partitions = [name for name in overview[f"{key}_partitions"] if name != CONTROLLER_NAME]
+        count = overview[f"{key}_count"]
         ellipsis = ", ..." if count > len(partitions) > 0 else ""
         return (
             f"{count} ({', '.join(map(str, partitions))}{ellipsis})" if partitions else str(count)
