@@ -1,36 +1,22 @@
 //! Reads the credentials file. Errors name a line, but never its content.
 
 use std::collections::BTreeMap;
-use std::io::{ErrorKind, Read};
+use std::io::ErrorKind;
 use std::path::Path;
 
-const MAX_FILE_BYTES: u64 = 64 << 10;
+const MAX_FILE_KIB: u64 = 64;
 
 /// Settings by their lower-case environment variable names.
 pub(crate) type Credentials = BTreeMap<String, String>;
 
 /// Returns no credentials if the file does not exist.
 pub(crate) fn read(path: &Path) -> Result<Credentials, String> {
-    let mut data = Vec::new();
-    let file = std::fs::File::open(path);
-    let parsed = match file.and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_end(&mut data)) {
+    let parsed = match headrace_env::read_text(path, MAX_FILE_KIB) {
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(Credentials::new()),
         Err(error) => Err(error.to_string()),
-        Ok(size) if size as u64 > MAX_FILE_BYTES => Err("it is larger than 64 KiB".to_owned()),
-        Ok(_) => parse(&decode(&data)),
+        Ok(text) => parse(&text),
     };
     parsed.map_err(|why| format!("cannot read the credentials in {}: {why}", path.display()))
-}
-
-fn decode(data: &[u8]) -> String {
-    let utf16 = |data: &[u8], unit: fn([u8; 2]) -> u16| {
-        String::from_utf16_lossy(&Vec::from_iter(data.as_chunks().0.iter().map(|&pair| unit(pair))))
-    };
-    match data {
-        [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
-        [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        _ => String::from_utf8_lossy(data).trim_start_matches('\u{feff}').to_owned(),
-    }
 }
 
 /// Accepts `NAME=value` lines, an AWS credentials file with one profile, or a Google key file.
@@ -71,8 +57,10 @@ mod tests {
         let utf16: Vec<u8> = profile.encode_utf16().flat_map(u16::to_le_bytes).collect();
         let expected = parse(plain).unwrap();
         assert_eq!(expected["aws_secret_access_key"], "a/b==");
+        let file = tempfile::NamedTempFile::new().unwrap();
         for data in [profile.as_bytes(), shell.as_bytes(), &utf16] {
-            assert_eq!(parse(&decode(data)).unwrap(), expected);
+            std::fs::write(&file, data).unwrap();
+            assert_eq!(read(file.path()).unwrap(), expected);
         }
     }
 

@@ -57,6 +57,7 @@ HEADRACE_SIM_FAULTS=Kill,BitRot adds these kinds of fault to every generated pla
 
 /// A search of this many runs must reach every goal.
 const COVERING_RUNS: u64 = 10_000;
+const PLAN_MAX_KIB: u64 = 16 << 10;
 
 fn main() -> ExitCode {
     let arguments = Vec::from_iter(std::env::args().skip(1));
@@ -181,7 +182,7 @@ fn generator(has_link: bool) -> Result<impl Fn(u64) -> Plan, String> {
 }
 
 fn read_plan(path: &Path) -> Result<Plan, String> {
-    let json = std::fs::read_to_string(path).map_err(|error| error.to_string());
+    let json = headrace_env::read_text(path, PLAN_MAX_KIB).map_err(|error| error.to_string());
     let plan = json.and_then(|json| Plan::parse(&json));
     let plan = plan.and_then(|plan| clients::of(&plan).map(|_| plan));
     plan.map_err(|error| format!("cannot read the plan {}: {error}", path.display()))

@@ -263,7 +263,6 @@ impl Operation {
 
 impl Plan {
     pub fn parse(json: &str) -> Result<Plan, String> {
-        let json = json.trim_start_matches('\u{feff}');
         let plan: Plan = serde_json::from_str(json).map_err(|error| error.to_string())?;
         plan.validate().map(|()| plan)
     }

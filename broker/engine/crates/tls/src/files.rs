@@ -1,7 +1,5 @@
 //! Builds rustls configurations from PEM files.
 
-use std::fs::File;
-use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -13,7 +11,7 @@ use rustls::{version, ClientConfig, RootCertStore, ServerConfig, SupportedProtoc
 use serde::{Deserialize, Serialize};
 use x509_parser::parse_x509_certificate;
 
-const PEM_MAX_BYTES: u64 = 4 << 20;
+const PEM_MAX_KIB: u64 = 4 << 10;
 
 /// A listener's TLS files and settings.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq, Eq)]
@@ -94,22 +92,19 @@ impl TlsFiles {
 }
 
 fn read(path: &Path) -> Result<Vec<u8>, LoadError> {
-    let mut raw = Vec::new();
-    File::open(path)
-        .and_then(|file| file.take(PEM_MAX_BYTES + 1).read_to_end(&mut raw))
+    let text = headrace_env::read_text(path, PEM_MAX_KIB)
         .map_err(|source| LoadError::Read { path: path.to_owned(), source })?;
-    if raw.len() as u64 > PEM_MAX_BYTES {
-        return Err(invalid(path, "is larger than the limit of 4 MiB"));
+    // These are the dashes of UTF-8 that was appended to UTF-16. Its certificate would be ignored.
+    if text.contains("\u{2d2d}\u{2d2d}") {
+        return Err(invalid(path, "the file mixes UTF-16 and UTF-8; save each part as UTF-8 text"));
     }
-    Ok(normalize_pem(&raw).into_bytes())
+    Ok(normalize_pem(&text).into_bytes())
 }
 
 /// Undoes what editors and `cat` do to PEM files, like `read_pem` in the control plane.
-///
-/// PEM is ASCII, so dropping all other bytes and NUL removes byte order marks and decodes UTF-16.
-fn normalize_pem(raw: &[u8]) -> String {
-    let ascii: String =
-        raw.iter().copied().filter(|byte| (1..0x80).contains(byte)).map(char::from).collect();
+fn normalize_pem(text: &str) -> String {
+    // PEM is ASCII. This drops no-break spaces, and the byte order marks of concatenated files.
+    let ascii: String = text.chars().filter(char::is_ascii).collect();
     let separated = ascii.replace("----------BEGIN", "-----\n-----BEGIN");
     let lines = separated.split(['\r', '\n']).map(str::trim).filter(|line| !line.is_empty());
     lines.flat_map(|line| [line, "\n"]).collect()

@@ -144,7 +144,7 @@ fn files_load_however_an_editor_saved_them() {
         |pem| pem.replace('\n', " \n  ").into_bytes(),
         |pem| pem.trim_end().repeat(2).into_bytes(),
         |pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_le_bytes).collect(),
-        |pem| pem.encode_utf16().flat_map(u16::to_be_bytes).collect(),
+        |pem| format!("\u{feff}{pem}").encode_utf16().flat_map(u16::to_be_bytes).collect(),
     ];
     let dir = tempfile::tempdir().unwrap();
     for save in variants {
@@ -154,6 +154,24 @@ fn files_load_however_an_editor_saved_them() {
             fs::write(path, save(&fs::read_to_string(path).unwrap())).unwrap();
         }
         assert_eq!(Tls::open(files).unwrap().own_certificate(), clean.own_certificate());
+    }
+}
+
+#[test]
+fn no_part_of_a_concatenated_file_is_ignored() {
+    let dir = tempfile::tempdir().unwrap();
+    let files = TestCa::new("one").issue(dir.path(), "server");
+    let pem = |path| format!("\u{feff}{}", fs::read_to_string(path).unwrap());
+    let (certificate, key) = (pem(&files.certificate), pem(&files.key));
+    let utf16 = |text: &str| Vec::from_iter(text.encode_utf16().flat_map(u16::to_le_bytes));
+    let open = |parts: [Vec<u8>; 2]| {
+        fs::write(&files.key, parts.concat()).unwrap();
+        Tls::open(files.clone()).map_err(|error| error.to_string())
+    };
+    open([certificate.clone().into(), key.clone().into()]).unwrap();
+    open([utf16(&certificate), utf16(&key)]).unwrap();
+    for parts in [[utf16(&key), certificate.clone().into()], [certificate.into(), utf16(&key)]] {
+        assert!(open(parts).unwrap_err().ends_with("as UTF-8 text"));
     }
 }
 
@@ -170,7 +188,7 @@ fn invalid_files_produce_specific_errors() {
     let missing = TlsFiles { ca: Some("/none/ca.crt".into()), ..files.clone() };
     assert!(error_of(&missing).starts_with("/none/ca.crt: "));
     let endless = TlsFiles { ca: Some("/dev/zero".into()), ..files.clone() };
-    assert!(error_of(&endless).contains("limit of 4 MiB"));
+    assert!(error_of(&endless).contains("limit of 4096 KiB"));
     let no_ca = TlsFiles { ca: None, client_certificates: ClientCertificates::Requested, ..files };
     assert!(error_of(&no_ca).contains("requires a CA file"));
 }
