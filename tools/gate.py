@@ -16,8 +16,8 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 LOGS = Path("build/gate")
-# The steps leave 11 of these for compiling.
-GATE_MINUTES = 120
+# The steps leave 16 of these for compiling.
+GATE_MINUTES = 140
 # A step hangs if it exceeds its budget by this much. A failure needs time to shrink.
 GRACE_SECONDS = 600
 COMPILE_SECONDS_MAX = 3600
@@ -26,6 +26,8 @@ POLL_SECONDS = 0.2
 TAIL_LINES = 40
 # With fewer seeds, a test of the shard simulation may not reach the state that it asserts.
 BATCH_SEEDS_MIN, BATCH_SEEDS_MAX = 30, 500
+# For each proptest suite and each loop over seeds, in one round of the step `properties`.
+ROUND_CASES, ROUND_SEEDS = 256, 200
 PERIODS_PER_YEAR, WEEKS_PER_YEAR = 13, 52
 # These variables would narrow a step, or refer to a jobserver that it cannot reach.
 NOT_INHERITED = ("FUZZ", "FUZZ_INPUT", "HEADRACE_SIM_FAULTS", "PYTEST_ADDOPTS", "MAKEFLAGS")
@@ -161,6 +163,24 @@ def simulate_shards(step: Step) -> None:
     say(f"{step.seed - first} seeds in each randomized test")
 
 
+def check_properties(step: Step) -> None:
+    """Run the Rust tests outside the simulators in rounds, while another round fits."""
+    cargo = (
+        f"cd broker/engine && {os.environ['CARGO_TEST']} --workspace "
+        "--exclude headrace-sim --exclude headrace-sim-nodes"
+    )
+    step.compile("bash", "-c", f"{cargo} --no-run")
+    sizes = {"PROPTEST_CASES": ROUND_CASES, "HEADRACE_SIM_SEEDS": ROUND_SEEDS}
+    rounds, deadline, has_time = 0, time.monotonic() + step.seconds, True
+    while has_time:
+        start = time.monotonic()
+        step.check("bash", "-c", cargo, echo=False, **sizes)
+        rounds, step.seed = rounds + 1, step.seed + ROUND_SEEDS
+        now = time.monotonic()
+        has_time = now - start < deadline - now
+    say(f"{rounds * ROUND_CASES} cases or {rounds * ROUND_SEEDS} seeds in each randomized test")
+
+
 def fuzz(step: Step) -> None:
     step.compile("tools/fuzz", "--build")
     step.check("tools/fuzz", FUZZ_TOTAL_SECONDS=step.seconds)
@@ -187,6 +207,7 @@ STEPS: dict[str, tuple[int, Callable[[Step], None]]] = {
     "nodes": (35, partial(simulate_nodes, "search")),
     "links": (8, partial(simulate_nodes, "search link")),
     "shards": (15, simulate_shards),
+    "properties": (15, check_properties),
     "fuzz": (14, fuzz),
     "aging": (16, age),
     "drill": (6, partial(run_real_nodes, "tests/faults/test_drill.py")),

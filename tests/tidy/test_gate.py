@@ -1,6 +1,6 @@
 """How the release gate runs and reports its steps.
 
-The real steps take two hours, so scripts replace Cargo, make and the programs. Each records its
+The real steps take hours, so scripts replace Cargo, make and the programs. Each records its
 call, and then fails or hangs if the test has created a file that says so.
 """
 
@@ -19,11 +19,12 @@ import pytest
 from support.clients.records import eventually
 from support.nodes.devcluster import ROOT, has_exited
 
-STEPS = ["model", "plans", "nodes", "links", "shards", "fuzz", "aging", "drill"]
+STEPS = ["model", "plans", "nodes", "links", "shards", "properties", "fuzz", "aging", "drill"]
 PROGRAM = """#!/bin/bash
 name=${0##*/}
 cd "$TREE"
-echo "$name $* seed=$PROPTEST_RNG_SEED" $HEADRACE_SIM_SEEDS $FUZZ_TOTAL_SECONDS $FUZZ >>calls
+echo "$name $* seed=$PROPTEST_RNG_SEED" $HEADRACE_SIM_SEEDS $FUZZ_TOTAL_SECONDS $FUZZ \\
+  ${PROPTEST_CASES:+cases=$PROPTEST_CASES} >>calls
 echo "output of $name"
 if [ -e "$name.hangs" ]; then
   (trap '' TERM; echo $BASHPID >child.new; mv child.new child; exec sleep 600) &
@@ -52,7 +53,8 @@ def tree(tmp_path, monkeypatch) -> Path:
     monkeypatch.setenv("TREE", str(tmp_path))
     monkeypatch.setenv("CARGO_TEST", "cargo test")
     monkeypatch.setenv("PROPTEST_RNG_SEED", "1000")
-    monkeypatch.delenv("HEADRACE_SIM_SEEDS", raising=False)
+    for name in ("HEADRACE_SIM_SEEDS", "PROPTEST_CASES"):
+        monkeypatch.delenv(name, raising=False)
     return tmp_path
 
 
@@ -60,7 +62,8 @@ def tree(tmp_path, monkeypatch) -> Path:
 def gate(tree, monkeypatch, capsys):
     """Return a function that runs the gate and returns its exit status and output.
 
-    On the gate's clock, a batch of shard seeds takes 2 s per seed, and a hang takes a day.
+    On the gate's clock, a batch of shard seeds takes 2 s per seed, a round of Rust tests takes
+    280 s, and a hang takes a day.
     """
     spec = importlib.util.spec_from_file_location("gate", tree / "tools/gate.py")
     module = importlib.util.module_from_spec(spec)
@@ -68,7 +71,7 @@ def gate(tree, monkeypatch, capsys):
 
     def monotonic() -> int:
         seeds = sum(int(call.split()[-1]) for call in calls("seeds"))
-        return 2 * seeds + 86_400 * (tree / "child").exists()
+        return 2 * seeds + 280 * len(rounds()) + 86_400 * (tree / "child").exists()
 
     def run(*arguments: str) -> tuple[int, str]:
         module.sys = SimpleNamespace(executable="python")
@@ -90,6 +93,10 @@ def calls(program: str = "") -> list[str]:
     return [line for line in lines if line.startswith(program)]
 
 
+def rounds() -> list[str]:
+    return [call.partition(" seed=")[2] for call in calls("cargo") if " cases=" in call]
+
+
 def summary(output: str) -> dict[str, str]:
     return dict(re.findall(r"^(\w+): (\w+)", output.partition("== summary")[2], re.MULTILINE))
 
@@ -98,12 +105,12 @@ def wait_until_the_child_exits() -> None:
     eventually(lambda: has_exited(int(Path("child").read_text())), "the step's child exits")
 
 
-def test_all_steps_share_one_fresh_seed_and_109_minutes(gate, monkeypatch):
+def test_all_steps_share_one_fresh_seed_and_124_minutes(gate, monkeypatch):
     monkeypatch.delenv("PROPTEST_RNG_SEED")
     monkeypatch.setenv("FUZZ", "raft")
     status, output = gate()
     assert (status, summary(output)) == (0, dict.fromkeys(STEPS, "passed"))
-    assert sum(map(float, re.findall(r"\(([\d.]+) min after", output))) == 109
+    assert sum(map(float, re.findall(r"\(([\d.]+) min after", output))) == 124
     seed = re.search(r"PROPTEST_RNG_SEED=(\d+)", output)[1]
     options = f"--first-seed {seed} --out build/gate/{{}} seed={seed}".format
     assert calls("sim-nodes") == [
@@ -123,16 +130,16 @@ def test_all_steps_share_one_fresh_seed_and_109_minutes(gate, monkeypatch):
 
 def test_a_failed_step_does_not_stop_later_ones(gate):
     Path("sim-nodes.fails").write_text("always")
-    status, output = gate("--minutes=12", "nodes", "fuzz")
+    status, output = gate("--minutes=14", "nodes", "fuzz")
     assert (status, summary(output)) == (1, {"nodes": "FAILED", "fuzz": "passed"})
     assert " --seconds 210 " in calls("sim-nodes")[0]
-    rerun = "PROPTEST_RNG_SEED=1000 make gate GATE=nodes GATE_MINUTES=12\n"
+    rerun = "PROPTEST_RNG_SEED=1000 make gate GATE=nodes GATE_MINUTES=14\n"
     assert rerun in output.partition("== summary")[2]
 
 
 def test_the_model_is_optimized_and_never_shortened(gate, monkeypatch):
     monkeypatch.setenv("CARGO_TEST", "cargo unoptimized")
-    status, output = gate("--minutes=12", "model")
+    status, output = gate("--minutes=14", "model")
     assert status == 0
     assert calls("model") == ["model --ignored --nocapture --test-threads=1 seed=1000"]
     assert calls("cargo")[0].startswith("cargo test --release --locked --no-run --config ")
@@ -147,9 +154,9 @@ def test_a_compile_error_fails_the_step_and_is_shown(gate):
 
 
 def test_shard_batches_fill_the_budget_with_consecutive_seeds(gate):
-    assert gate("--minutes=184", "shards")[0] == 0
+    assert gate("--minutes=215", "shards")[0] == 0
     batches = [call.removeprefix("seeds  seed=").split() for call in calls("seeds")]
-    assert batches == [["1000", "30"], ["1030", "500"], ["1530", "160"]]
+    assert batches == [["1000", "30"], ["1030", "500"], ["1530", "161"]]
 
 
 def test_a_rerun_of_the_shards_starts_with_the_failed_batch(gate):
@@ -157,6 +164,18 @@ def test_a_rerun_of_the_shards_starts_with_the_failed_batch(gate):
     status, output = gate("shards")
     assert (status, len(calls("seeds"))) == (1, 2)
     assert "PROPTEST_RNG_SEED=1030 make gate GATE=shards\n" in output
+
+
+def test_rounds_of_rust_tests_fill_the_budget_with_new_seeds(gate):
+    assert gate("properties")[0] == 0
+    assert rounds() == [f"{seed} 200 cases=256" for seed in (1000, 1200, 1400)]
+
+
+def test_a_rerun_of_the_properties_starts_with_the_failed_round(gate):
+    Path("cargo.fails").write_text("1200")
+    status, output = gate("properties")
+    assert (status, len(rounds())) == (1, 2)
+    assert "PROPTEST_RNG_SEED=1200 make gate GATE=properties\n" in output
 
 
 def test_a_step_that_hangs_is_killed_with_its_children(gate):

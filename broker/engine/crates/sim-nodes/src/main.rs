@@ -34,7 +34,7 @@ use std::path::{Path, PathBuf};
 use std::process::{exit, ExitCode};
 use std::time::{Duration, Instant};
 
-use driver::{pool, Driver};
+use driver::{pool, Driver, Totals};
 use plan::{Kind, Plan};
 use run::Report;
 
@@ -48,7 +48,8 @@ usage: sim-nodes [link] SEED [HISTORY_FILE]   run the plan of a seed
        sim-nodes age SEED PERIODS             age two linked clusters for periods of 28 days
        sim-nodes age-bucket SEED WEEKS        age a bucket, and plan a restore from it
 options of search, replay and shrink:
-  --runs N            the seeds to search (default 100), or the other seeds for each plan (0)
+  --runs N            the seeds to search (default 100), or the other seeds for each plan
+                      (default: up to 2, only for a plan that misses its goals)
   --seconds N         start no run after this time; --runs is then unlimited by default
   --first-seed N      default 0
   --shrink-seconds N  the time for shrinking a failure (default 120)
@@ -57,6 +58,8 @@ HEADRACE_SIM_FAULTS=Kill,BitRot adds these kinds of fault to every generated pla
 
 /// A search of this many runs must reach every goal.
 const COVERING_RUNS: u64 = 10_000;
+/// By default, a saved plan that misses its goals also runs with this many other seeds.
+const GOAL_SEEDS: u64 = 2;
 const PLAN_MAX_KIB: u64 = 16 << 10;
 
 fn main() -> ExitCode {
@@ -194,8 +197,9 @@ fn name_of(path: &Path) -> String {
 
 fn search(has_link: bool, options: &Options) -> Result<bool, String> {
     let (generate, prefix) = (generator(has_link)?, if has_link { "link" } else { "seed" });
-    let plans = options.seeds(100).map(|seed| (format!("{prefix}-{seed}"), generate(seed)));
-    let totals = options.driver.run(plans);
+    let mut plans = options.seeds(100).map(|seed| (format!("{prefix}-{seed}"), generate(seed)));
+    let mut totals = Totals::default();
+    options.driver.run(&mut plans, &mut totals);
     let missed = if has_link { Vec::new() } else { totals.missed_goals() };
     if !missed.is_empty() {
         println!("too few runs reached: {}", missed.join(", "));
@@ -217,12 +221,19 @@ fn replay(path: &Path, options: &Options) -> Result<bool, String> {
     if saved.is_empty() {
         return Err(format!("{} has no .json file", path.display()));
     }
-    let variations = options.seeds(0).flat_map(|seed| {
-        saved
-            .iter()
-            .map(move |(name, plan)| (format!("{name}-{seed}"), Plan { seed, ..plan.clone() }))
-    });
-    let totals = options.driver.run(saved.clone().into_iter().chain(variations));
+    let vary = |(name, plan): &(String, Plan), seed| {
+        (format!("{name}-{seed}"), Plan { seed, ..plan.clone() })
+    };
+    let variations = options.seeds(0).flat_map(|seed| saved.iter().map(move |p| vary(p, seed)));
+    let mut totals = Totals::default();
+    options.driver.run(&mut saved.clone().into_iter().chain(variations), &mut totals);
+    if options.runs.is_none() {
+        for seed in options.seeds(GOAL_SEEDS) {
+            let pending = saved.iter().filter(|(_, plan)| !totals.has_reached_goals_of(plan));
+            let plans = Vec::from_iter(pending.map(|saved| vary(saved, seed)));
+            options.driver.run(&mut plans.into_iter(), &mut totals);
+        }
+    }
     let stale = Vec::from_iter(totals.expected.iter().filter(|(_, is_reached)| !**is_reached));
     for ((about, goal), _) in &stale {
         println!("no run reached {goal:?}; adjust the plan about: {about}");

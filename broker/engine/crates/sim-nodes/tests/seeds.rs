@@ -7,7 +7,8 @@ use std::process::{Command, Output};
 use serde_json::{json, Value};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_sim-nodes");
-const DEFAULT_SEEDS: u64 = 100;
+/// Seed 0 has the large workload. `make gate` searches with fresh seeds.
+const DEFAULT_SEEDS: u64 = 6;
 
 fn variable(name: &str) -> Option<u64> {
     std::env::var(name).ok().map(|value| value.parse().expect("a number"))
@@ -87,25 +88,25 @@ fn linked_clusters_violate_no_guarantee() {
 
 #[test]
 fn an_older_cluster_costs_no_more() {
-    let status = Command::new(PROGRAM).args(["age", &first_seed(), "4"]).status().unwrap();
+    let status = Command::new(PROGRAM).args(["age", &first_seed(), "3"]).status().unwrap();
     assert!(status.success(), "see the table above");
 }
 
 #[test]
 fn an_older_bucket_costs_no_more() {
-    let status = Command::new(PROGRAM).args(["age-bucket", &first_seed(), "4"]).status().unwrap();
+    let status = Command::new(PROGRAM).args(["age-bucket", &first_seed(), "3"]).status().unwrap();
     assert!(status.success(), "see the table above");
 }
 
 #[test]
 fn saved_plans_violate_no_guarantee() {
-    assert_passes("saved", &["replay", "plans", "--runs", "2"]);
+    assert_passes("saved", &["replay", "plans"]);
 }
 
 #[test]
 fn a_seed_and_its_plan_replay_identically_with_any_logging() {
     let directory = directory("identical");
-    for seed in [&["0"][..], &["1"], &["link", "0"]] {
+    for seed in [&["0"][..], &["link", "0"]] {
         let (expected, path) = (execute(seed, "off"), save(&directory, &plan(seed)));
         assert!(expected.1.contains("; history "), "{expected:?}");
         assert_eq!(execute(&[&path], "info,sim_nodes=debug"), expected);

@@ -7,9 +7,12 @@ mod common;
 use common::seeds;
 use headrace_sim::{Plan, World};
 
+/// Enough for every variant that a test derives from its seed. `make gate` runs many fresh seeds.
+const SAMPLE: u64 = 4;
+
 #[test]
 fn invariants_hold_for_many_seeds() {
-    for seed in seeds(30) {
+    for seed in seeds(SAMPLE) {
         let summary = World::new(seed, Plan::from_seed(seed)).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
     }
@@ -88,7 +91,7 @@ fn fault_free() -> Plan {
 /// replicas catch up.
 #[test]
 fn full_disks_lose_nothing() {
-    for seed in seeds(20) {
+    for seed in seeds(SAMPLE) {
         let summary =
             World::new(seed, Plan { free_space_interval_ms: 300, ..Plan::from_seed(seed) }).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
@@ -108,7 +111,7 @@ fn throttled_plan(seed: u64, rate: u64) -> Plan {
 #[test]
 fn throttled_replicas_lose_nothing_and_catch_up() {
     let mut throttled = 0;
-    for seed in seeds(20) {
+    for seed in seeds(SAMPLE) {
         throttled += World::new(seed, throttled_plan(seed, 50_000)).run().throttled;
     }
     assert!(throttled > 0, "no replica was throttled");
@@ -124,7 +127,7 @@ fn throttled_replicas_lose_nothing_and_catch_up() {
 #[test]
 fn cached_writes_survive_process_crashes() {
     // Two of three voters lose power during a reassignment, and one of them is damaged too.
-    for seed in seeds(20).chain([4_199_773_239]) {
+    for seed in seeds(SAMPLE).chain([4_199_773_239]) {
         let base = Plan::from_seed(seed);
         let crash_interval_ms = base.crash_interval_ms.max(400);
         let plan = Plan { write_caching: true, kill_percent: 100, crash_interval_ms, ..base };
@@ -138,7 +141,7 @@ fn cached_writes_survive_process_crashes() {
 /// Repeated power loss on a minority must never elect a leader that lacks acknowledged entries.
 #[test]
 fn cached_writes_survive_minority_power_loss() {
-    for seed in seeds(60) {
+    for seed in seeds(SAMPLE) {
         let base = Plan::from_seed(seed);
         let crash_interval_ms = base.crash_interval_ms.max(400);
         let plan = Plan { write_caching: true, kill_percent: 30, crash_interval_ms, ..base };
@@ -153,7 +156,7 @@ fn cached_writes_survive_minority_power_loss() {
 fn blackout_loses_only_the_newest_cached_writes() {
     let mut lost = 0;
     // One seed in ten loses records. A change in timing may require other fixed ones.
-    for seed in seeds(16).chain([25, 29, 37, 38]) {
+    for seed in seeds(SAMPLE).chain([25, 29, 37, 38]) {
         let base = Plan { damage_interval_ms: 0, compact: false, ..Plan::from_seed(seed) };
         let plan = Plan { retention_bytes: -1, delete_interval_ms: 0, sync_ms: 30, ..base };
         let plan = Plan { write_caching: true, blackout: true, kill_percent: 100, ..plan };
@@ -177,7 +180,7 @@ fn a_healthy_cluster_reports_the_cached_writes_that_a_blackout_drops() {
 #[test]
 fn compacted_partitions_keep_the_newest_of_every_key() {
     let mut emptied = 0;
-    for seed in seeds(30) {
+    for seed in seeds(SAMPLE) {
         let plan = Plan { compact: true, ..Plan::from_seed(seed) };
         let reassigning = Plan { nodes: 5, reassign_interval_ms: 400, ..plan };
         let summary =
@@ -230,7 +233,7 @@ fn quiescent_groups_survive_crashes_and_partitions() {
 #[test]
 fn clock_skew_does_not_delete_records_early() {
     let mut deleted = 0;
-    for seed in seeds(20) {
+    for seed in seeds(SAMPLE) {
         let base = Plan { retention_bytes: -1, delete_interval_ms: 0, ..Plan::from_seed(seed) };
         let clock_ahead_ms = if seed.is_multiple_of(4) { -604_800_000 } else { 604_800_000 };
         // Compaction would remove records before they expire.
@@ -313,7 +316,7 @@ fn a_leader_serves_only_with_a_current_high_watermark() {
 
 #[test]
 fn reassignments_complete_although_logs_are_cut() {
-    for seed in seeds(30) {
+    for seed in seeds(SAMPLE) {
         let plan = cutting_logs(seed);
         // Write caching survives only a minority's power loss. Two of five nodes can be a majority
         // of a partition's voters, whereas only one of four may lack entries at a time.
@@ -324,7 +327,7 @@ fn reassignments_complete_although_logs_are_cut() {
 /// Two of five nodes may lack entries at a time, which can be a majority of a partition's voters.
 #[test]
 fn a_cached_record_is_lost_only_with_its_last_copy_and_a_report() {
-    for seed in seeds(10).chain([4_199_772_285, 4_199_773_779]) {
+    for seed in seeds(SAMPLE).chain([4_199_772_285, 4_199_773_779]) {
         losing_last_copies(seed).run();
     }
     // A change in timing may require another seed.
@@ -338,7 +341,7 @@ fn losing_last_copies(seed: u64) -> World {
 /// One node at a time loses power, while slow syncs keep records cached across membership changes.
 #[test]
 fn cached_writes_survive_one_power_loss_during_a_reassignment() {
-    for seed in seeds(20) {
+    for seed in seeds(SAMPLE) {
         let plan = Plan { nodes: 4, reassign_interval_ms: 300, ..Plan::from_seed(seed) };
         let plan = Plan { write_caching: true, sync_ms: 100, crash_interval_ms: 300, ..plan };
         World::new(seed, Plan { damage_interval_ms: 0, ..plan }).run();
@@ -348,7 +351,7 @@ fn cached_writes_survive_one_power_loss_during_a_reassignment() {
 #[test]
 fn reassignments_complete_under_load_and_crashes() {
     let mut moves = 0;
-    for seed in seeds(30) {
+    for seed in seeds(SAMPLE) {
         let summary = reassigning(seed).run();
         assert!(summary.commits > 0, "seed {seed} committed nothing");
         moves += summary.reassignments;

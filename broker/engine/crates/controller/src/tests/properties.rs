@@ -526,7 +526,7 @@ fn any_command() -> impl Strategy<Value = ControllerCommand> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 128, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 32, ..ProptestConfig::default() })]
 
     /// Nodes that apply the same commands converge, regardless of snapshot restores and per-node
     /// overrides.

@@ -396,7 +396,7 @@ impl Run {
 
 #[test]
 fn random_schedules_preserve_invariants() {
-    for seed in seeds(200) {
+    for seed in seeds(30) {
         let mut run = Run::new(seed);
         for _ in 0..80 {
             run.step();

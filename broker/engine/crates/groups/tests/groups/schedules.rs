@@ -422,7 +422,7 @@ fn describe(coordinator: &mut Coordinator, group: &str) -> DescribedGroup {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 600, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn random_schedules_preserve_invariants(ops in proptest::collection::vec(op(), 1..250)) {

@@ -497,7 +497,7 @@ fn check_single_owner(clients: &[Client], seed: u64) {
 
 #[test]
 fn random_schedules_preserve_invariants() {
-    for seed in seeds(100) {
+    for seed in seeds(20) {
         let mut rng = Rng(seed);
         let mut harness = ready();
         harness.cluster.standbys = rng.below(3) as i32;

@@ -585,7 +585,7 @@ fn is_emptied(batch: &Bytes) -> bool {
 #[test]
 fn synced_rounds_survive_power_cuts() {
     let mut emptied = 0;
-    for seed in seeds(150) {
+    for seed in seeds(20) {
         let mut run = Run::new(seed);
         for _ in 0..6 {
             let random = run.sim.random.clone();
@@ -605,7 +605,7 @@ fn synced_rounds_survive_power_cuts() {
 /// and truncated entries must not reappear.
 #[test]
 fn staged_writes_survive_process_crashes() {
-    for seed in seeds(150) {
+    for seed in seeds(20) {
         let mut run = Run::new(seed);
         for _ in 0..8 {
             let random = run.sim.random.clone();
@@ -640,7 +640,7 @@ fn a_single_failed_sync_loses_nothing() {
 }
 
 fn fail_syncs_and_lose_power(fail_after: fn(&SimDisk, u64)) {
-    for seed in seeds(150) {
+    for seed in seeds(20) {
         let mut run = Run::new(seed);
         for _ in 0..4 {
             let random = run.sim.random.clone();
@@ -662,7 +662,7 @@ fn fail_syncs_and_lose_power(fail_after: fn(&SimDisk, u64)) {
 /// Until the file job has run, only the journal has the replacement, and a checkpoint can free it.
 #[test]
 fn a_truncation_can_outlast_its_journal_file() {
-    for seed in seeds(24) {
+    for seed in seeds(8) {
         let mut run = Run::new(seed);
         assert!(run.append(1, false) && run.append(1, false) && run.round());
         let old = run.current[&1].entries.clone();
@@ -694,7 +694,7 @@ fn a_truncation_can_outlast_its_journal_file() {
 
 #[test]
 fn a_clean_close_loses_nothing_and_replays_nothing() {
-    for seed in seeds(40) {
+    for seed in seeds(10) {
         let mut run = Run::new(seed);
         for _ in 0..120 {
             assert!(run.step(), "unexpected disk fault");

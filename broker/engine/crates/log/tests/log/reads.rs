@@ -108,7 +108,7 @@ fn end_of_epoch(epoch_cache: &[(i32, i64)], requested: i32, log_end: i64) -> (i3
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
     fn a_reader_sees_every_record_once_in_order(
@@ -238,7 +238,7 @@ fn disk_reads_stay_within_max_bytes() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(60))]
+    #![proptest_config(ProptestConfig::with_cases(20))]
 
     #[test]
     fn max_timestamp_returns_earliest_match(

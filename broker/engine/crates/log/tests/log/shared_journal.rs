@@ -223,7 +223,7 @@ fn files(sim: &SimEnv, dir: &str) -> Vec<PathBuf> {
 #[test]
 fn acknowledged_rounds_survive_writes_out_of_order_and_any_crash() {
     let (mut most_writes, mut most_rounds) = (0, 0);
-    for seed in seeds(60) {
+    for seed in seeds(20) {
         let mut node = Node::sharing(seed);
         for _ in 0..6 {
             let random = node.sim.random.clone();

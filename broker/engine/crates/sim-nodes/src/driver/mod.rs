@@ -41,10 +41,14 @@ pub struct Totals {
 }
 
 impl Driver {
-    /// Runs named plans. The first failure of each kind is shrunk.
-    pub fn run(&self, plans: impl Iterator<Item = (String, Plan)> + Send) -> Totals {
+    /// Runs named plans, and adds them to `totals`. The first failure of each kind is shrunk.
+    pub fn run(
+        &self,
+        plans: &mut (dyn Iterator<Item = (String, Plan)> + Send),
+        totals: &mut Totals,
+    ) {
         let has_time = || self.deadline.is_none_or(|deadline| Instant::now() < deadline);
-        let (mut plans, mut totals) = (plans.take_while(|_| has_time()).fuse(), Totals::default());
+        let mut plans = plans.take_while(|_| has_time()).fuse();
         let mut shrunk = BTreeSet::new();
         while totals.failures.len() < MAX_FAILURES {
             let before = pool::cpu_seconds();
@@ -74,7 +78,6 @@ impl Driver {
                 }
             }
         }
-        totals
     }
 
     pub fn shrink(&self, name: &str, plan: Plan, report: Report, time: Duration) {
@@ -120,6 +123,12 @@ impl Totals {
         for goal in &report.reached {
             *self.reached.entry(goal.clone()).or_default() += 1;
         }
+    }
+
+    /// Returns whether the runs have reached every goal that `plan` names.
+    pub fn has_reached_goals_of(&self, plan: &Plan) -> bool {
+        let is_reached = |goal: &String| self.expected.get(&(plan.about.clone(), goal.clone()));
+        plan.reaches.iter().all(|goal| is_reached(goal) == Some(&true))
     }
 
     /// Returns the goals that no run of one cluster has reached, and the rare decisions.

@@ -119,7 +119,7 @@ fn check_markers(harness: &Harness, outcomes: &mut Outcomes, v2: bool) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn outcomes_are_final_and_all_transactions_complete(

@@ -23,7 +23,7 @@ fn interrupt_recovery(sim: &SimEnv, config: &StoreConfig, is_sharing: bool) {
 
 #[test]
 fn synced_rounds_survive_interrupted_recoveries() {
-    for seed in REGRESSIONS.into_iter().chain(seeds(150)) {
+    for seed in REGRESSIONS.into_iter().chain(seeds(20)) {
         let mut run = Run::new(seed);
         for _ in 0..6 {
             let (sim, config, is_sharing) = (run.sim.clone(), run.config.clone(), run.is_sharing);
