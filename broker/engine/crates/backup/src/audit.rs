@@ -7,6 +7,7 @@ use std::ops::Range;
 use headrace_cluster::controller::bucket_faults::BucketFault;
 use headrace_cluster::remote::{Archive, RemoteError};
 use headrace_tier::{Link, Manifest, ObjectId};
+use headrace_wire::CollectOrdered;
 
 use crate::error::{unavailable, Result};
 use crate::history;
@@ -96,8 +97,8 @@ pub(crate) async fn has_new_objects(
 
 /// Like [`missing`], but requests only the objects that a listing lacks.
 pub(crate) async fn unlisted(archive: &Archive, mut links: Links) -> Result<Vec<Link>> {
-    let mut unseen: BTreeSet<ObjectId> = links.all.iter().map(|link| link.id).collect();
-    let directories: BTreeSet<_> = unseen.iter().map(|&id| archive.keys.directory(id)).collect();
+    let mut unseen: BTreeSet<ObjectId> = links.all.iter().map(|link| link.id).collect_set();
+    let directories = unseen.iter().map(|&id| archive.keys.directory(id)).collect_set();
     let list = |directory: String| async move { Ok(archive.store.list_ids(&directory).await?) };
     let listings = directories.into_iter().map(list).collect();
     for id in try_all(CONCURRENT_CHECKS, listings).await?.into_iter().flatten() {

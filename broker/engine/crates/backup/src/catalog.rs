@@ -9,6 +9,7 @@ use headrace_cluster::controller::storage::{SavedSettings, StorageCommand};
 use headrace_cluster::image::{Image, Topic};
 use headrace_cluster::remote::{RemoteError, Store};
 use headrace_tier::{frame, keys, Backup, Coverage, FormatError, ObjectId, TopicBackup};
+use headrace_wire::CollectOrdered;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -70,7 +71,7 @@ pub(crate) async fn newest(
         matches!(error, RemoteError::NotFound(_)) || (skips_corrupt && error.is_damage())
     };
     let listed = store.list_ids(&keys::backups(cluster)).await?;
-    let ids = BTreeSet::from_iter(listed.into_iter().chain(recorded(image, store, cluster)));
+    let ids = listed.into_iter().chain(recorded(image, store, cluster)).collect_set();
     for (skipped, &id) in ids.iter().rev().enumerate() {
         match read(store, cluster, id).await {
             Err(error) if may_skip(&error) && skipped + 1 < ids.len() => {
@@ -84,11 +85,16 @@ pub(crate) async fn newest(
 
 /// Returns the IDs of the topics that running restores read.
 pub(crate) fn restore_sources(image: &Image) -> BTreeSet<Uuid> {
-    image.topics().filter_map(|topic| Some(topic.active_restore()?.source.topic)).collect()
+    image.topics().filter_map(|topic| Some(topic.active_restore()?.source.topic)).collect_set()
 }
 
 fn deleted_topics(backup: &Backup) -> BTreeSet<Uuid> {
-    backup.topics.iter().filter(|topic| topic.deleted_ms.is_some()).map(|topic| topic.id).collect()
+    backup
+        .topics
+        .iter()
+        .filter(|topic| topic.deleted_ms.is_some())
+        .map(|topic| topic.id)
+        .collect_set()
 }
 
 fn describe(topic: &Topic) -> TopicBackup {

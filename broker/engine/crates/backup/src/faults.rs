@@ -95,7 +95,8 @@ pub(crate) fn check(service: &Arc<Service>, group: ReplicaGroupId, offset: i64) 
         if !is_known && tracked.check.as_ref().is_none_or(|check| check.is_finished()) {
             let (shared, replica) = (service.clone(), replica.clone());
             let check = async move { drop(audit::check_offset(&shared, &replica, offset).await) };
-            tracked.check = Some(service.deps.runtime.spawn(check).abort_handle());
+            tracked.check =
+                Some(headrace_env::spawn_on(&service.deps.runtime, check).abort_handle());
         }
     });
 }

@@ -1,8 +1,8 @@
 //! Requests uploads before their time: for `storage flush`, and before a topic is deleted.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
+use headrace_wire::CollectOrdered;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -26,7 +26,7 @@ pub(crate) async fn save_tails(service: &Service, topics: &[Uuid]) {
     let mut led: Vec<_> = positions.into_values().flatten().flat_map(|all| all.led).collect();
     // A deposed leader may answer too, and the last entry of a partition wins.
     led.sort_by_key(|&(_, epoch, ..)| epoch);
-    let mut waiting = BTreeMap::from_iter(led.into_iter().map(|(group, _, end, _)| (group, end)));
+    let mut waiting = led.into_iter().map(|(group, _, end, _)| (group, end)).collect_map();
     waiting.retain(|&group, &mut end| {
         let topic = image.group(group).map(|(topic, ..)| topic);
         end > 0 && topic.is_some_and(|topic| topics.contains(&topic.id) && is_uploaded(topic))

@@ -23,12 +23,12 @@ mod sweep;
 mod tracking;
 mod upload;
 
-use std::future::Future;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use headrace_coordinators::operations::Progress;
 use headrace_coordinators::{Coordinators, ServiceDeps};
+use headrace_env::BoxFuture;
 use uuid::Uuid;
 
 pub use error::BackupError;
@@ -71,67 +71,76 @@ impl Backups {
     ///
     /// # Errors
     /// If the request is malformed.
-    pub async fn handle(&self, frame: Bytes) -> Result<Bytes, String> {
-        peers::handle(&self.0, &frame).await
+    pub fn handle(&self, frame: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move { peers::handle(&self.0, &frame).await })
     }
 
     /// Probes a bucket from every live node and, unless this is a dry run, starts using it.
     ///
     /// # Errors
     /// A node cannot use the bucket, or records would be left behind in the current one.
-    pub async fn set_bucket(
+    pub fn set_bucket(
         &self,
         url: Option<String>,
         dry_run: bool,
-    ) -> Result<StorageCheck, BackupError> {
-        probe::set_bucket(&self.0, url, dry_run).await
+    ) -> BoxFuture<'_, Result<StorageCheck, BackupError>> {
+        Box::pin(probe::set_bucket(&self.0, url, dry_run))
     }
 
-    pub async fn status(&self) -> StorageStatus {
-        status::collect(&self.0).await
+    pub fn status(&self) -> BoxFuture<'_, StorageStatus> {
+        Box::pin(status::collect(&self.0))
     }
 
     /// Requests a checkpoint of everything that is committed now, or continues to wait for one.
     ///
     /// # Errors
     /// The cluster has no bucket.
-    pub async fn flush(&self, ticket: Option<FlushTicket>) -> Result<FlushProgress, BackupError> {
-        flush::flush(&self.0, ticket).await
+    pub fn flush(
+        &self,
+        ticket: Option<FlushTicket>,
+    ) -> BoxFuture<'_, Result<FlushProgress, BackupError>> {
+        Box::pin(flush::flush(&self.0, ticket))
     }
 
     /// Uploads the last records of topics that are about to be deleted. It has no deadline.
-    pub fn save_tails(&self, topics: Vec<Uuid>) -> impl Future<Output = ()> + Send + 'static {
+    pub fn save_tails(&self, topics: Vec<Uuid>) -> BoxFuture<'static, ()> {
         let service = self.0.clone();
-        async move { flush::save_tails(&service, &topics).await }
+        Box::pin(async move { flush::save_tails(&service, &topics).await })
     }
 
     /// Lists the restore points of this or another cluster.
     ///
     /// # Errors
     /// See [`BackupError`].
-    pub async fn history(&self, backup: BackupChoice) -> Result<History, BackupError> {
-        restore::history(&self.0, backup).await
+    pub fn history(&self, backup: BackupChoice) -> BoxFuture<'_, Result<History, BackupError>> {
+        Box::pin(restore::history(&self.0, backup))
     }
 
     /// Reads the records that a restore would copy, for a few seconds at most.
     ///
     /// # Errors
     /// See [`BackupError`].
-    pub async fn verify(&self, request: VerifyRequest) -> Result<VerifyProgress, BackupError> {
-        restore::verify(&self.0, request).await
+    pub fn verify(
+        &self,
+        request: VerifyRequest,
+    ) -> BoxFuture<'_, Result<VerifyProgress, BackupError>> {
+        Box::pin(restore::verify(&self.0, request))
     }
 
     /// Plans a restore and, unless this is a dry run, starts it. Repeating a request is safe.
     ///
     /// # Errors
     /// See [`BackupError`].
-    pub async fn restore(&self, request: RestoreRequest) -> Result<RestoreReport, BackupError> {
-        restore::start(&self.0, request).await
+    pub fn restore(
+        &self,
+        request: RestoreRequest,
+    ) -> BoxFuture<'_, Result<RestoreReport, BackupError>> {
+        Box::pin(restore::start(&self.0, request))
     }
 
     /// Asks the partitions of a restore for their progress.
-    pub async fn progress(&self, operation: u64) -> Progress {
-        restore::progress(&self.0, operation).await
+    pub fn progress(&self, operation: u64) -> BoxFuture<'_, Progress> {
+        Box::pin(restore::progress(&self.0, operation))
     }
 
     /// Returns Prometheus text without the final `# EOF`.

@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use headrace_cluster::clocks::ClusterTime;
 use headrace_cluster::image::Image;
-use tokio::task::{AbortHandle, JoinSet};
+use headrace_env::TaskSet;
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::service::{lock, millis, Service};
@@ -18,7 +19,7 @@ const PARTITIONS_PER_STEP: usize = 128;
 const BACKLOG_FAILURES: u32 = 3;
 
 pub(crate) async fn run(service: Arc<Service>) {
-    let (mut tasks, mut bucket) = (JoinSet::new(), (None, 0));
+    let (mut tasks, mut bucket) = (TaskSet::new(), (None, 0));
     loop {
         let image = service.node().image();
         let current = (image.storage().url.clone(), image.storage().generation);
@@ -39,7 +40,7 @@ pub(crate) async fn run(service: Arc<Service>) {
     }
 }
 
-async fn tick(service: &Arc<Service>, image: &Arc<Image>, tasks: &mut JoinSet<()>) {
+async fn tick(service: &Arc<Service>, image: &Arc<Image>, tasks: &mut TaskSet) {
     let node = service.node();
     lock(&service.tracked).retain(|&group, _| node.partition(group).is_some());
     for handles in node.partitions().chunks(PARTITIONS_PER_STEP) {
@@ -61,7 +62,7 @@ fn schedule_upload(
     service: &Arc<Service>,
     (replica, tracked): (&Replica, &mut Tracked),
     time: ClusterTime,
-    tasks: &mut JoinSet<()>,
+    tasks: &mut TaskSet,
 ) {
     let (group, offsets) = (replica.handle.group(), replica.handle.offsets());
     tracked.observe(replica, time.now_ms);
@@ -97,7 +98,7 @@ fn schedule_sweep(
     service: &Arc<Service>,
     replica: &Replica,
     tracked: &mut Tracked,
-    tasks: &mut JoinSet<()>,
+    tasks: &mut TaskSet,
 ) {
     let delay = millis(replica.image.cluster().remote_delete_delay_ms);
     if tracked.sweep.as_ref().is_some_and(|sweep| !sweep.is_finished()) {

@@ -14,11 +14,12 @@ use headrace_cluster::remote::{Archive, Store};
 use headrace_cluster::{ControllerCommand, ControllerReply, Node, NodeId, ReplicaGroupId};
 use headrace_coordinators::operations::{image_where, Operations};
 use headrace_coordinators::{Coordinators, ServiceDeps};
+use headrace_env::TaskSet;
 use headrace_tier::keys::PartitionKeys;
 use headrace_tier::{Backup, ObjectId};
+use headrace_wire::CollectOrdered;
 use serde::de::DeserializeOwned;
 use tokio::sync::{watch, Notify, Semaphore};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 use uuid::Uuid;
 
@@ -131,7 +132,7 @@ impl Service {
     /// Runs a task until the service stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         let mut stop = self.stop.subscribe();
-        self.deps.runtime.spawn(async move {
+        headrace_env::spawn_on(&self.deps.runtime, async move {
             tokio::select! {
                 biased;
                 _ = stop.wait_for(|&is_stopped| is_stopped) => {}
@@ -232,12 +233,12 @@ impl Service {
         &self,
         request: impl Fn(NodeId) -> Request,
     ) -> BTreeMap<NodeId, Result<T>> {
-        let (image, mut requests) = (self.node().image(), JoinSet::new());
+        let (image, mut requests) = (self.node().image(), TaskSet::new());
         for node in image.nodes().map(|node| node.id).filter(|&id| self.node().is_alive(id)) {
             let response = self.ask(node, &request(node));
             requests.spawn(async move { (node, response.await) });
         }
-        requests.join_all().await.into_iter().collect()
+        requests.join_all().await.into_iter().collect_map()
     }
 }
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use bytes::Bytes;
 use headrace_cluster::remote::{Archive, Located, RemoteError};
 use headrace_cluster::{Isolation, PartitionError};
+use headrace_env::TaskSet;
 use headrace_tier::{
     frame, Base, Index, Link, Manifest, ObjectBuilder, ObjectId, Pointer, Span, Uploaded,
 };
 use headrace_wire::records::batches;
 use tokio::sync::OwnedSemaphorePermit;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use crate::audit;
@@ -51,7 +51,7 @@ struct Revision<'a> {
     name: (u32, u64),
     manifest: Manifest,
     keeps_start: bool,
-    writes: JoinSet<Result<(), RemoteError>>,
+    writes: TaskSet<Result<(), RemoteError>>,
 }
 
 /// Applies retention to a partition's objects, and uploads its new records.
@@ -62,7 +62,7 @@ pub(crate) async fn revise(
     start: Start,
 ) -> Result<()> {
     let Start { manifest, name, forked_ms, epoch, adds_records, keeps_start } = start;
-    let writes = JoinSet::new();
+    let writes = TaskSet::new();
     let mut revision = Revision { service, replica, archive, name, manifest, keeps_start, writes };
     revision.apply_retention().await?;
     if adds_records && is_uploaded(&replica.topic) {

@@ -4,7 +4,7 @@ use std::error::Error as _;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use headrace_env::BucketError;
+use headrace_env::{BucketError, Threads};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, PutOptions, PutPayload};
@@ -88,7 +88,7 @@ impl Client {
         let is_demanded = NEEDS_CHECKSUM.iter().any(|code| text.contains(code));
         let settings = self.settings.as_ref().filter(|_| is_demanded);
         let settings = settings.and_then(Settings::with_checksums).ok_or(error)?;
-        let writer = tokio::task::spawn_blocking(move || settings.build()).await??;
+        let writer = Threads::Real.spawn_blocking(move || settings.build()).await??;
         writer.put_opts(&path, payload, PutOptions::default()).await?;
         self.writer.get_or_init(|| writer);
         Ok(())
@@ -119,7 +119,7 @@ impl Client {
                 folder.display()
             )),
         };
-        let checked = tokio::task::spawn_blocking(check).await?;
+        let checked = Threads::Real.spawn_blocking(check).await?;
         checked.map_err(|reason| Error::Generic { store: "directory", source: reason.into() })
     }
 

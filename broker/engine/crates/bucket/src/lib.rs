@@ -16,11 +16,10 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use futures_util::{stream, StreamExt};
-use headrace_env::{BucketError, BucketRequest, Buckets, Threads};
+use headrace_env::{BucketError, BucketRequest, Buckets, TaskSet, Threads};
 use object_store::{Error, GetOptions, PutPayload};
 use tokio::runtime::{Builder, Runtime};
 use tokio::sync::Mutex;
-use tokio::task::JoinSet;
 
 use client::Client;
 pub use location::{check_new_url, normalize_url};
@@ -49,7 +48,8 @@ impl Clients {
         }
         let (file, key) = (self.credentials_file.clone(), url.to_owned());
         let open = move || Client::open(&key, file.as_deref(), existing.as_deref());
-        let client = Arc::new(tokio::task::spawn_blocking(open).await.map_err(|e| e.to_string())??);
+        let client =
+            Arc::new(Threads::Real.spawn_blocking(open).await.map_err(|e| e.to_string())??);
         let mut clients = self.by_url.lock().await;
         if clients.len() >= MAX_CLIENTS {
             clients.clear();
@@ -87,8 +87,8 @@ impl RealBuckets {
         };
         Box::pin(async move {
             // Dropping the set cancels the request.
-            let mut task = JoinSet::new();
-            task.spawn_on(request, &handle.map_err(BucketError::Failed)?);
+            let mut task = TaskSet::new();
+            task.spawn_on(&handle.map_err(BucketError::Failed)?, request);
             let aborted = Err(BucketError::Failed("the request was aborted".to_owned()));
             task.join_next().await.and_then(Result::ok).unwrap_or(aborted)
         })

@@ -5,6 +5,7 @@
 use std::collections::BTreeMap;
 
 use arc_swap::ArcSwap;
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -44,7 +45,7 @@ impl RetentionHolds {
     }
 
     pub(crate) fn replace(&self, holds: &[RetentionHold]) {
-        let by_group: BTreeMap<_, _> = holds.iter().map(|hold| (hold.group, *hold)).collect();
+        let by_group = holds.iter().map(|hold| (hold.group, *hold)).collect_map();
         self.0.store(by_group.into());
     }
 

@@ -30,7 +30,7 @@ pub use headrace_rpc::transport::RpcTls;
 pub use image::{HostPort, Image, Listener, NodeId, ReplicaGroupId};
 pub use metrics::Metrics;
 pub use node::{
-    BoxFuture, ClusterUsage, ForwardHandler, Identity, Node, NodeUsage, ReplicaStatus, ReplicaUsage,
+    ClusterUsage, ForwardHandler, Identity, Node, NodeUsage, ReplicaStatus, ReplicaUsage,
 };
 pub use partition::reply::{AppendReplies, AppendReply};
 pub use partition::{

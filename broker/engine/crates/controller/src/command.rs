@@ -462,9 +462,10 @@ struct EnvelopeOut<'a> {
 }
 
 #[derive(Deserialize)]
-struct EnvelopeIn {
+struct EnvelopeIn<'a> {
     v: u32,
-    command: serde_json::Value,
+    #[serde(borrow)]
+    command: &'a serde_json::value::RawValue,
 }
 
 impl ControllerCommand {
@@ -497,7 +498,7 @@ impl ControllerCommand {
                 ),
             );
         }
-        serde_json::from_value(envelope.command).map_err(invalid)
+        serde_json::from_slice(envelope.command.get().as_bytes()).map_err(invalid)
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +75,7 @@ pub fn assess(image: &Image, down_ms: &BTreeMap<NodeId, i64>) -> Vec<NodeHealing
     let is_member = |id: &&NodeId| image.node(**id).is_some_and(|node| !node.decommissioning);
     // All replicas of each node, and whether any has a majority elsewhere to rebuild it from.
     let mut held: BTreeMap<NodeId, (usize, bool)> =
-        down_ms.keys().filter(is_member).map(|&id| (id, (0, false))).collect();
+        down_ms.keys().filter(is_member).map(|&id| (id, (0, false))).collect_map();
     if held.is_empty() {
         return Vec::new();
     }

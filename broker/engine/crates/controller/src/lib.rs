@@ -13,6 +13,7 @@ pub mod healing;
 pub mod health;
 pub mod image;
 pub mod internal_topics;
+pub mod json;
 mod layout;
 mod link_changes;
 mod link_handovers;

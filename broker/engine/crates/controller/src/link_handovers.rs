@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 use super::command::{NewTopic, OwnershipChange, TopicRef};
@@ -69,7 +70,7 @@ impl State {
     }
 
     pub(super) fn apply_reports(&mut self, reports: Vec<Report>) {
-        let links: BTreeSet<_> = reports.into_iter().filter_map(|r| self.apply_report(r)).collect();
+        let links = reports.into_iter().filter_map(|r| self.apply_report(r)).collect_set();
         links.iter().for_each(|link| self.hand_over_access(link));
     }
 
@@ -214,7 +215,7 @@ impl State {
     fn unchanged(&self, topics: Vec<(Uuid, u64)>) -> BTreeSet<Uuid> {
         let current = |id| Some(self.image.topic_by_id(id)?.mirror.as_ref()?.version);
         let unchanged = topics.into_iter().filter(|&(id, version)| current(id) == Some(version));
-        unchanged.map(|(id, _)| id).collect()
+        unchanged.map(|(id, _)| id).collect_set()
     }
 
     fn resync(
@@ -263,7 +264,7 @@ impl State {
             self.image.put_topic(Topic { mirror: Some(mirror), ..Topic::clone(&topic) });
         }
         let link = self.link_mut(name)?;
-        let copied = BTreeSet::from_iter(link.copied.drain(..).chain(copied));
+        let copied = link.copied.drain(..).chain(copied).collect_set();
         (link.copied, link.paused) = (copied.into_iter().collect(), false);
         link.local_access.clear();
         Ok(())

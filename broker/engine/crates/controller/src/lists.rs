@@ -4,6 +4,7 @@
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
 
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -219,7 +220,7 @@ pub fn node_loads(
         .image()
         .nodes()
         .map(|n| (n.id, NodeLoad { node_id: n.id, ..NodeLoad::default() }))
-        .collect();
+        .collect_map();
     for topic in view.image().topics() {
         for partition in &topic.partitions {
             let (leadership, in_sync) = in_sync(view, partition.group, &partition.replicas);

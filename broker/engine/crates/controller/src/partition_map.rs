@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -60,7 +61,7 @@ pub fn partition_map(
 ) -> PartitionMap {
     let nodes: Vec<NodeId> = view.image().nodes().map(|node| node.id).collect();
     let positions: BTreeMap<NodeId, usize> =
-        nodes.iter().enumerate().map(|(position, id)| (*id, position)).collect();
+        nodes.iter().enumerate().map(|(position, id)| (*id, position)).collect_map();
     let topics: Vec<_> = view.image().topics().filter(|topic| is_visible(&topic.name)).collect();
     let total: usize = topics.iter().map(|topic| topic.partitions.len()).sum();
     let per_column = total.div_ceil(max_columns.max(1)).max(1);

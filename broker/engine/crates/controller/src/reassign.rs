@@ -1,8 +1,9 @@
 //! Partition reassignment. The controller records only the target and its completion. The partition
 //! leader performs the membership changes (`shard/members.rs`).
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+
+use headrace_wire::CollectOrdered;
 
 use super::command::{ControllerReply, Reassignment, TopicRef};
 use super::error::{reject, ControllerError, ErrorCode};
@@ -98,7 +99,7 @@ impl State {
 
     fn count_racks(&self, replicas: &[NodeId]) -> usize {
         let nodes = replicas.iter().filter_map(|&id| self.image.node(id));
-        nodes.map(|node| node.rack.as_ref().ok_or(node.id)).collect::<BTreeSet<_>>().len()
+        nodes.map(|node| node.rack.as_ref().ok_or(node.id)).collect_set().len()
     }
 
     pub(super) fn finish_reassignment(

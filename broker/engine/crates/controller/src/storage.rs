@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use headrace_tier::ObjectId;
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 use super::access::Roles;
@@ -59,7 +60,7 @@ impl SavedSettings {
             match current.get(key) {
                 Some(users) if key == SUPER_USERS => {
                     let all = users.split(';').chain(value.split(';'));
-                    let all: BTreeSet<_> = all.filter(|user| !user.is_empty()).collect();
+                    let all = all.filter(|user| !user.is_empty()).collect_set();
                     merged.insert(key.clone(), Vec::from_iter(all).join(";"));
                 }
                 Some(_) if PROTECTED.contains(&key.as_str()) => {}
@@ -202,7 +203,8 @@ impl State {
             Arc::make_mut(&mut image.roles).entry(role).or_default().extend(members);
         }
         // An existing user keeps only the password that it has now, whatever the mechanism.
-        let existing: BTreeSet<String> = image.scram.keys().map(|(user, _)| user.clone()).collect();
+        let existing: BTreeSet<String> =
+            image.scram.keys().map(|(user, _)| user.clone()).collect_set();
         let users = settings.scram.into_iter().filter(|((user, _), _)| !existing.contains(user));
         Arc::make_mut(&mut image.scram).extend(users);
         for (context, id) in settings.schema_ids {

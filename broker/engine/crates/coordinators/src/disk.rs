@@ -9,9 +9,9 @@ use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use headrace_cluster::{Isolation, PartitionError, PartitionHandle, ReadResult};
-use headrace_env::Threads;
+use headrace_env::{Task, Threads};
 use tokio::sync::{oneshot, Semaphore};
-use tokio::task::{JoinError, JoinHandle};
+use tokio::task::JoinError;
 
 /// Parallel reads improve disk throughput. A larger host runs one per core.
 const CLIENT_READS: usize = 8;
@@ -68,9 +68,7 @@ impl DiskReads {
             }
         };
         match local {
-            Err(PartitionError::Evicted) => {
-                Box::pin(handle.read_remote(offset, max_bytes, isolation)).await
-            }
+            Err(PartitionError::Evicted) => handle.read_remote(offset, max_bytes, isolation).await,
             local => local,
         }
     }
@@ -92,7 +90,7 @@ impl DiskReads {
         &self,
         permit: impl Send + 'static,
         read: impl FnOnce() -> T + Send + 'static,
-    ) -> JoinHandle<T> {
+    ) -> Task<T> {
         self.threads.spawn_blocking(move || {
             let _permit = permit;
             read()

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use headrace_cluster::controller::names::CONSUMER_OFFSETS;
 use headrace_cluster::image::Image;
 use headrace_cluster::NodeId;
+use headrace_env::BoxFuture;
 use headrace_groups::records::Record;
 use headrace_groups::share::ShareGroups;
 use headrace_groups::{
@@ -159,22 +160,25 @@ impl GroupCoordinators {
         (listed, error)
     }
 
-    pub(crate) async fn send(
-        &self,
-        jobs: &JobSender<Groups>,
-        caller: &Caller,
+    pub(crate) fn send<'a>(
+        &'a self,
+        jobs: &'a JobSender<Groups>,
+        caller: &'a Caller,
         request: Request,
-    ) -> Response {
-        let not_coordinator = request.error_response(caller.api_version, ErrorCode::NotCoordinator);
-        let group_request = GroupRequest {
-            version: caller.api_version,
-            client_id: caller.client_id.to_string(),
-            client_host: caller.client_host.to_string(),
-            uuid: headrace_cluster::identity::random_uuid(self.0.env.random.as_ref()),
-            topic_filter: caller.topic_filter.clone(),
-            request,
-        };
-        super::send(jobs, group_request).await.unwrap_or(not_coordinator)
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let not_coordinator =
+                request.error_response(caller.api_version, ErrorCode::NotCoordinator);
+            let group_request = GroupRequest {
+                version: caller.api_version,
+                client_id: caller.client_id.to_string(),
+                client_host: caller.client_host.to_string(),
+                uuid: headrace_cluster::identity::random_uuid(self.0.env.random.as_ref()),
+                topic_filter: caller.topic_filter.clone(),
+                request,
+            };
+            super::send(jobs, group_request).await.unwrap_or(not_coordinator)
+        })
     }
 }
 

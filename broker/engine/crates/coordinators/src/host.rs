@@ -6,12 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_cluster::clocks::ClusterTime;
-use headrace_cluster::{BoxFuture, Node};
-use headrace_env::{Clock, Moment};
+use headrace_cluster::Node;
+use headrace_env::{BoxFuture, Clock, Moment, Task, TaskSet};
 use headrace_wire::ErrorCode;
 use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch as flag};
-use tokio::task::{JoinHandle, JoinSet};
 
 use crate::disk::DiskReads;
 use crate::load::{load, LoadError};
@@ -41,8 +40,8 @@ pub(crate) enum Job<M: StateMachine> {
 pub(crate) type JobSender<M> = mpsc::Sender<Job<M>>;
 
 /// Runs a state machine's work outside its partition, given the coordinator's leader epoch.
-pub(crate) type Worker<M> =
-    dyn Fn(i32, <M as StateMachine>::Work) -> BoxFuture<<M as StateMachine>::Event> + Send + Sync;
+pub(crate) type Worker<M> = dyn Fn(i32, <M as StateMachine>::Work) -> WorkFuture<M> + Send + Sync;
+type WorkFuture<M> = BoxFuture<'static, <M as StateMachine>::Event>;
 
 /// A handle to a coordinator task. Dropping it does not stop the task; call `stop`.
 pub(crate) struct Host<M: StateMachine> {
@@ -50,7 +49,7 @@ pub(crate) struct Host<M: StateMachine> {
     jobs: JobSender<M>,
     ready: Arc<AtomicBool>,
     stop: flag::Sender<bool>,
-    task: JoinHandle<()>,
+    task: Task,
 }
 
 /// A source of configuration and of the cluster's time, polled on every iteration.
@@ -127,7 +126,7 @@ impl<M: StateMachine> Host<M> {
         let ready = Arc::new(AtomicBool::new(false));
         let epoch = params.epoch;
         let host_task = HostTask { queue, stopped, ready: Arc::clone(&ready) };
-        let task = runtime.spawn(async move {
+        let task = headrace_env::spawn_on(runtime, async move {
             if let Some(previous) = previous {
                 previous.stop();
                 // Any panic has already been logged.
@@ -225,7 +224,7 @@ impl<M: StateMachine> HostTask<M> {
             writer: Writer::new(max_batch_bytes),
             epoch,
             worker,
-            work: JoinSet::new(),
+            work: TaskSet::new(),
             needs_reload: false,
         };
         let effects = active.coordinator.loaded(clock.now_ms());
@@ -313,7 +312,7 @@ struct ActiveCoordinator<M: StateMachine> {
     epoch: i32,
     worker: Arc<Worker<M>>,
     /// Aborted when the host exits.
-    work: JoinSet<M::Event>,
+    work: TaskSet<M::Event>,
     needs_reload: bool,
 }
 

@@ -141,7 +141,7 @@ impl<M: StateMachine> HostSet<M> {
             hosts: RwLock::new(HashMap::new()),
             stop: flag::channel(false).0,
         });
-        runtime.spawn(watch::run(Arc::clone(&shared)));
+        headrace_env::spawn_on(&runtime, watch::run(Arc::clone(&shared)));
         shared
     }
 

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use headrace_cluster::image::{Image, Topic};
+use headrace_env::BoxFuture;
 use headrace_groups::{Request, Response};
 use headrace_wire::messages::offset_commit::{
     OffsetCommitRequestTopic, OffsetCommitResponsePartition, OffsetCommitResponseTopic,
@@ -71,37 +72,39 @@ impl GroupCoordinators {
     }
 
     /// Returns the committed offsets of the groups and topics that `authorize` allows.
-    pub async fn offset_fetch(
-        &self,
+    pub fn offset_fetch<'a>(
+        &'a self,
         caller: Caller,
         request: OffsetFetchRequest,
-        authorize: AuthorizeDescribe<'_>,
-    ) -> OffsetFetchResponse {
-        let (stable, checked) = (request.require_stable, &mut BTreeMap::new());
-        if caller.api_version < MULTIPLE_GROUPS_SINCE {
-            let version = caller.api_version;
-            let topics = request.topics.map(|topics| {
-                let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
-                    name: topic.name,
-                    partition_indexes: topic.partition_indexes,
-                    ..Default::default()
+        authorize: AuthorizeDescribe<'a>,
+    ) -> BoxFuture<'a, OffsetFetchResponse> {
+        Box::pin(async move {
+            let (stable, checked) = (request.require_stable, &mut BTreeMap::new());
+            if caller.api_version < MULTIPLE_GROUPS_SINCE {
+                let version = caller.api_version;
+                let topics = request.topics.map(|topics| {
+                    let topics = topics.into_iter().map(|topic| OffsetFetchRequestTopics {
+                        name: topic.name,
+                        partition_indexes: topic.partition_indexes,
+                        ..Default::default()
+                    });
+                    topics.collect()
                 });
-                topics.collect()
-            });
-            let group = OffsetFetchRequestGroup {
-                group_id: request.group_id,
-                topics,
-                ..Default::default()
-            };
-            let requested = group.topics.clone().unwrap_or_default();
-            let fetched = self.fetch_group(&caller, group, stable, checked, authorize).await;
-            return flatten(version, requested, fetched);
-        }
-        let mut groups = Vec::with_capacity(request.groups.len());
-        for group in request.groups {
-            groups.push(self.fetch_group(&caller, group, stable, checked, authorize).await);
-        }
-        OffsetFetchResponse { groups, ..Default::default() }
+                let group = OffsetFetchRequestGroup {
+                    group_id: request.group_id,
+                    topics,
+                    ..Default::default()
+                };
+                let requested = group.topics.clone().unwrap_or_default();
+                let fetched = self.fetch_group(&caller, group, stable, checked, authorize).await;
+                return flatten(version, requested, fetched);
+            }
+            let mut groups = Vec::with_capacity(request.groups.len());
+            for group in request.groups {
+                groups.push(self.fetch_group(&caller, group, stable, checked, authorize).await);
+            }
+            OffsetFetchResponse { groups, ..Default::default() }
+        })
     }
 
     async fn fetch_group(

@@ -13,8 +13,7 @@ use headrace_cluster::controller::operations::{
     superseded, Operation, OperationKind, Phase, Runner, Step, Task, SINCE_LEVEL,
 };
 use headrace_cluster::{ControllerCommand, ControllerError, Image, Node};
-use headrace_env::Env;
-use tokio::task::JoinSet;
+use headrace_env::{Env, TaskSet};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
@@ -117,7 +116,7 @@ impl Operations {
         F: Future<Output = Result<(), Failure>> + Send,
     {
         let is_due = |o: &Operation| o.is_running() && kinds.contains(&o.task.kind);
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::new();
         loop {
             while tasks.try_join_next().is_some() {}
             let image = image_where(&self.node, |i| i.operations().iter().any(is_due)).await;

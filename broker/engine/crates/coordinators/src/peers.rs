@@ -5,14 +5,16 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_cluster::{BoxFuture, ForwardError, Node, NodeId};
+use headrace_cluster::{ForwardError, Node, NodeId};
+use headrace_env::{BoxFuture, TaskSet};
 use headrace_wire::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData,
 };
 use headrace_wire::messages::{ProduceRequest, RequestHeader, ResponseHeader};
-use headrace_wire::{api, DecodeError, EncodeError, Message, Reader, Request, Str, Writer};
+use headrace_wire::{
+    api, AnyRequest, AnyResponse, DecodeError, EncodeError, Reader, Request, Str, Writer,
+};
 use tokio::runtime::Handle;
-use tokio::task::JoinSet;
 
 const TIMEOUT: Duration = Duration::from_secs(15);
 /// How long a batch may take to be committed.
@@ -24,7 +26,7 @@ const LENGTH_BYTES: usize = 4;
 
 /// Handles a request frame (header and body, without the length prefix).
 pub trait PeerHandler: Send + Sync {
-    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>>;
+    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<'static, Result<Bytes, String>>;
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -61,9 +63,9 @@ impl Peers {
         }
         let local = Arc::clone(&self.local);
         self.node.on_forward(Box::new(move |frame| {
-            // Dropping the future drops the `JoinSet`, which aborts the task.
-            let mut task = JoinSet::new();
-            task.spawn_on(handle_locally(&local, frame), &runtime);
+            // Dropping the future drops the `TaskSet`, which aborts the task.
+            let mut task = TaskSet::new();
+            task.spawn_on(&runtime, handle_locally(&local, frame));
             Box::pin(async move {
                 let aborted = Err("the request was aborted".to_owned());
                 task.join_next().await.and_then(Result::ok).unwrap_or(aborted)
@@ -97,37 +99,59 @@ impl Peers {
         request: &Q,
         timeout: Duration,
     ) -> Result<Q::Response, PeerError> {
-        let mut out = Writer::new();
-        out.put(user_prefix);
-        let header = RequestHeader {
-            request_api_key: Q::KEY as i16,
-            request_api_version: version,
-            correlation_id: 0,
-            client_id: None,
-        };
-        header.encode(&mut out, api::request_header_version(Q::KEY, version))?;
-        request.encode(&mut out, version)?;
-        let mut body = Reader::new(self.send_frame(node, out.into_bytes(), timeout).await?);
-        ResponseHeader::decode(&mut body, api::response_header_version(Q::KEY, version))?;
-        Ok(Q::Response::decode(&mut body, version)?)
+        self.exchange(user_prefix, node, version, request, timeout).await.map(AnyResponse::of::<Q>)
+    }
+
+    /// Like [`Self::send_as`], for a request of any API.
+    ///
+    /// # Errors
+    /// See [`Self::send`].
+    pub fn exchange<'a>(
+        &'a self,
+        user_prefix: &'a [u8],
+        node: NodeId,
+        version: i16,
+        request: &'a dyn AnyRequest,
+        timeout: Duration,
+    ) -> BoxFuture<'a, Result<AnyResponse, PeerError>> {
+        Box::pin(async move {
+            let mut out = Writer::new();
+            out.put(user_prefix);
+            let header = RequestHeader {
+                request_api_key: request.key() as i16,
+                request_api_version: version,
+                correlation_id: 0,
+                client_id: None,
+            };
+            header.encode(&mut out, api::request_header_version(request.key(), version))?;
+            request.encode_body(&mut out, version)?;
+            let mut body = Reader::new(self.send_frame(node, out.into_bytes(), timeout).await?);
+            ResponseHeader::decode(
+                &mut body,
+                api::response_header_version(request.key(), version),
+            )?;
+            Ok(request.decode_response(&mut body, version)?)
+        })
     }
 
     /// Sends a frame to the [`PeerHandler`] of `node`.
     ///
     /// # Errors
     /// See [`Self::send`].
-    pub async fn send_frame(
+    pub fn send_frame(
         &self,
         node: NodeId,
         frame: Bytes,
         timeout: Duration,
-    ) -> Result<Bytes, PeerError> {
-        if self.node.node_id() == Some(node) {
-            return handle_locally(&self.local, frame).await.map_err(PeerError::NoResponse);
-        }
-        self.node.forward(node, frame, timeout).await.map_err(|error| match error {
-            ForwardError::NotSent(reason) => PeerError::NotSent(reason),
-            ForwardError::Unknown(reason) => PeerError::NoResponse(reason),
+    ) -> BoxFuture<'_, Result<Bytes, PeerError>> {
+        Box::pin(async move {
+            if self.node.node_id() == Some(node) {
+                return handle_locally(&self.local, frame).await.map_err(PeerError::NoResponse);
+            }
+            self.node.forward(node, frame, timeout).await.map_err(|error| match error {
+                ForwardError::NotSent(reason) => PeerError::NotSent(reason),
+                ForwardError::Unknown(reason) => PeerError::NoResponse(reason),
+            })
         })
     }
 
@@ -145,38 +169,40 @@ impl Peers {
     }
 
     /// Like [`Self::write`], for any partition.
-    pub(crate) async fn write_partition(
-        &self,
+    pub(crate) fn write_partition<'a>(
+        &'a self,
         leader: NodeId,
-        topic: &str,
+        topic: &'a str,
         index: i32,
         batch: Bytes,
-    ) -> Result<PartitionProduceResponse, PeerError> {
-        let partition = PartitionProduceData { index, records: Some(batch.into()) };
-        let topic = TopicProduceData {
-            name: Str::from(topic),
-            partition_data: vec![partition],
-            ..Default::default()
-        };
-        let request = ProduceRequest {
-            transactional_id: None,
-            acks: -1,
-            timeout_ms: WRITE_TIMEOUT_MS,
-            topic_data: vec![topic],
-        };
-        let response = self.send(leader, PRODUCE_VERSION, &request).await?;
-        let mut partitions =
-            response.responses.into_iter().flat_map(|topic| topic.partition_responses);
-        partitions
-            .next()
-            .ok_or_else(|| PeerError::NoResponse("the topic is missing from the reply".to_owned()))
+    ) -> BoxFuture<'a, Result<PartitionProduceResponse, PeerError>> {
+        Box::pin(async move {
+            let partition = PartitionProduceData { index, records: Some(batch.into()) };
+            let topic = TopicProduceData {
+                name: Str::from(topic),
+                partition_data: vec![partition],
+                ..Default::default()
+            };
+            let request = ProduceRequest {
+                transactional_id: None,
+                acks: -1,
+                timeout_ms: WRITE_TIMEOUT_MS,
+                topic_data: vec![topic],
+            };
+            let response = self.send(leader, PRODUCE_VERSION, &request).await?;
+            let mut partitions =
+                response.responses.into_iter().flat_map(|topic| topic.partition_responses);
+            partitions.next().ok_or_else(|| {
+                PeerError::NoResponse("the topic is missing from the reply".to_owned())
+            })
+        })
     }
 }
 
 fn handle_locally(
     local: &OnceLock<Weak<dyn PeerHandler>>,
     frame: Bytes,
-) -> BoxFuture<Result<Bytes, String>> {
+) -> BoxFuture<'static, Result<Bytes, String>> {
     match local.get().and_then(Weak::upgrade) {
         Some(service) => service.handle(frame),
         None => Box::pin(async { Err("this node is starting or stopping".to_owned()) }),

@@ -28,7 +28,7 @@ impl ProducerIds {
     /// Keeps a reserve until the result is dropped.
     pub fn start(node: &Node, runtime: &Handle) -> Arc<ProducerIds> {
         let ids = Arc::default();
-        runtime.spawn(keep_reserve(Arc::downgrade(&ids), node.clone()));
+        headrace_env::spawn_on(runtime, keep_reserve(Arc::downgrade(&ids), node.clone()));
         ids
     }
 

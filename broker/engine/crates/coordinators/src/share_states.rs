@@ -40,7 +40,7 @@ impl ShareCoordinators {
     pub fn start(deps: ServiceDeps) -> ShareCoordinators {
         let worker = Arc::new(|_, work: Infallible| match work {});
         let hosts = HostSet::start(SHARE_GROUP_STATE, deps, worker);
-        hosts.runtime.spawn(prune_logs(Arc::clone(&hosts)));
+        headrace_env::spawn_on(&hosts.runtime, prune_logs(Arc::clone(&hosts)));
         ShareCoordinators(hosts)
     }
 

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use headrace_cluster::PartitionHandle;
+use headrace_env::Task;
 use tokio::runtime::Handle;
 use tokio::sync::watch;
-use tokio::task::JoinHandle;
 
 use crate::disk::DiskReads;
 use crate::load::Replay;
@@ -21,13 +21,17 @@ const RETRY_BACKOFF: Duration = Duration::from_secs(3);
 pub(crate) struct Standby<M> {
     log: PartitionHandle,
     stop: watch::Sender<()>,
-    task: JoinHandle<Option<Replay<M>>>,
+    task: Task<Option<Replay<M>>>,
 }
 
 impl<M: StateMachine> Standby<M> {
     pub fn start(log: PartitionHandle, empty: M, disk: Arc<DiskReads>, runtime: &Handle) -> Self {
         let (stop, stopped) = watch::channel(());
-        Standby { task: runtime.spawn(follow(log.clone(), empty, disk, stopped)), log, stop }
+        Standby {
+            task: headrace_env::spawn_on(runtime, follow(log.clone(), empty, disk, stopped)),
+            log,
+            stop,
+        }
     }
 
     /// Returns false if it has failed, or if the replica has been reopened.

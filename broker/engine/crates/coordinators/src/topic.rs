@@ -10,7 +10,7 @@ use headrace_cluster::controller::names::{
 use headrace_cluster::controller::{self, ControllerCommand, ControllerReply};
 use headrace_cluster::image::Image;
 use headrace_cluster::{identity, Node, NodeId};
-use headrace_env::Env;
+use headrace_env::{BoxFuture, Env};
 use headrace_wire::ErrorCode;
 use tokio::sync::Mutex;
 
@@ -57,29 +57,33 @@ impl InternalTopic {
     /// # Errors
     /// `COORDINATOR_NOT_AVAILABLE` while the topic cannot be created or its partition has no
     /// leader.
-    pub async fn find(&self, key: &str) -> Result<NodeId, ErrorCode> {
-        self.ensure_exists().await?;
-        self.leader(key).await
+    pub fn find<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<NodeId, ErrorCode>> {
+        Box::pin(async move {
+            self.ensure_exists().await?;
+            self.leader(key).await
+        })
     }
 
     /// Returns the leader of the partition for `key`, waiting briefly for an election.
-    pub async fn leader(&self, key: &str) -> Result<NodeId, ErrorCode> {
-        let (node, topic) = (&self.node, self.name);
-        let deadline = tokio::time::Instant::now() + LEADER_WAIT;
-        loop {
-            let image = node.image();
-            let partition = partition_for_key(&image, topic, key);
-            let partition = partition.ok_or(ErrorCode::CoordinatorNotAvailable)?;
-            let metadata = image.partition(topic, partition);
-            let leader = metadata.and_then(|metadata| node.leader(metadata.group));
-            match leader.filter(|info| node.is_alive(info.leader)) {
-                Some(info) => return Ok(info.leader),
-                None if tokio::time::Instant::now() >= deadline || !node.has_quorum() => {
-                    return Err(ErrorCode::CoordinatorNotAvailable);
+    pub fn leader<'a>(&'a self, key: &'a str) -> BoxFuture<'a, Result<NodeId, ErrorCode>> {
+        Box::pin(async move {
+            let (node, topic) = (&self.node, self.name);
+            let deadline = tokio::time::Instant::now() + LEADER_WAIT;
+            loop {
+                let image = node.image();
+                let partition = partition_for_key(&image, topic, key);
+                let partition = partition.ok_or(ErrorCode::CoordinatorNotAvailable)?;
+                let metadata = image.partition(topic, partition);
+                let leader = metadata.and_then(|metadata| node.leader(metadata.group));
+                match leader.filter(|info| node.is_alive(info.leader)) {
+                    Some(info) => return Ok(info.leader),
+                    None if tokio::time::Instant::now() >= deadline || !node.has_quorum() => {
+                        return Err(ErrorCode::CoordinatorNotAvailable);
+                    }
+                    None => tokio::time::sleep(LEADER_POLL).await,
                 }
-                None => tokio::time::sleep(LEADER_POLL).await,
             }
-        }
+        })
     }
 
     /// Creates the topic from the cluster's properties if it does not exist.

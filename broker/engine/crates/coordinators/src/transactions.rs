@@ -8,6 +8,7 @@ use bytes::Bytes;
 use headrace_cluster::controller::names::TRANSACTION_STATE;
 use headrace_cluster::image::Image;
 use headrace_cluster::{Node, NodeId};
+use headrace_env::{BoxFuture, TaskSet};
 use headrace_txn::{
     Config, Coordinator, Horizon, Markers, Partitions, Producer, Request, Response, WriteError,
 };
@@ -45,7 +46,7 @@ impl TransactionCoordinators {
         let (node, peers) = (deps.node.clone(), deps.peers.clone());
         let worker = Arc::new(move |epoch, markers| {
             let writing = write_markers(node.clone(), peers.clone(), epoch, markers);
-            Box::pin(writing) as headrace_cluster::BoxFuture<MarkersWritten>
+            Box::pin(writing) as BoxFuture<'static, MarkersWritten>
         });
         TransactionCoordinators(HostSet::start(TRANSACTION_STATE, deps, worker))
     }
@@ -61,49 +62,57 @@ impl TransactionCoordinators {
     }
 
     /// Routes a request to its transactional ID's coordinator on this node.
-    pub async fn route(&self, request: Request) -> Response {
-        match self.0.jobs_for(request.transactional_id().unwrap_or_default()) {
-            Ok(jobs) => {
-                let not_coordinator = Response::Rejected(ErrorCode::NotCoordinator);
-                super::send(&jobs, request).await.unwrap_or(not_coordinator)
+    pub fn route(&self, request: Request) -> BoxFuture<'_, Response> {
+        Box::pin(async move {
+            match self.0.jobs_for(request.transactional_id().unwrap_or_default()) {
+                Ok(jobs) => {
+                    let not_coordinator = Response::Rejected(ErrorCode::NotCoordinator);
+                    super::send(&jobs, request).await.unwrap_or(not_coordinator)
+                }
+                Err(code) => Response::Rejected(code),
             }
-            Err(code) => Response::Rejected(code),
-        }
+        })
     }
 
     /// Returns the horizon and leader epoch of a partition's coordinator, if it serves here.
-    pub async fn horizon(&self, partition: i32) -> Option<(Horizon, i32)> {
-        let (jobs, epoch) = {
-            let hosts = self.0.hosts.read().unwrap_or_else(std::sync::PoisonError::into_inner);
-            let host = hosts.get(&partition)?;
-            (host.jobs().ok()?, host.epoch)
-        };
-        match super::send(&jobs, Request::Horizon).await? {
-            Response::Horizon(horizon) => Some((horizon, epoch)),
-            _ => None,
-        }
+    pub fn horizon(&self, partition: i32) -> BoxFuture<'_, Option<(Horizon, i32)>> {
+        Box::pin(async move {
+            let (jobs, epoch) = {
+                let hosts = self.0.hosts.read().unwrap_or_else(std::sync::PoisonError::into_inner);
+                let host = hosts.get(&partition)?;
+                (host.jobs().ok()?, host.epoch)
+            };
+            match super::send(&jobs, Request::Horizon).await? {
+                Response::Horizon(horizon) => Some((horizon, epoch)),
+                _ => None,
+            }
+        })
     }
 
     /// Returns the transactional IDs that this node coordinates.
     ///
     /// # Errors
     /// `COORDINATOR_LOAD_IN_PROGRESS` while a partition loads.
-    pub async fn list(&self) -> Result<Vec<headrace_txn::TransactionListing>, ErrorCode> {
-        let mut transactions = Vec::new();
-        for jobs in self.0.all_jobs() {
-            match jobs {
-                Ok(jobs) => {
-                    if let Some(Response::List(listed)) = super::send(&jobs, Request::List).await {
-                        transactions.extend(listed);
+    pub fn list(&self) -> BoxFuture<'_, Result<Vec<headrace_txn::TransactionListing>, ErrorCode>> {
+        Box::pin(async move {
+            let mut transactions = Vec::new();
+            for jobs in self.0.all_jobs() {
+                match jobs {
+                    Ok(jobs) => {
+                        if let Some(Response::List(listed)) =
+                            super::send(&jobs, Request::List).await
+                        {
+                            transactions.extend(listed);
+                        }
                     }
+                    // Leadership just moved, so the new leader lists these transactions.
+                    Err(ErrorCode::NotCoordinator) => {}
+                    Err(code) => return Err(code),
                 }
-                // Leadership just moved, so the new leader lists these transactions.
-                Err(ErrorCode::NotCoordinator) => {}
-                Err(code) => return Err(code),
             }
-        }
-        transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
-        Ok(transactions)
+            transactions.sort_by(|a, b| a.transactional_id.cmp(&b.transactional_id));
+            Ok(transactions)
+        })
     }
 }
 
@@ -231,7 +240,7 @@ async fn write_markers(node: Node, peers: Peers, epoch: i32, markers: Markers) -
                 markers.decided_ms,
             )
         });
-        let mut tasks = tokio::task::JoinSet::new();
+        let mut tasks = TaskSet::new();
         requests.for_each(|request| {
             tasks.spawn(request);
         });

@@ -120,7 +120,7 @@ impl TopicTracker {
             let Some(event) = M::topics_deleted(&deleted) else { return };
             let queue = host.queue();
             // A full queue must not block the watcher. Sending fails only if the host has exited.
-            shared.runtime.spawn(async move {
+            headrace_env::spawn_on(&shared.runtime, async move {
                 let _ = queue.send(Job::Event(event)).await;
             });
         }

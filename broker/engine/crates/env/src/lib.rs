@@ -15,6 +15,7 @@ mod page_cache;
 mod parallel;
 mod real;
 pub mod sim;
+mod task;
 mod text;
 mod threads;
 
@@ -25,6 +26,7 @@ pub use descriptors::Descriptor;
 pub use disk::{Disk, DiskFile, FileTimes, OpenMode, Space, DIRECT_BLOCK_BYTES};
 pub use network::{Connecting, Connection, Listener, Network, OnClose, RealNetwork, Socket};
 pub use real::{RealClock, RealDisk, RealRandom};
+pub use task::{spawn, spawn_on, BoxFuture, Task, TaskSet};
 pub use text::read_text;
 pub use threads::Threads;
 

@@ -2,12 +2,12 @@
 
 use std::future::Future;
 use std::io;
-use std::pin::pin;
+use std::pin::{pin, Pin};
 use std::sync::Arc;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use tokio::task::JoinHandle;
+use crate::task::{self, Task};
 
 /// Runs blocking work on threads or, in a simulation, as tasks of the current Tokio runtime.
 #[derive(Clone, Default)]
@@ -42,12 +42,16 @@ impl Threads {
     pub fn spawn_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
-    ) -> JoinHandle<T> {
+    ) -> Task<T> {
+        self.spawn_boxed(Box::new(work))
+    }
+
+    fn spawn_boxed<T: Send + 'static>(&self, work: Box<dyn FnOnce() -> T + Send>) -> Task<T> {
         if !self.is_simulated() {
-            return tokio::task::spawn_blocking(work);
+            return task::spawn_blocking(work);
         }
         let threads = self.clone();
-        tokio::spawn(async move {
+        task::spawn(async move {
             threads.simulate_latency().await;
             work()
         })
@@ -63,7 +67,7 @@ impl Threads {
         start: impl FnOnce() -> F + Send + 'static,
     ) -> io::Result<()> {
         if self.is_simulated() {
-            tokio::task::spawn_local(start());
+            spawn_local(Box::pin(start()));
             return Ok(());
         }
         let run = move || {
@@ -79,4 +83,9 @@ impl Threads {
             tokio::time::sleep(latency()).await;
         }
     }
+}
+
+#[inline(never)]
+fn spawn_local(event_loop: Pin<Box<dyn Future<Output = ()>>>) {
+    tokio::task::spawn_local(event_loop);
 }

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headrace_wire::CollectOrdered;
+
 use crate::record::tombstone;
 use crate::records::{offset_key, OffsetValue, Record};
 
@@ -103,7 +105,7 @@ impl Offsets {
     /// Returns every partition with a committed offset or an in-flight write.
     pub(crate) fn topic_partitions(&self) -> BTreeSet<TopicPartition> {
         let committed = self.iter().map(|(topic, partition, _)| (topic.to_owned(), partition));
-        committed.chain(self.writing.keys().cloned()).collect()
+        committed.chain(self.writing.keys().cloned()).collect_set()
     }
 
     /// Returns the partitions that match `predicate` and have no write in flight.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bytes::{BufMut, Bytes, BytesMut};
-use headrace_wire::{DecodeError, Message, Reader};
+use headrace_wire::{CollectOrdered, DecodeError, Message, Reader};
 
 /// A record of a coordinator topic.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -92,5 +92,5 @@ pub(crate) fn with_epochs(
     member_epoch: i32,
 ) -> BTreeMap<i32, i32> {
     let epochs = epochs.unwrap_or_default().iter().copied().chain(std::iter::repeat(member_epoch));
-    partitions.iter().copied().zip(epochs).collect()
+    partitions.iter().copied().zip(epochs).collect_map()
 }

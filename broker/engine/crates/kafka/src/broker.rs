@@ -4,13 +4,13 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use headrace_access::{Access, Audit, Authenticator, Kerberos, PrincipalMapper, QuotaManager};
-use headrace_cluster::{BoxFuture, Node};
+use headrace_cluster::Node;
 use headrace_coordinators::share::ShareService;
 use headrace_coordinators::{
     Coordinators, DiskReads, GroupCoordinators, Peers, ProducerIds, ServiceDeps,
     TransactionCoordinators,
 };
-use headrace_env::Env;
+use headrace_env::{BoxFuture, Env};
 use headrace_links::Links;
 use uuid::Uuid;
 
@@ -23,7 +23,7 @@ use crate::schema_checks::SchemaChecks;
 use crate::telemetry::Telemetry;
 
 /// Saves the topics with these IDs. Their deletion waits for it, but only for a while.
-pub type BeforeDeletion = Box<dyn Fn(Vec<Uuid>) -> BoxFuture<()> + Send + Sync>;
+pub type BeforeDeletion = Box<dyn Fn(Vec<Uuid>) -> BoxFuture<'static, ()> + Send + Sync>;
 
 /// State shared by all Kafka connections of a node.
 pub struct Broker {

@@ -12,7 +12,7 @@ use headrace_cluster::{
 };
 use headrace_coordinators::Caller;
 use headrace_wire::messages::ResponseHeader;
-use headrace_wire::{api, ApiKey, EncodeError, ErrorCode, Message, Str, Writer};
+use headrace_wire::{api, ApiKey, CollectOrdered, EncodeError, ErrorCode, Message, Str, Writer};
 
 use crate::activity::ThrottledClient;
 use crate::broker::Broker;
@@ -73,7 +73,7 @@ impl RequestContext {
         &self,
         topics: impl Iterator<Item = &'a str>,
     ) -> Result<(), ApiError> {
-        let topics: BTreeSet<&str> = topics.collect();
+        let topics: BTreeSet<&str> = topics.collect_set();
         self.authorize_topics(Operation::Describe, topics).map_err(|code| {
             ApiError::new(code, "not authorized to describe all topics that this group consumes")
         })
@@ -276,11 +276,19 @@ impl RequestContext {
 
     /// Encodes a response. `lease` is released once it has been written to the socket.
     pub fn reply<M: Message>(&self, response: &M, lease: MemoryLease) -> Reply {
+        self.reply_with(&|out| response.encode(out, self.version), lease)
+    }
+
+    fn reply_with(
+        &self,
+        encode: &dyn Fn(&mut Writer) -> Result<(), EncodeError>,
+        lease: MemoryLease,
+    ) -> Reply {
         let frame = || -> Result<_, EncodeError> {
             let mut out = Writer::new();
             let header = ResponseHeader { correlation_id: self.correlation_id };
             header.encode(&mut out, api::response_header_version(self.api, self.version))?;
-            response.encode(&mut out, self.version)?;
+            encode(&mut out)?;
             out.into_frame()
         };
         self.broker.metrics.request_completed(self.api, self.arrived.elapsed());

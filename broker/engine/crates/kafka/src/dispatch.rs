@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use headrace_access::{QuotaType, SaslState};
 use headrace_coordinators::strip_length;
+use headrace_env::BoxFuture;
 use headrace_wire::messages::RequestHeader;
 use headrace_wire::{api, ApiKey, DecodeError, Reader, Request};
 use tokio::runtime::Handle;
@@ -59,19 +60,21 @@ impl KafkaService {
     ///
     /// # Errors
     /// Returns the reason for which a client's connection would be closed.
-    pub async fn handle_internal(&self, frame: Bytes) -> Result<Bytes, String> {
-        let (user, frame) = User::split(frame)?;
-        let session = self.internal_session(user)?;
-        let (pending, _) = self.route(&session, frame)?;
-        let reply = pending.await;
-        http_users::throttle(&session).await;
-        match reply {
-            Reply::Send(chunks, _) | Reply::SendAndClose(chunks, _) => Ok(strip_length(chunks)),
-            Reply::Close(reason) => Err(reason),
-            Reply::Nothing | Reply::SendWithFiles(..) => {
-                Err("the request produced no response".to_owned())
+    pub fn handle_internal(&self, frame: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move {
+            let (user, frame) = User::split(frame)?;
+            let session = self.internal_session(user)?;
+            let (pending, _) = self.route(&session, frame)?;
+            let reply = pending.await;
+            http_users::throttle(&session).await;
+            match reply {
+                Reply::Send(chunks, _) | Reply::SendAndClose(chunks, _) => Ok(strip_length(chunks)),
+                Reply::Close(reason) => Err(reason),
+                Reply::Nothing | Reply::SendWithFiles(..) => {
+                    Err("the request produced no response".to_owned())
+                }
             }
-        }
+        })
     }
 
     /// Returns the session shared by all inter-node requests.
@@ -303,18 +306,19 @@ where
     Q: Request<Response: Send> + Send + 'static,
 {
     let (broker, session) = (Arc::clone(&cx.broker), Arc::clone(&cx.session));
-    let pending = simple(cx, body, handler)?;
-    Ok(Box::pin(async move {
-        if !session.is_audited() {
-            return pending.await;
-        }
-        let slot = Arc::clone(&broker.access.audit.pending_changes).acquire_owned().await;
-        let task = tokio::spawn(async move {
-            let _slot = slot;
-            pending.await
-        });
-        task.await.unwrap_or_else(|error| Reply::Close(error.to_string()))
-    }))
+    Ok(Box::pin(detach(broker, session, simple(cx, body, handler)?)))
+}
+
+async fn detach(broker: Arc<Broker>, session: Arc<Session>, pending: ReplyFuture) -> Reply {
+    if !session.is_audited() {
+        return pending.await;
+    }
+    let slot = Arc::clone(&broker.access.audit.pending_changes).acquire_owned().await;
+    let task = headrace_env::spawn(async move {
+        let _slot = slot;
+        pending.await
+    });
+    task.await.unwrap_or_else(|error| Reply::Close(error.to_string()))
 }
 
 /// Wraps a handler that changes the cluster. The outcome is audited once the response is known.

@@ -62,7 +62,7 @@ impl Fetchers {
         let mut queues = lock(&self.queues);
         let queue = queues.entry(leader.broker).or_insert_with(|| {
             let (queue, jobs) = mpsc::unbounded_channel();
-            tokio::spawn(run(Arc::clone(&self.source), leader.broker, jobs));
+            headrace_env::spawn(run(Arc::clone(&self.source), leader.broker, jobs));
             queue
         });
         let _ = queue.send(Job { remote: remote.clone(), leader, offset, is_urgent, reply });

@@ -13,6 +13,7 @@ mod fetcher;
 mod gaps;
 mod groups;
 mod imports;
+mod json_request;
 pub mod legacy;
 mod local;
 mod messages;
@@ -42,15 +43,17 @@ use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionError, PartitionHandle};
 use headrace_coordinators::operations::Progress;
 use headrace_coordinators::{GroupCoordinators, ServiceDeps};
+use headrace_env::BoxFuture;
 use uuid::Uuid;
 
-pub use calls::{SourceClient, Target};
+pub use calls::SourceClient;
 pub use client::GroupSyncReport;
 pub use error::LinkError;
 pub use groups::{CommitPermit, GroupOffsets, LinkedGroups, Refusal};
+pub use json_request::JsonRequest;
 pub use page::Page;
 pub use partition::LinkedPartition;
-pub use source::{ClientOptions, TokenSource, CLIENT_ID};
+pub use source::{ClientOptions, Target, TokenSource, CLIENT_ID};
 pub use status::LinkPartitionStatus;
 
 use client::LinkClient;
@@ -109,61 +112,66 @@ impl Links {
     ///
     /// # Errors
     /// The request is malformed, or this node does not lead one of its partitions.
-    pub async fn handle(&self, frame: Bytes) -> Result<Bytes, String> {
-        peers::handle(&self.registry, &frame).await
+    pub fn handle(&self, frame: Bytes) -> BoxFuture<'_, Result<Bytes, String>> {
+        Box::pin(async move { peers::handle(&self.registry, &frame).await })
     }
 
     /// Responds to one of the [`legacy::TRANSLATIONS`].
     ///
     /// # Errors
     /// `NotLeader`.
-    pub async fn translate(
+    pub fn translate(
         &self,
         topic: Uuid,
         index: i32,
         offset: i64,
-    ) -> Result<Translation, PartitionError> {
-        translation::respond(&self.registry, (topic, index), offset).await
+    ) -> BoxFuture<'_, Result<Translation, PartitionError>> {
+        Box::pin(translation::respond(&self.registry, (topic, index), offset))
     }
 
     /// Plans a failback and, unless this is a dry run, fences its topics. Repeating it is safe.
     ///
     /// # Errors
     /// See [`FailbackError`].
-    pub async fn fail_back(&self, request: FailbackRequest) -> Result<FailbackPlan, FailbackError> {
-        Box::pin(failback::start(&self.registry, request)).await
+    pub fn fail_back(
+        &self,
+        request: FailbackRequest,
+    ) -> BoxFuture<'_, Result<FailbackPlan, FailbackError>> {
+        Box::pin(failback::start(&self.registry, request))
     }
 
     /// Asks the partitions of a link what they lack since its failback.
-    pub async fn failback_progress(&self, name: &str) -> Progress {
-        failback::backlog(&self.registry.deps, name).await.0
+    pub fn failback_progress<'a>(&'a self, name: &'a str) -> BoxFuture<'a, Progress> {
+        Box::pin(async move { failback::backlog(&self.registry.deps, name).await.0 })
     }
 
     /// Replaces mirror topics with empty ones, given their source topic IDs.
     ///
     /// # Errors
     /// A topic is not a mirror, or no longer has its entry of [`FailbackPlan::fences`].
-    pub async fn resync(
-        &self,
-        name: &str,
+    pub fn resync<'a>(
+        &'a self,
+        name: &'a str,
         topics: Vec<(NewTopic, Uuid)>,
-        fences: &BTreeMap<String, String>,
-    ) -> Result<(), FailbackError> {
-        failback::resync(&self.registry.deps, name, topics, fences).await
+        fences: &'a BTreeMap<String, String>,
+    ) -> BoxFuture<'a, Result<(), FailbackError>> {
+        Box::pin(failback::resync(&self.registry.deps, name, topics, fences))
     }
 
     /// Reads a partition's records from offset `from` that the other side of a fork lacks.
     ///
     /// # Errors
     /// The partition is unavailable.
-    pub async fn read_unmirrored(
-        &self,
-        partition: (&str, i32),
-        fork: &Fork,
+    pub fn read_unmirrored<'a>(
+        &'a self,
+        partition: (&'a str, i32),
+        fork: &'a Fork,
         from: i64,
-    ) -> Result<Page, LinkError> {
-        let deps = &self.registry.deps;
-        error::retry_briefly(|| failback::unmirrored::read(deps, partition, fork, from)).await
+    ) -> BoxFuture<'a, Result<Page, LinkError>> {
+        Box::pin(async move {
+            let deps = &self.registry.deps;
+            error::retry_briefly(|| failback::unmirrored::read(deps, partition, fork, from)).await
+        })
     }
 
     /// Returns tombstones for the keys that only this side of a diverged partition has deleted.
@@ -171,36 +179,41 @@ impl Links {
     ///
     /// # Errors
     /// The partition has not diverged, or is unavailable in either cluster.
-    pub async fn read_deletions(
-        &self,
-        partition: (&str, i32),
+    pub fn read_deletions<'a>(
+        &'a self,
+        partition: (&'a str, i32),
         from: i64,
-    ) -> Result<Page, LinkError> {
-        failback::deletions::read(&self.registry, partition, from).await
+    ) -> BoxFuture<'a, Result<Page, LinkError>> {
+        Box::pin(failback::deletions::read(&self.registry, partition, from))
     }
 
     /// Connects with new settings and returns the source's cluster ID.
     ///
     /// # Errors
     /// Fails if no server responds or the login is refused.
-    pub async fn probe(&self, settings: LinkSettings) -> Result<Option<String>, LinkError> {
-        let source = self.registry.connect(settings).map_err(LinkError::NotSent)?;
-        let metadata = source.metadata(&Default::default()).await?;
-        Ok(metadata.cluster_id.map(|id| id.to_string()))
+    pub fn probe(
+        &self,
+        settings: LinkSettings,
+    ) -> BoxFuture<'_, Result<Option<String>, LinkError>> {
+        Box::pin(async move {
+            let source = self.registry.connect(settings).map_err(LinkError::NotSent)?;
+            let metadata = source.metadata(&Default::default()).await?;
+            Ok(metadata.cluster_id.map(|id| id.to_string()))
+        })
     }
 
     /// Sends a JSON request to a link's source and returns the JSON response.
     ///
     /// # Errors
     /// Fails if the link or API is unknown or the source does not respond.
-    pub async fn call(
-        &self,
-        name: &str,
-        api: &str,
+    pub fn call<'a>(
+        &'a self,
+        name: &'a str,
+        api: &'a str,
         target: Target,
         request: serde_json::Value,
-    ) -> Result<String, LinkError> {
-        calls::call(&self.client(name)?.source, api, target, request).await
+    ) -> BoxFuture<'a, Result<String, LinkError>> {
+        Box::pin(async move { calls::call(&self.client(name)?.source, api, target, request).await })
     }
 
     /// Reads a document of a link's source. Returns `None` unless the source reveals it.

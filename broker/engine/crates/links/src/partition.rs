@@ -7,9 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::controller::links::{Checkpoint, Mirror};
-use headrace_cluster::{
-    Acks, AppendOptions, Appended, BoxFuture, Node, PartitionError, PartitionHandle,
-};
+use headrace_cluster::{Acks, AppendOptions, Appended, Node, PartitionError, PartitionHandle};
+use headrace_env::BoxFuture;
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::ErrorCode;
 use tokio::sync::{oneshot, watch};
@@ -209,7 +208,7 @@ impl LinkedPartition {
         header: BatchHeader,
         batch: Bytes,
         options: AppendOptions,
-    ) -> BoxFuture<Outcome> {
+    ) -> BoxFuture<'static, Outcome> {
         let (reply, response) = oneshot::channel();
         self.route(&mut self.state(), Write { header, batch, options, reply });
         Box::pin(async {
@@ -273,10 +272,14 @@ impl LinkedPartition {
     }
 
     /// Completes a write in a task of its own, so that it counts even if its client disconnects.
-    fn track(self: &Arc<Self>, outcome: BoxFuture<Outcome>, reply: oneshot::Sender<Outcome>) {
+    fn track(
+        self: &Arc<Self>,
+        outcome: BoxFuture<'static, Outcome>,
+        reply: oneshot::Sender<Outcome>,
+    ) {
         self.in_flight.send_modify(|count| *count += 1);
         let partition = Arc::clone(self);
-        tokio::spawn(async move {
+        headrace_env::spawn(async move {
             let _ = reply.send(outcome.await);
             partition.in_flight.send_modify(|count| *count -= 1);
         });

@@ -11,8 +11,8 @@ use headrace_cluster::image::Topic;
 use headrace_cluster::{Image, PartitionHandle, ReplicaGroupId};
 use headrace_coordinators::operations::Operations;
 use headrace_coordinators::ServiceDeps;
+use headrace_env::Task;
 use tokio::sync::{broadcast::error::RecvError, watch};
-use tokio::task::JoinHandle;
 
 use crate::client::LinkClient;
 use crate::lock;
@@ -26,7 +26,7 @@ const RECONCILE_INTERVAL: Duration = Duration::from_millis(250);
 
 struct Running {
     partition: Arc<LinkedPartition>,
-    task: JoinHandle<()>,
+    task: Task,
     generation: u32,
 }
 
@@ -57,14 +57,14 @@ impl Registry {
             clients: Mutex::default(),
             sessions: Mutex::default(),
         });
-        deps.runtime.spawn(Arc::clone(&registry).watch());
+        headrace_env::spawn_on(&deps.runtime, Arc::clone(&registry).watch());
         registry
     }
 
     /// Runs a task until it ends or the node stops.
-    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Task {
         let mut stop = self.stop.subscribe();
-        self.deps.runtime.spawn(async move {
+        headrace_env::spawn_on(&self.deps.runtime, async move {
             tokio::select! {
                 () = task => {}
                 _ = stop.wait_for(|is_stopped| *is_stopped) => {}
@@ -146,7 +146,7 @@ impl Registry {
             deps: self.deps.clone(),
             reporter: self.reporter.clone(),
         };
-        let task = self.deps.runtime.spawn(session.run());
+        let task = headrace_env::spawn_on(&self.deps.runtime, session.run());
         sessions.insert(
             handle.group(),
             Running { partition: Arc::clone(&partition), task, generation },

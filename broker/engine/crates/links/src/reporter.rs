@@ -22,7 +22,7 @@ pub(crate) struct Reporter(mpsc::UnboundedSender<Job>);
 impl Reporter {
     pub fn start(node: Node, runtime: &tokio::runtime::Handle) -> Reporter {
         let (sender, jobs) = mpsc::unbounded_channel();
-        runtime.spawn(run(node, jobs));
+        headrace_env::spawn_on(runtime, run(node, jobs));
         Reporter(sender)
     }
 

@@ -4,6 +4,7 @@
 
 use bytes::Bytes;
 use headrace_cluster::HostPort;
+use headrace_env::BoxFuture;
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::batch::{BatchError, BatchHeader};
 use headrace_wire::compression::Codec;
@@ -16,6 +17,7 @@ use serde::Deserialize;
 use uuid::Uuid;
 
 use crate::error::{check, Result};
+use crate::source::Target;
 use crate::SourceClient;
 
 const RESPONSE_BYTES: i32 = 8 << 20;
@@ -59,84 +61,94 @@ impl SourceClient {
     ///
     /// # Errors
     /// Fails if the broker does not respond.
-    pub async fn fetch(&self, address: HostPort, plan: FetchPlan) -> Result<Vec<FetchedRange>> {
-        let topics = plan.ranges.chunk_by(|a, b| a.0 == b.0).map(|ranges| {
-            let partitions = ranges.iter().map(|&(_, _, partition, offset, _)| FetchPartition {
-                partition,
-                fetch_offset: offset,
-                partition_max_bytes: plan.partition_bytes,
-                ..Default::default()
+    pub fn fetch(
+        &self,
+        address: HostPort,
+        plan: FetchPlan,
+    ) -> BoxFuture<'_, Result<Vec<FetchedRange>>> {
+        Box::pin(async move {
+            let topics = plan.ranges.chunk_by(|a, b| a.0 == b.0).map(|ranges| {
+                let partitions =
+                    ranges.iter().map(|&(_, _, partition, offset, _)| FetchPartition {
+                        partition,
+                        fetch_offset: offset,
+                        partition_max_bytes: plan.partition_bytes,
+                        ..Default::default()
+                    });
+                let (topic, topic_id) = (Str::from(&ranges[0].0), ranges[0].1);
+                FetchTopic { topic, topic_id, partitions: partitions.collect() }
             });
-            let (topic, topic_id) = (Str::from(&ranges[0].0), ranges[0].1);
-            FetchTopic { topic, topic_id, partitions: partitions.collect() }
-        });
-        let request = FetchRequest {
-            max_wait_ms: plan.wait_ms,
-            min_bytes: 1,
-            max_bytes: RESPONSE_BYTES,
-            isolation_level: i8::from(plan.read_committed),
-            topics: topics.collect(),
-            ..Default::default()
-        };
-        let response = self.0.send_to(&address, &request).await?;
-        check(response.error_code)?;
-        // A response identifies topics either by name or by ID.
-        let mut received = std::collections::BTreeMap::new();
-        for topic in response.responses {
-            for data in topic.partitions {
-                let key = (topic.topic.to_string(), topic.topic_id, data.partition_index);
-                received.insert(key, data);
-            }
-        }
-        let (mut budget, timestamps) = (DECODED_BYTES, plan.timestamps);
-        let fetched = plan.ranges.into_iter().filter_map(|(topic, id, partition, from, to)| {
-            let by_id = received.remove(&(String::new(), id, partition));
-            let data =
-                by_id.or_else(|| received.remove(&(topic.clone(), Uuid::nil(), partition)))?;
-            let mut range = FetchedRange {
-                topic,
-                partition,
-                error_code: data.error_code,
-                damage: None,
-                next_offset: from,
-                codec: Codec::None,
-                records: Vec::new(),
+            let request = FetchRequest {
+                max_wait_ms: plan.wait_ms,
+                min_bytes: 1,
+                max_bytes: RESPONSE_BYTES,
+                isolation_level: i8::from(plan.read_committed),
+                topics: topics.collect(),
+                ..Default::default()
             };
-            range.damage = range.read(data, to, timestamps, &mut budget).err();
-            Some(range)
-        });
-        Ok(fetched.collect())
+            let response = self.0.send_to(Target::Address(address), &request).await?;
+            check(response.error_code)?;
+            // A response identifies topics either by name or by ID.
+            let mut received = std::collections::BTreeMap::new();
+            for topic in response.responses {
+                for data in topic.partitions {
+                    let key = (topic.topic.to_string(), topic.topic_id, data.partition_index);
+                    received.insert(key, data);
+                }
+            }
+            let (mut budget, timestamps) = (DECODED_BYTES, plan.timestamps);
+            let fetched = plan.ranges.into_iter().filter_map(|(topic, id, partition, from, to)| {
+                let by_id = received.remove(&(String::new(), id, partition));
+                let data =
+                    by_id.or_else(|| received.remove(&(topic.clone(), Uuid::nil(), partition)))?;
+                let mut range = FetchedRange {
+                    topic,
+                    partition,
+                    error_code: data.error_code,
+                    damage: None,
+                    next_offset: from,
+                    codec: Codec::None,
+                    records: Vec::new(),
+                };
+                range.damage = range.read(data, to, timestamps, &mut budget).err();
+                Some(range)
+            });
+            Ok(fetched.collect())
+        })
     }
 
     /// Sends at most one batch for each partition, with `acks=all`.
     ///
     /// # Errors
     /// Fails if the broker does not respond.
-    pub async fn produce(
+    pub fn produce(
         &self,
         address: HostPort,
         batches: Vec<(String, i32, Bytes)>,
         timeout_ms: i32,
-    ) -> Result<Vec<Produced>> {
-        let topics = batches.chunk_by(|a, b| a.0 == b.0).map(|batches| {
-            let partitions = batches.iter().map(|(_, index, batch)| PartitionProduceData {
-                index: *index,
-                records: Some(batch.clone().into()),
+    ) -> BoxFuture<'_, Result<Vec<Produced>>> {
+        Box::pin(async move {
+            let topics = batches.chunk_by(|a, b| a.0 == b.0).map(|batches| {
+                let partitions = batches.iter().map(|(_, index, batch)| PartitionProduceData {
+                    index: *index,
+                    records: Some(batch.clone().into()),
+                });
+                let (name, partition_data) = (Str::from(&batches[0].0), partitions.collect());
+                TopicProduceData { name, partition_data, ..Default::default() }
             });
-            let (name, partition_data) = (Str::from(&batches[0].0), partitions.collect());
-            TopicProduceData { name, partition_data, ..Default::default() }
-        });
-        let topic_data = topics.collect();
-        let request = ProduceRequest { acks: -1, timeout_ms, topic_data, ..Default::default() };
-        let mut produced = Vec::new();
-        for topic in self.0.send_to(&address, &request).await?.responses {
-            produced.extend(topic.partition_responses.into_iter().map(|p| {
-                let first = p.record_errors.into_iter().find_map(|e| e.batch_index_error_message);
-                let message = first.or(p.error_message).map(String::from);
-                (topic.name.to_string(), p.index, p.error_code, message, p.base_offset)
-            }));
-        }
-        Ok(produced)
+            let topic_data = topics.collect();
+            let request = ProduceRequest { acks: -1, timeout_ms, topic_data, ..Default::default() };
+            let mut produced = Vec::new();
+            for topic in self.0.send_to(Target::Address(address), &request).await?.responses {
+                produced.extend(topic.partition_responses.into_iter().map(|p| {
+                    let first =
+                        p.record_errors.into_iter().find_map(|e| e.batch_index_error_message);
+                    let message = first.or(p.error_message).map(String::from);
+                    (topic.name.to_string(), p.index, p.error_code, message, p.base_offset)
+                }));
+            }
+            Ok(produced)
+        })
     }
 }
 

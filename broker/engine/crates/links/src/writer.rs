@@ -8,12 +8,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use headrace_env::TaskSet;
 use headrace_wire::messages::produce::{
     PartitionProduceData, PartitionProduceResponse, TopicProduceData,
 };
 use headrace_wire::messages::{ProduceRequest, ProduceResponse};
+use headrace_wire::AnyRequest;
 use tokio::sync::{mpsc, oneshot};
-use tokio::task::JoinSet;
 use tokio::time::{sleep, Instant};
 
 use crate::error::{error_code, incomplete, single, LinkError, Result};
@@ -55,7 +56,9 @@ impl Writer {
     pub fn start(source: Arc<Source>) -> Writer {
         let (sender, jobs) = mpsc::unbounded_channel();
         let (queues, busy_brokers) = Default::default();
-        tokio::spawn(Dispatcher { source, queues, busy_brokers, tasks: JoinSet::new() }.run(jobs));
+        headrace_env::spawn(
+            Dispatcher { source, queues, busy_brokers, tasks: TaskSet::new() }.run(jobs),
+        );
         Writer(sender)
     }
 
@@ -77,7 +80,7 @@ struct Dispatcher {
     source: Arc<Source>,
     queues: BTreeMap<Remote, Queue>,
     busy_brokers: BTreeSet<i32>,
-    tasks: JoinSet<Done>,
+    tasks: TaskSet<Done>,
 }
 
 impl Dispatcher {
@@ -228,7 +231,8 @@ pub(crate) async fn write_pipelined(
         request
     });
     let (requests, leader): (Vec<_>, _) = (requests.collect(), source.leader(remote).await?);
-    let response = source.pipeline(leader.broker, &requests).await?;
+    let requests = Vec::from_iter(requests.iter().map(|request| request as &dyn AnyRequest));
+    let response = source.pipeline(leader.broker, &requests).await?.of::<ProduceRequest>();
     single(single(response.responses)?.partition_responses)
 }
 

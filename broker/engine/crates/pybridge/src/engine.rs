@@ -172,7 +172,10 @@ impl Engine {
         let operation = ops::prepare(op, args, context)?;
         let slot = self.queue.reserve()?;
         let id = slot.id();
-        running.runtime.spawn(async move { slot.complete(operation.await) });
+        headrace_env::spawn_on(
+            running.runtime.handle(),
+            async move { slot.complete(operation.await) },
+        );
         Ok(id)
     }
 

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_controller::image::HostPort;
+use headrace_env::BoxFuture;
 use headrace_tls::Stream;
 use tokio::time::Instant;
 
@@ -63,15 +64,20 @@ impl Connection {
         frames.write_to(&mut self.stream).await.map(drop)
     }
 
-    async fn exchange(&mut self, call: &Call) -> Result<(u8, Bytes), RequestError> {
-        self.send(call).await.map_err(RequestError::NotSent)?;
-        let response =
-            with_timeout(call.timeout, read_frame(&mut self.stream, MAX_FRAME_BYTES)).await;
-        self.last_received = Instant::now();
-        match response.map_err(RequestError::Unknown)? {
-            (kind::EXPIRED, _) => Err(RequestError::NotSent(io::ErrorKind::TimedOut.into())),
-            response => Ok(response),
-        }
+    fn exchange<'a>(
+        &'a mut self,
+        call: &'a Call,
+    ) -> BoxFuture<'a, Result<(u8, Bytes), RequestError>> {
+        Box::pin(async move {
+            self.send(call).await.map_err(RequestError::NotSent)?;
+            let response =
+                with_timeout(call.timeout, read_frame(&mut self.stream, MAX_FRAME_BYTES)).await;
+            self.last_received = Instant::now();
+            match response.map_err(RequestError::Unknown)? {
+                (kind::EXPIRED, _) => Err(RequestError::NotSent(io::ErrorKind::TimedOut.into())),
+                response => Ok(response),
+            }
+        })
     }
 }
 
@@ -167,11 +173,11 @@ mod tests {
         let member = Hello { node_id: Some(1), cluster_uuid: Some(node_uuid), ..anonymous.clone() };
         let server = anonymous.clone();
         // Echo the node ID from each connection's handshake.
-        tokio::spawn(async move {
+        headrace_env::spawn(async move {
             while let Ok((mut stream, _)) = listener.accept().await {
                 let caller = hello::receive(&mut stream).await.expect("a hello");
                 hello::respond(&mut stream, Ok(&server)).await.expect("open");
-                tokio::spawn(async move {
+                headrace_env::spawn(async move {
                     while read_frame(&mut stream, MAX_FRAME_BYTES).await.is_ok() {
                         let id = Bytes::from(format!("{:?}", caller.node_id));
                         write_frame(&mut stream, kind::FORWARD_RESPONSE, &[id])

@@ -9,9 +9,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_controller::image::{HostPort, NodeId};
+use headrace_env::TaskSet;
 use headrace_tls::Stream;
 use tokio::io::{AsyncReadExt, BufReader};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::Instant;
 
 use crate::credits::Grant;
@@ -98,11 +99,11 @@ impl Links {
                 host: Arc::downgrade(host),
                 outlets: outlets.clone(),
                 transport: self.transport.clone(),
-                data_tasks: JoinSet::new(),
+                data_tasks: TaskSet::new(),
                 backoff: INITIAL_BACKOFF,
                 failures: FailureLog::default(),
             };
-            LinkHandle { outlets, task: rt.spawn(link.run()).abort_handle() }
+            LinkHandle { outlets, task: headrace_env::spawn_on(rt, link.run()).abort_handle() }
         });
     }
 
@@ -237,7 +238,7 @@ struct Link {
     host: Weak<dyn LinkHost>,
     outlets: Arc<Outlets>,
     transport: Arc<Transport>,
-    data_tasks: JoinSet<io::Result<()>>,
+    data_tasks: TaskSet<io::Result<()>>,
     backoff: Duration,
     failures: FailureLog,
 }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_controller::image::{HostPort, NodeId};
-use headrace_env::{Listener, Socket};
+use headrace_env::{Listener, Socket, TaskSet};
 use headrace_tls::Stream;
 use tokio::io::{AsyncRead, BufReader};
 use tokio::sync::Semaphore;
@@ -85,7 +85,7 @@ pub async fn serve<H: ServerHost>(
     let catch_up = Pool::new(Channel::CatchUp, buffer_bytes / 4);
     let server = Arc::new(Server { host, transport, counters, live, catch_up });
     let slots = Arc::new(Semaphore::new(MAX_CONNECTIONS));
-    let mut connections = tokio::task::JoinSet::new();
+    let mut connections = TaskSet::new();
     let warned_at = Arc::new(Mutex::new(None));
     loop {
         while connections.try_join_next().is_some() {}

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use headrace_controller::image::HostPort;
-use headrace_env::{Network, OnClose, Socket};
+use headrace_env::{BoxFuture, Network, OnClose, Socket};
 use headrace_tls::{ClientCertificates, LoadError, Stream, Tls, TlsFiles};
 use serde::{Deserialize, Serialize};
 
@@ -92,42 +92,54 @@ impl Transport {
     }
 
     /// Authenticates a caller. `peers` are the addresses of the seeds and known members.
-    pub async fn accept(&self, stream: Socket, mut peers: Vec<HostPort>) -> io::Result<Stream> {
-        let Some(trust) = &self.trust else { return Ok(stream.into()) };
-        peers.extend_from_slice(
-            &self.reported_members.lock().unwrap_or_else(PoisonError::into_inner),
-        );
-        with_timeout(HANDSHAKE_TIMEOUT, async {
-            let mut first = [0];
-            let peeked = stream.peek(&mut first).await?;
-            if peeked == 1 && first[0] == HANDSHAKE {
-                return trust.accept(stream, &peers).await;
-            }
-            if self.mode == RpcTls::Required {
-                let reason = "rejected a plaintext connection because rpc_tls is required";
-                return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
-            }
-            Ok(stream.into())
+    pub fn accept(
+        &self,
+        stream: Socket,
+        mut peers: Vec<HostPort>,
+    ) -> BoxFuture<'_, io::Result<Stream>> {
+        Box::pin(async move {
+            let Some(trust) = &self.trust else { return Ok(stream.into()) };
+            peers.extend_from_slice(
+                &self.reported_members.lock().unwrap_or_else(PoisonError::into_inner),
+            );
+            with_timeout(HANDSHAKE_TIMEOUT, async {
+                let mut first = [0];
+                let peeked = stream.peek(&mut first).await?;
+                if peeked == 1 && first[0] == HANDSHAKE {
+                    return trust.accept(stream, &peers).await;
+                }
+                if self.mode == RpcTls::Required {
+                    let reason = "rejected a plaintext connection because rpc_tls is required";
+                    return Err(io::Error::new(io::ErrorKind::PermissionDenied, reason));
+                }
+                Ok(stream.into())
+            })
+            .await
         })
-        .await
     }
 
     /// Connects to a peer and performs the handshake.
-    pub async fn connect(&self, address: &HostPort, hello: &Hello) -> io::Result<(Stream, Hello)> {
-        with_timeout(CONNECT_TIMEOUT, async {
-            let on_close = match hello.purpose {
-                // The kernel must not keep retransmitting a request that its caller has abandoned.
-                hello::Purpose::Requests => OnClose::Discard,
-                _ => OnClose::Deliver,
-            };
-            let stream = self.network.connect(&address.host, address.port, on_close).await?;
-            stream.limit_retransmission(RETRANSMISSION_LIMIT)?;
-            let outcome = self.handshake(address, hello, stream).await;
-            let rejection = outcome.as_ref().err().map(|error| format!("{address}: {error}"));
-            *self.handshake_error.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
-            outcome
+    pub fn connect<'a>(
+        &'a self,
+        address: &'a HostPort,
+        hello: &'a Hello,
+    ) -> BoxFuture<'a, io::Result<(Stream, Hello)>> {
+        Box::pin(async move {
+            with_timeout(CONNECT_TIMEOUT, async {
+                let on_close = match hello.purpose {
+                    // The kernel must not keep retransmitting an abandoned request.
+                    hello::Purpose::Requests => OnClose::Discard,
+                    _ => OnClose::Deliver,
+                };
+                let stream = self.network.connect(&address.host, address.port, on_close).await?;
+                stream.limit_retransmission(RETRANSMISSION_LIMIT)?;
+                let outcome = self.handshake(address, hello, stream).await;
+                let rejection = outcome.as_ref().err().map(|error| format!("{address}: {error}"));
+                *self.handshake_error.lock().unwrap_or_else(PoisonError::into_inner) = rejection;
+                outcome
+            })
+            .await
         })
-        .await
     }
 
     async fn handshake(

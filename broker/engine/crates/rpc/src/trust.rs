@@ -133,7 +133,7 @@ impl NodeTrust {
             return;
         }
         let (trust, address) = (self.clone(), address.clone());
-        tokio::spawn(with_timeout(PROBE_TIMEOUT, async move {
+        headrace_env::spawn(with_timeout(PROBE_TIMEOUT, async move {
             let stream =
                 trust.network.connect(&address.host, address.port, OnClose::Deliver).await?;
             trust.connect(&address, stream).await.map(drop)

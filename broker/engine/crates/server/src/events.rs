@@ -52,7 +52,7 @@ impl EventQueue {
             queue: receiver,
             dropped: Arc::clone(&dropped),
         };
-        deps.runtime.spawn(writer.run());
+        headrace_env::spawn_on(&deps.runtime, writer.run());
         EventQueue { queue, dropped }
     }
 

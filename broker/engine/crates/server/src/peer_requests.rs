@@ -96,7 +96,7 @@ mod tests {
         let requests = std::sync::Arc::new(PeerRequests::default());
         assert!(requests.call("early".to_owned()).await.is_err(), "no handler yet");
         let serving = std::sync::Arc::clone(&requests);
-        let served = tokio::spawn(async move {
+        let served = headrace_env::spawn(async move {
             let (id, request) = serving.next().await;
             serving.respond(id, format!("{request}?"));
         });

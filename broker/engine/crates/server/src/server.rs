@@ -10,9 +10,9 @@ use headrace_access::{
 };
 use headrace_backup::Backups;
 use headrace_cluster::controller::names::AUDIT_LOG;
-use headrace_cluster::{BoxFuture, Node};
+use headrace_cluster::Node;
 use headrace_coordinators::{Coordinators, DiskReads, PeerHandler, ServiceDeps};
-use headrace_env::Env;
+use headrace_env::{BoxFuture, Env};
 use headrace_kafka::{BindError, Broker, KafkaService, Listeners, Metrics, ServerConfig};
 use headrace_links::{Links, TokenSource};
 use tokio::runtime::Handle;
@@ -97,12 +97,12 @@ impl Server {
         let broker = Arc::new(broker);
         if broker.config.listeners.iter().any(|listener| !listener.sasl.is_empty()) {
             let authenticator = Arc::downgrade(&broker.authenticator);
-            deps.runtime.spawn(Authenticator::ensure_decoy_key(authenticator));
+            headrace_env::spawn_on(&deps.runtime, Authenticator::ensure_decoy_key(authenticator));
         }
         let kafka = Arc::new(KafkaService::new(Arc::clone(&broker)));
         let backups = Backups::start(&deps, coordinators.clone());
         let saver = backups.clone();
-        broker.before_deletion.get_or_init(|| Box::new(move |ids| Box::pin(saver.save_tails(ids))));
+        broker.before_deletion.get_or_init(|| Box::new(move |ids| saver.save_tails(ids)));
         let router = PeerRouter {
             kafka: Arc::clone(&kafka),
             control_plane: Arc::clone(&peer_requests),
@@ -189,13 +189,15 @@ impl Server {
     }
 
     /// Stops accepting connections and waits up to the grace period for in-flight requests.
-    pub async fn shutdown(&self) {
-        self.transforms.shutdown();
-        self.backups.shutdown();
-        self.broker.links.shutdown();
-        // Fail pending group requests first, so that their connections can drain.
-        self.coordinators.shutdown();
-        self.listeners.stop(Duration::from_millis(self.broker.config.shutdown_grace_ms)).await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.transforms.shutdown();
+            self.backups.shutdown();
+            self.broker.links.shutdown();
+            // Fail pending group requests first, so that their connections can drain.
+            self.coordinators.shutdown();
+            self.listeners.stop(Duration::from_millis(self.broker.config.shutdown_grace_ms)).await;
+        })
     }
 }
 
@@ -208,7 +210,7 @@ struct PeerRouter {
 }
 
 impl PeerHandler for PeerRouter {
-    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<Result<Bytes, String>> {
+    fn handle(self: Arc<Self>, frame: Bytes) -> BoxFuture<'static, Result<Bytes, String>> {
         Box::pin(async move {
             match PeerRequests::decode(&frame) {
                 Some(request) => self.control_plane.call(request).await,

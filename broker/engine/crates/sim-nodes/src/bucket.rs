@@ -12,6 +12,7 @@ use headrace_env::{BucketRequest, Buckets};
 use headrace_server::Backups;
 use headrace_tier::keys::{self, PartitionKeys};
 use headrace_tier::{frame, Link, Manifest, Page};
+use headrace_wire::CollectOrdered;
 use tokio::runtime::Handle;
 
 pub const URL: &str = "s3://simulated";
@@ -135,7 +136,7 @@ pub fn orphans(
     let cluster = image.cluster_uuid().ok_or("the cluster has no UUID")?;
     let backups = format!("{URL}/{}/", keys::backups(cluster));
     let backups = objects.keys().rev().filter(|key| key.starts_with(&backups));
-    let mut needed: BTreeSet<String> = backups.take(max_backups).cloned().collect();
+    let mut needed: BTreeSet<String> = backups.take(max_backups).cloned().collect_set();
     needed.insert(format!("{URL}/{cluster}/README"));
     let mut read = |key: String| {
         let key = format!("{URL}/{key}");

@@ -13,13 +13,12 @@ use headrace_cluster::{
     StartError, VerificationStatus,
 };
 use headrace_env::sim::{SimBuckets, SimDisk, SimEnv};
-use headrace_env::{Disk, Env, Random, Threads};
+use headrace_env::{Disk, Env, Random, Task, Threads};
 use headrace_server::{Links, ListenerConfig, SchemaVerdict, Schemas, Server, ServerConfig};
 use headrace_sim_runtime::network::{ip, Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
 use headrace_sim_runtime::system::{between, now_ms, one_in, pick, random, sleep_between, Stream};
 use tokio::sync::Notify;
-use tokio::task::JoinHandle;
 
 use crate::bucket::{BucketAccess, Endpoint, Services};
 use crate::damage::{PendingDamage, DATA_DIR};
@@ -65,7 +64,7 @@ pub enum Stop {
 struct Running {
     node: Node,
     links: Links,
-    main: JoinHandle<()>,
+    main: Task,
     terminate: Arc<Notify>,
     process: Process,
     /// When each copy that compaction or repair is writing was first seen.
@@ -253,12 +252,12 @@ impl Machine {
     }
 
     /// Starts a task in the node's process, if that is running.
-    pub fn spawn<F>(&self, task: impl FnOnce(Node) -> F) -> Option<JoinHandle<()>>
+    pub fn spawn<F>(&self, task: impl FnOnce(Node) -> F) -> Option<Task>
     where
         F: Future<Output = ()> + Send + 'static,
     {
         let Running { node, process, .. } = self.running.as_ref()?;
-        Some(process.handle().spawn(task(node.clone())))
+        Some(headrace_env::spawn_on(process.handle(), task(node.clone())))
     }
 
     /// Sends a command through this node if it is running, without waiting for the result.
@@ -268,7 +267,7 @@ impl Machine {
 
     /// Compares the replicas of a partition, as `headrace cluster verify` does, if the node is
     /// running. They must never differ, and the task runs until all are equal if `is_settled`.
-    pub fn verify(&self, group: ReplicaGroupId, is_settled: bool) -> Option<JoinHandle<()>> {
+    pub fn verify(&self, group: ReplicaGroupId, is_settled: bool) -> Option<Task> {
         self.spawn(|node| async move {
             loop {
                 let result = node.verify_replicas(group, 32 << 20).await;
@@ -434,11 +433,12 @@ impl Machine {
         let server = Server::start(config, node.clone(), env, handle.clone())
             .expect("a valid configuration");
         let terminate = Arc::new(Notify::new());
-        handle.spawn(answer_schema_lookups(server.schemas()));
+        headrace_env::spawn_on(&handle, answer_schema_lookups(server.schemas()));
         let links = server.links();
         let backups = server.backups();
         self.endpoint.set(Some(Services { node: node.clone(), backups, process: handle.clone() }));
-        let main = handle.spawn(supervise(node.clone(), server, terminate.clone()));
+        let main =
+            headrace_env::spawn_on(&handle, supervise(node.clone(), server, terminate.clone()));
         (self.lost_page_cache, self.needs_page_cache) = (false, false);
         let temporary_files = BTreeMap::new();
         self.running = Some(Running { node, links, main, terminate, process, temporary_files });

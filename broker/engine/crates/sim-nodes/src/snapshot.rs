@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{Node, NodeId};
 use headrace_env::sim::SimDisk;
-use headrace_env::{Disk, OpenMode};
+use headrace_env::{Disk, OpenMode, Task};
 use headrace_sim_runtime::system::now_ms;
 
 use crate::damage::DATA_DIR;
@@ -67,7 +67,7 @@ pub struct Restore {
     node: usize,
     snapshot: Snapshot,
     due_ms: u64,
-    others_caught_up: Option<tokio::task::JoinHandle<()>>,
+    others_caught_up: Option<Task>,
     is_safe: std::sync::Arc<std::sync::atomic::AtomicBool>,
 }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use headrace_cluster::{Isolation, Node, PartitionHandle, ReplicaGroupId};
 use headrace_sim_runtime::network::Host;
 use headrace_wire::records::{batches, RecordIter};
+use headrace_wire::CollectOrdered;
 
 use crate::clients::consumer::record_id;
 use crate::machine::Machine;
@@ -101,7 +102,11 @@ impl Witness {
 
     /// Returns the offsets of the records that the source had removed before they were mirrored.
     pub fn compaction_gaps(&self) -> BTreeSet<i64> {
-        self.compacted.iter().copied().filter(|at| !self.target.records.contains_key(at)).collect()
+        self.compacted
+            .iter()
+            .copied()
+            .filter(|at| !self.target.records.contains_key(at))
+            .collect_set()
     }
 
     /// Returns the offset of the source's first record from `start` on that the target never had

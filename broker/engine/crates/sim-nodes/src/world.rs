@@ -8,11 +8,10 @@ use std::sync::mpsc;
 use headrace_cluster::image::Partition;
 use headrace_cluster::{Node, ReplicaGroupId};
 use headrace_env::sim::SimBuckets;
-use headrace_env::Random;
+use headrace_env::{Random, Task};
 use headrace_sim_runtime::network::{Host, SimNetwork};
 use headrace_sim_runtime::process::Process;
 use headrace_sim_runtime::system::{advance_ms, hash, now_ms, random, Stream};
-use tokio::task::JoinHandle;
 
 use crate::clients::{self, Client};
 use crate::faults::Faults;
@@ -30,7 +29,7 @@ const SHUTDOWN_LIMIT_MS: u64 = 12_000;
 const FIRST_CLIENT_HOST: Host = 100;
 
 /// A running client that ends with a result.
-pub struct Request<T>((&'static str, JoinHandle<()>), mpsc::Receiver<T>);
+pub struct Request<T>((&'static str, Task), mpsc::Receiver<T>);
 
 pub struct World {
     pub plan: Plan,
@@ -143,7 +142,7 @@ impl World {
         name: &'static str,
         nodes: Range<Host>,
         run: impl FnOnce(Client) -> F,
-    ) -> (&'static str, JoinHandle<()>)
+    ) -> (&'static str, Task)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -156,7 +155,7 @@ impl World {
         (name, label): (&'static str, &str),
         nodes: Range<Host>,
         run: impl FnOnce(Client) -> F,
-    ) -> (&'static str, JoinHandle<()>)
+    ) -> (&'static str, Task)
     where
         F: Future<Output = ()> + Send + 'static,
     {
@@ -172,7 +171,7 @@ impl World {
             nodes.start.into()..nodes.end.into(),
             self.recorder.clone(),
         );
-        (name, self.clients.handle().spawn(stream.attach(run(client))))
+        (name, headrace_env::spawn_on(self.clients.handle(), stream.attach(run(client))))
     }
 
     /// Starts a client of the only cluster, for [`World::response`].
@@ -210,7 +209,11 @@ impl World {
         F: Future<Output: Send> + Send + 'static,
     {
         let (sender, result) = mpsc::channel();
-        let task = self.clients.handle().spawn(async move { drop(sender.send(work.await)) });
+        let task =
+            headrace_env::spawn_on(
+                self.clients.handle(),
+                async move { drop(sender.send(work.await)) },
+            );
         Request((name, task), result)
     }
 
@@ -290,7 +293,7 @@ impl World {
         Ok(())
     }
 
-    pub fn wait_for_clients(&mut self, clients: &[(&str, JoinHandle<()>)]) -> Result<(), String> {
+    pub fn wait_for_clients(&mut self, clients: &[(&str, Task)]) -> Result<(), String> {
         let waited = self.wait("clients made no progress", |_| {
             let running = clients.iter().filter(|(_, task)| !task.is_finished());
             Some(running.map(|(name, _)| *name).collect::<Vec<_>>().join(", "))

@@ -10,6 +10,7 @@ use headrace_cluster::shard::{FreeSpace, Input, Shard};
 use headrace_cluster::{NodeId, PartitionError, ReplicaGroupId};
 use headrace_env::sim::SimRandom;
 use headrace_raft::{PeerId, Role};
+use headrace_wire::CollectOrdered;
 
 use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
@@ -344,7 +345,7 @@ impl World {
     fn starts(&self, group: ReplicaGroupId) -> BTreeSet<i64> {
         let holders = self.nodes.iter().filter(|node| self.holds(node.id, group));
         let shared = holders.filter_map(|node| node.shard.as_ref()?.shared(group));
-        shared.map(|shared| shared.offsets().log_start).collect()
+        shared.map(|shared| shared.offsets().log_start).collect_set()
     }
 
     fn holds(&self, node: NodeId, group: ReplicaGroupId) -> bool {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
 
-use crate::frame::Document;
+use crate::frame::document;
 use crate::keys::ObjectId;
 use crate::manifest::Head;
 
@@ -30,9 +30,7 @@ pub struct Backup {
     pub topics: Vec<TopicBackup>,
 }
 
-impl Document for Backup {
-    const MAGIC: &'static [u8; 8] = b"HRBACKUP";
-}
+document!(Backup, b"HRBACKUP");
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TopicBackup {

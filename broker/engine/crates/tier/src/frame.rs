@@ -9,16 +9,35 @@
 //! | 20 | – | body, JSON |
 
 use bytes::Bytes;
-use serde::de::DeserializeOwned;
-use serde::Serialize;
 
 const VERSION: u32 = 1;
 const CRC_AT: usize = 16;
 const HEADER_BYTES: usize = 20;
 
-pub trait Document: Serialize + DeserializeOwned {
+pub trait Document: Sized {
     const MAGIC: &'static [u8; 8];
+
+    fn to_json(&self) -> Vec<u8>;
+    fn from_json(body: &[u8]) -> Option<Self>;
 }
+
+/// Implements [`Document`]. The methods are not generic, so only this crate compiles the JSON code.
+macro_rules! document {
+    ($type:ty, $magic:literal) => {
+        impl $crate::frame::Document for $type {
+            const MAGIC: &'static [u8; 8] = $magic;
+
+            fn to_json(&self) -> Vec<u8> {
+                serde_json::to_vec(self).expect("documents have only string keys")
+            }
+
+            fn from_json(body: &[u8]) -> Option<Self> {
+                serde_json::from_slice(body).ok()
+            }
+        }
+    };
+}
+pub(crate) use document;
 
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum FormatError {
@@ -34,7 +53,7 @@ fn checksum(header: &[u8], body: &[u8]) -> u32 {
 
 /// Returns the frame and its checksum.
 pub fn encode<D: Document>(document: &D) -> (Bytes, u32) {
-    let body = serde_json::to_vec(document).expect("documents have only string keys");
+    let body = document.to_json();
     let length = u32::try_from(body.len()).expect("documents are far below 4 GiB");
     let mut frame = [&D::MAGIC[..], &VERSION.to_le_bytes(), &length.to_le_bytes()].concat();
     let crc = checksum(&frame, &body);
@@ -61,7 +80,6 @@ pub fn decode<D: Document>(data: &[u8]) -> Result<(D, u32), FormatError> {
     if number(8) > VERSION {
         return Err(FormatError::Newer(number(8)));
     }
-    let document =
-        serde_json::from_slice(body).map_err(|_| FormatError::Corrupt("invalid JSON"))?;
+    let document = D::from_json(body).ok_or(FormatError::Corrupt("invalid JSON"))?;
     Ok((document, number(CRC_AT)))
 }

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-use crate::frame::{self, Document};
+use crate::frame::{self, document};
 use crate::keys::{ObjectId, PartitionKeys};
 use crate::span::{Aborted, Span};
 
@@ -43,9 +43,7 @@ pub struct Page {
     pub links: Vec<Link>,
 }
 
-impl Document for Page {
-    const MAGIC: &'static [u8; 8] = b"HRLINKPG";
-}
+document!(Page, b"HRLINKPG");
 
 /// The part of a compacted partition that was uploaded after compaction. It has the right value for
 /// each key only together with all of its commits.
@@ -102,9 +100,7 @@ pub struct Manifest {
     pub late_aborts: Vec<Aborted>,
 }
 
-impl Document for Manifest {
-    const MAGIC: &'static [u8; 8] = b"HRMANIFS";
-}
+document!(Manifest, b"HRMANIFS");
 
 impl Manifest {
     pub fn empty(partition: PartitionKeys, generation: u32, start: i64) -> Manifest {

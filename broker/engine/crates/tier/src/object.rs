@@ -7,7 +7,7 @@ use headrace_wire::batch::BatchHeader;
 use headrace_wire::marker::Marker;
 use serde::{Deserialize, Serialize};
 
-use crate::frame::{self, Document, FormatError};
+use crate::frame::{self, document, FormatError};
 use crate::keys::ObjectId;
 use crate::manifest::Link;
 use crate::span::{Aborted, Span};
@@ -41,9 +41,7 @@ pub struct Index {
     pub aborted: Vec<Aborted>,
 }
 
-impl Document for Index {
-    const MAGIC: &'static [u8; 8] = b"HRRECORD";
-}
+document!(Index, b"HRRECORD");
 
 impl Index {
     /// Returns the position of a block in the object that `link` names.

@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use headrace_env::Socket;
+use headrace_env::{BoxFuture, Socket};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{VerifierBuilderError, WebPkiServerVerifier};
 use rustls::crypto::{self, aws_lc_rs, WebPkiSupportedAlgorithms};
@@ -80,9 +80,15 @@ impl Connector {
     }
 
     /// Performs the client side of the handshake.
-    pub async fn connect(&self, host: &str, stream: Socket) -> io::Result<Stream> {
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Ok(Stream::Tls(Box::new(self.0.connect(name, stream).await?.into())))
+    pub fn connect<'a>(
+        &'a self,
+        host: &'a str,
+        stream: Socket,
+    ) -> BoxFuture<'a, io::Result<Stream>> {
+        Box::pin(async move {
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            Ok(Stream::Tls(Box::new(self.0.connect(name, stream).await?.into())))
+        })
     }
 }
 

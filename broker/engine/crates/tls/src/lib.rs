@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use headrace_env::Socket;
+use headrace_env::{BoxFuture, Socket};
 use rustls::pki_types::ServerName;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
@@ -103,17 +103,25 @@ impl Tls {
     }
 
     /// Performs the server side of the handshake.
-    pub async fn accept(&self, stream: Socket) -> io::Result<Stream> {
-        let config = Arc::clone(&self.0.loaded.load().server);
-        let stream = TlsAcceptor::from(config).accept(stream).await?;
-        Ok(Stream::Tls(Box::new(stream.into())))
+    pub fn accept(&self, stream: Socket) -> BoxFuture<'_, io::Result<Stream>> {
+        Box::pin(async move {
+            let config = Arc::clone(&self.0.loaded.load().server);
+            let stream = TlsAcceptor::from(config).accept(stream).await?;
+            Ok(Stream::Tls(Box::new(stream.into())))
+        })
     }
 
     /// Performs the client side of the handshake and verifies the certificate against `host`.
-    pub async fn connect(&self, host: &str, stream: Socket) -> io::Result<Stream> {
-        let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        let config = Arc::clone(&self.0.loaded.load().client);
-        let stream = TlsConnector::from(config).connect(name, stream).await?;
-        Ok(Stream::Tls(Box::new(stream.into())))
+    pub fn connect<'a>(
+        &'a self,
+        host: &'a str,
+        stream: Socket,
+    ) -> BoxFuture<'a, io::Result<Stream>> {
+        Box::pin(async move {
+            let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
+            let config = Arc::clone(&self.0.loaded.load().client);
+            let stream = TlsConnector::from(config).connect(name, stream).await?;
+            Ok(Stream::Tls(Box::new(stream.into())))
+        })
     }
 }

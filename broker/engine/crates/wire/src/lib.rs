@@ -8,6 +8,7 @@
 pub mod aborted;
 pub mod api;
 pub mod batch;
+mod collect;
 pub mod compression;
 mod decoders;
 mod describe_links;
@@ -25,9 +26,10 @@ mod string;
 mod writer;
 
 pub use api::ApiKey;
+pub use collect::CollectOrdered;
 pub use error::{DecodeError, EncodeError};
 pub use error_code::ErrorCode;
-pub use message::{Message, Request};
+pub use message::{AnyRequest, AnyResponse, Message, Request};
 pub use reader::Reader;
 pub use records::Records;
 pub use string::Str;

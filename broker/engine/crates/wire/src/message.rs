@@ -1,5 +1,7 @@
 //! Message traits and helpers for the generated code.
 
+use std::any::Any;
+
 use bytes::Bytes;
 
 use crate::error::{DecodeError, EncodeError};
@@ -10,7 +12,9 @@ use crate::writer::Writer;
 /// A request, response, header or other independently versioned structure.
 ///
 /// Messages also have inherent `decode` and `encode` methods; the trait is for generic code.
-pub trait Message: Sized + Clone + Default + std::fmt::Debug + PartialEq {
+pub trait Message:
+    Sized + Clone + Default + std::fmt::Debug + PartialEq + Send + Sync + 'static
+{
     /// The name in Kafka's schema.
     const NAME: &'static str;
     const MIN_VERSION: i16;
@@ -56,6 +60,44 @@ pub trait Request: Message {
     const KEY: ApiKey;
     /// The response, which uses the request's version.
     type Response: Message;
+}
+
+/// A [`Request`] as a trait object, so that a client is not compiled again for each API.
+pub trait AnyRequest: Send + Sync {
+    fn key(&self) -> ApiKey;
+
+    /// # Errors
+    /// See [`Message::encode`].
+    fn encode_body(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError>;
+
+    /// # Errors
+    /// See [`Message::decode`].
+    fn decode_response(&self, buf: &mut Reader, version: i16) -> Result<AnyResponse, DecodeError>;
+}
+
+impl<Q: Request> AnyRequest for Q {
+    fn key(&self) -> ApiKey {
+        Q::KEY
+    }
+
+    fn encode_body(&self, out: &mut Writer, version: i16) -> Result<(), EncodeError> {
+        self.encode(out, version)
+    }
+
+    fn decode_response(&self, buf: &mut Reader, version: i16) -> Result<AnyResponse, DecodeError> {
+        Ok(AnyResponse(Box::new(Q::Response::decode(buf, version)?)))
+    }
+}
+
+/// The response to an [`AnyRequest`].
+pub struct AnyResponse(Box<dyn Any + Send>);
+
+impl AnyResponse {
+    /// # Panics
+    /// If the request was not a `Q`.
+    pub fn of<Q: Request>(self) -> Q::Response {
+        *self.0.downcast().expect("a response has the type of its request")
+    }
 }
 
 /// Checks that a field absent from `version` has its default value.

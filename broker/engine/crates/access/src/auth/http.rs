@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use headrace_cluster::controller::command::{ConfigOp, ConfigResource};
 use headrace_cluster::image::Image;
-use headrace_cluster::BoxFuture;
+use headrace_env::BoxFuture;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -21,7 +21,7 @@ const MAX_DERIVING: usize = 2_048;
 
 /// Runs a client's password check on a thread that may block.
 pub type PasswordCheckRunner =
-    Box<dyn Fn(IpAddr, Box<dyn FnOnce() -> bool + Send>) -> BoxFuture<bool> + Send + Sync>;
+    Box<dyn Fn(IpAddr, Box<dyn FnOnce() -> bool + Send>) -> BoxFuture<'static, bool> + Send + Sync>;
 
 fn admin_actor(name: &str, host: IpAddr) -> Actor<'_> {
     Actor { name, host, listener: "admin" }
@@ -151,30 +151,32 @@ impl HttpSecurity {
     ///
     /// # Errors
     /// Fails without checking the password if there are too many attempts.
-    pub async fn verify_password(
-        &self,
+    pub fn verify_password<'a>(
+        &'a self,
         host: IpAddr,
-        user: &str,
+        user: &'a str,
         password: String,
-    ) -> Result<bool, TooManyAttempts> {
-        let (authenticator, start) = (&self.authenticator, Instant::now());
-        let mut delay = MIN_FAILURE_DELAY;
-        // Repeating a password that is known to be wrong is not a guess, and takes no token.
-        if authenticator.users.cached_check(&authenticator.node.image(), user, &password)
-            != Some(false)
-        {
-            let attempt = authenticator.throttle.admit(host, user).await?;
-            if self.check_password(host, user, password).await? {
-                attempt.succeeded();
-                return Ok(true);
+    ) -> BoxFuture<'a, Result<bool, TooManyAttempts>> {
+        Box::pin(async move {
+            let (authenticator, start) = (&self.authenticator, Instant::now());
+            let mut delay = MIN_FAILURE_DELAY;
+            // Repeating a password that is known to be wrong is not a guess, and takes no token.
+            if authenticator.users.cached_check(&authenticator.node.image(), user, &password)
+                != Some(false)
+            {
+                let attempt = authenticator.throttle.admit(host, user).await?;
+                if self.check_password(host, user, password).await? {
+                    attempt.succeeded();
+                    return Ok(true);
+                }
+                delay = attempt.failed();
             }
-            delay = attempt.failed();
-        }
-        authenticator.record_failure(admin_actor(user, host), &format!("password as {user:?}"));
-        if let Ok(_slot) = self.delayed.try_acquire() {
-            tokio::time::sleep_until(start + delay).await;
-        }
-        Ok(false)
+            authenticator.record_failure(admin_actor(user, host), &format!("password as {user:?}"));
+            if let Ok(_slot) = self.delayed.try_acquire() {
+                tokio::time::sleep_until(start + delay).await;
+            }
+            Ok(false)
+        })
     }
 
     async fn check_password(

@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use headrace_cluster::controller::access::{Quotas as Stored, CLIENT_ID, IP, USER};
+use headrace_wire::CollectOrdered;
 
 use window::{Bucket, Window, WINDOW};
 
@@ -73,8 +74,7 @@ impl Quota {
             let (by_user, by_client) = (user.is_some(), client.is_some());
             let parts = [(USER, user), (CLIENT_ID, client)];
             let parts = parts.into_iter().filter_map(|(kind, name)| Some((kind.to_owned(), name?)));
-            let rate =
-                stored.get(&parts.collect::<BTreeMap<_, _>>())?.get(quota_type.key())?.value();
+            let rate = stored.get(&parts.collect_map())?.get(quota_type.key())?.value();
             Some(Quota { rate, by_user, by_client })
         })
     }

@@ -13,13 +13,14 @@ use headrace_cluster::controller::storage::StorageCommand;
 use headrace_cluster::image::{Image, RestoreSource};
 use headrace_cluster::remote::RemoteError;
 use headrace_cluster::{
-    Acks, AppendOptions, Appended, BoxFuture, PartitionError, PartitionHandle, ReplicaGroupId,
+    Acks, AppendOptions, Appended, PartitionError, PartitionHandle, ReplicaGroupId,
 };
+use headrace_env::{BoxFuture, TaskSet};
 use headrace_tier::keys::PartitionKeys;
 use headrace_tier::Cut;
 use headrace_wire::batch::{self, BatchHeader};
 use headrace_wire::marker::Marker;
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::task::AbortHandle;
 use tokio::time::{sleep, timeout};
 use uuid::Uuid;
 
@@ -41,7 +42,7 @@ pub(crate) async fn run(service: Arc<Service>) {
     let assigned = slots.clone();
     service.spawn(async move { assigned.assign(count).await });
     let mut running: BTreeMap<ReplicaGroupId, (i32, AbortHandle)> = BTreeMap::new();
-    let (mut tasks, mut finished) = (JoinSet::new(), Vec::new());
+    let (mut tasks, mut finished) = (TaskSet::new(), Vec::new());
     let has_restore = |image: &Image| image.topics().any(|topic| topic.active_restore().is_some());
     loop {
         let image = service.node().image();
@@ -217,7 +218,7 @@ struct Appender<'a> {
     handle: &'a PartitionHandle,
     epoch: i32,
     end: i64,
-    pending: VecDeque<(usize, BoxFuture<Result<Appended, PartitionError>>)>,
+    pending: VecDeque<(usize, BoxFuture<'static, Result<Appended, PartitionError>>)>,
     bytes: usize,
 }
 

@@ -20,7 +20,7 @@ use headrace_wire::messages::offset_commit::{
 };
 use headrace_wire::messages::{AlterShareGroupOffsetsRequest, OffsetCommitRequest};
 use headrace_wire::records::{Record, RecordIter};
-use headrace_wire::ErrorCode;
+use headrace_wire::{CollectOrdered, ErrorCode};
 use uuid::Uuid;
 
 use super::plan::{self, TopicPlan};
@@ -143,9 +143,9 @@ pub(super) async fn read(
     report: &mut RestoreReport,
 ) -> Result<Groups> {
     let by_name: BTreeMap<&str, &TopicPlan> =
-        plans.iter().map(|plan| (&*plan.report.name, plan)).collect();
+        plans.iter().map(|plan| (&*plan.report.name, plan)).collect_map();
     let by_id: BTreeMap<Uuid, &TopicPlan> =
-        plans.iter().map(|plan| (plan.restored.source.topic, plan)).collect();
+        plans.iter().map(|plan| (plan.restored.source.topic, plan)).collect_map();
     let (mut groups, mut lowered) = (Groups::default(), BTreeSet::new());
     let mut add =
         |all: &mut ByGroup, group: String, plan: &TopicPlan, (partition, offset, metadata)| {
@@ -254,7 +254,7 @@ pub(super) async fn commit(
     groups: &Groups,
     topics: &[TopicPlan],
 ) -> Result<()> {
-    let ids: BTreeSet<Uuid> = topics.iter().map(|plan| plan.restored.topic.topic_id).collect();
+    let ids: BTreeSet<Uuid> = topics.iter().map(|plan| plan.restored.topic.topic_id).collect_set();
     let mut commits = Vec::new();
     for (group, offsets) in &groups.consumers {
         let offsets: Vec<_> =

@@ -1,12 +1,12 @@
 //! A restore as a long operation: it is planned, and then waits until its partitions are copied.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headrace_cluster::controller::operations::{Operation, OperationKind, Phase, Task};
 use headrace_cluster::image::Image;
 use headrace_coordinators::operations::{Failure, Progress, Run};
 use headrace_tier::ObjectId;
+use headrace_wire::CollectOrdered;
 
 use super::create;
 use super::report::{BackupChoice, RestoreReport, RestoreRequest};
@@ -136,7 +136,7 @@ async fn resume(service: &Arc<Service>, run: &Run, operation: Operation) -> Resu
 
 pub(crate) async fn progress(service: &Service, operation: u64) -> Progress {
     let image = service.node().image();
-    let names = BTreeSet::from_iter(image.restored_by(operation).map(|topic| &*topic.name));
+    let names = image.restored_by(operation).map(|topic| &*topic.name).collect_set();
     let mut topics = status::collect(service).await.topics;
     topics.retain(|topic| topic.restoring_partitions > 0 && names.contains(topic.name.as_str()));
     let remaining = topics.iter().map(|topic| {

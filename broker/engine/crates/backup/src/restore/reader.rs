@@ -6,10 +6,10 @@ use std::ops::Range;
 use bytes::Bytes;
 use futures_util::future::join_all;
 use headrace_cluster::remote::{Archive, RemoteError};
+use headrace_env::TaskSet;
 use headrace_tier::{Cut, Head, Manifest};
 use headrace_wire::batch::BatchHeader;
 use headrace_wire::records::batches;
-use tokio::task::JoinSet;
 
 use super::plan::choose_manifest;
 use crate::audit;
@@ -27,7 +27,7 @@ pub(super) enum Step {
 }
 
 /// A single task, which is cancelled when it is dropped.
-type Download = JoinSet<Result<Bytes, RemoteError>>;
+type Download = TaskSet<Result<Bytes, RemoteError>>;
 
 pub(super) struct Reader {
     archive: Archive,
@@ -105,7 +105,7 @@ impl Reader {
 
     /// Starts the next download. Returns false at the end.
     async fn request(&mut self) -> Result<bool> {
-        let (from, mut download) = (self.requested.max(self.start()), JoinSet::new());
+        let (from, mut download) = (self.requested.max(self.start()), TaskSet::new());
         if from >= self.indexed {
             self.load_indexes(from).await;
         }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use headrace_cluster::controller::storage::SavedSettings;
 use headrace_cluster::image::Image;
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use uuid::Uuid;
@@ -138,12 +139,14 @@ pub struct RestoredTopicReport {
 
 impl RestoreReport {
     pub(super) fn describe_settings(&mut self, settings: &SavedSettings, image: &Image) {
-        let users: BTreeSet<&String> = settings.scram.iter().map(|((user, _), _)| user).collect();
+        let users: BTreeSet<&String> =
+            settings.scram.iter().map(|((user, _), _)| user).collect_set();
         (self.settings, self.users, self.acls) =
             (settings.cluster.len(), users.len(), settings.acls.len());
         (self.roles, self.quotas) = (settings.roles.len(), settings.quotas.len());
         if image.storage().imported_cluster.is_none() {
-            let existing: BTreeSet<&String> = image.scram().keys().map(|(user, _)| user).collect();
+            let existing: BTreeSet<&String> =
+                image.scram().keys().map(|(user, _)| user).collect_set();
             let kept = users.intersection(&existing);
             self.warnings.extend(
                 kept.map(|user| {

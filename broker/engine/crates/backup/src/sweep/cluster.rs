@@ -1,12 +1,11 @@
 //! The controller's sweep: expires restore points, and deletes old backups, leftover probes and the
 //! objects of deleted topics.
 
-use std::collections::BTreeSet;
-
 use headrace_cluster::controller::bucket_faults::{BucketFault, CLUSTER};
 use headrace_cluster::image::Image;
 use headrace_cluster::remote::Store;
 use headrace_tier::{keys, Backup, ObjectId};
+use headrace_wire::CollectOrdered;
 use tokio::sync::Mutex;
 use tokio::time::sleep;
 use uuid::Uuid;
@@ -65,7 +64,7 @@ async fn sweep(
     }
     // Partitions may still be reading the point that the base names as the oldest.
     let points = points::retained(&old, base.oldest_point, image.backup_retention_ms());
-    let points: BTreeSet<_> = points.into_iter().chain(oldest.map(|point| point.id)).collect();
+    let points = points.into_iter().chain(oldest.map(|point| point.id)).collect_set();
     // One more is kept in case the base is damaged.
     old.retain(|id| *id < base.id);
     old.pop();

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use headrace_cluster::remote::Archive;
 use headrace_tier::{Backup, Coverage, Link, ObjectId, Uploaded};
+use headrace_wire::CollectOrdered;
 use tokio::time::Instant;
 
 use super::delete;
@@ -77,7 +78,7 @@ impl Sweep<'_> {
             error.is_damage().then(|| self.revise_if_idle());
         });
         let links = audit::links(&self.archive, &manifest?.0, i64::MIN..i64::MAX).await?;
-        let mut unseen: BTreeSet<ObjectId> = links.all.iter().map(|link| link.id).collect();
+        let mut unseen: BTreeSet<ObjectId> = links.all.iter().map(|link| link.id).collect_set();
         let mut garbage = match revisions.1.filter(|_| links.lost_pages.is_empty()) {
             Some(oldest) => self.garbage(oldest, unseen.clone()).await?,
             None => None,
@@ -233,7 +234,7 @@ async fn still_needed(
     let Some(latest) = replica.uploaded().filter(|_| !links.is_empty()) else {
         return Ok(Vec::new());
     };
-    let ids: BTreeSet<ObjectId> = links.iter().map(|link| link.id).collect();
+    let ids: BTreeSet<ObjectId> = links.iter().map(|link| link.id).collect_set();
     let (manifest, log_start) =
         (archive.manifest(latest.manifest).await?, replica.handle.offsets().log_start);
     links = audit::links(archive, &manifest, log_start..i64::MAX).await?.all;

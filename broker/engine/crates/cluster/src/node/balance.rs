@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_wire::CollectOrdered;
 use tokio::time::Instant;
 
 use super::controller;
@@ -179,7 +180,7 @@ impl Balancer {
             let heals = |p: &&Partition| p.removing.iter().any(|id| lost.contains(id));
             let running: Vec<_> = copying(inner, image).filter(heals).collect();
             let budget = MAX_REASSIGNMENTS.max(image.nodes().len()).saturating_sub(running.len());
-            let active: BTreeSet<&NodeId> = running.iter().flat_map(|p| &p.removing).collect();
+            let active: BTreeSet<&NodeId> = running.iter().flat_map(|p| &p.removing).collect_set();
             let planner = move |i: &BalanceInputs<'_>| balance::plan_healing(i, &lost, budget);
             let obstacles;
             (changes, obstacles) = self.plan(image, planner).await;
@@ -279,7 +280,7 @@ async fn expire_permit(inner: &Arc<Inner>, image: &Image) {
 fn is_stable(inner: &Inner, image: &Image, lost: &[NodeId]) -> bool {
     let is_full = |id: &NodeId| inner.is_alive(*id) && image.low_on_space().contains(id);
     let unhealthy = image.nodes().map(|node| node.id).filter(|&id| !inner.is_healthy(id));
-    let unhealthy: BTreeSet<NodeId> = unhealthy.collect();
+    let unhealthy: BTreeSet<NodeId> = unhealthy.collect_set();
     let in_sync = |p: &Partition| {
         let info = inner.leaders.get(p.group);
         p.is_reassigning()

@@ -12,6 +12,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_env::TaskSet;
 use headrace_rpc::hello::{Hello, Purpose};
 use tokio::time::Instant;
 
@@ -105,7 +106,7 @@ pub(crate) fn discovery_info(inner: &Inner) -> DiscoveryInfo {
 
 /// Sends a discovery request to all other seeds.
 async fn discover_seeds(inner: &Arc<Inner>) -> Vec<(HostPort, Option<DiscoveryInfo>)> {
-    let mut requests = tokio::task::JoinSet::new();
+    let mut requests = TaskSet::new();
     let local_address = &inner.config.rpc_advertised;
     for seed in inner.config.seeds.iter().filter(|seed| *seed != local_address).cloned() {
         let inner = inner.clone();

@@ -7,11 +7,12 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_env::{Env, Listener, Moment};
+use headrace_env::{BoxFuture, Env, Listener, Moment};
 use headrace_log::{IoBudget, SpaceBudget};
 use headrace_rpc::hello::{Hello, Purpose};
 use headrace_rpc::link::Links;
 use headrace_rpc::transport::Transport;
+use headrace_wire::CollectOrdered;
 use tokio::runtime::Handle;
 use tokio::sync::Notify;
 
@@ -44,8 +45,7 @@ use crate::shard::{Input, Throttle};
 
 /// Handles requests forwarded by the server layer of a peer.
 pub type ForwardHandler =
-    Box<dyn Fn(Bytes) -> BoxFuture<Result<Bytes, String>> + Send + Sync + 'static>;
-pub type BoxFuture<T> = std::pin::Pin<Box<dyn Future<Output = T> + Send>>;
+    Box<dyn Fn(Bytes) -> BoxFuture<'static, Result<Bytes, String>> + Send + Sync + 'static>;
 
 /// All of a node's state outside of its shards. Each part has its own locks.
 pub(crate) struct Inner {
@@ -163,7 +163,7 @@ impl Inner {
 
     /// Runs a task on the RPC threads until the node stops.
     pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        self.lifecycle.track(self.rt.spawn(task).abort_handle());
+        self.lifecycle.track(headrace_env::spawn_on(&self.rt, task).abort_handle());
     }
 
     /// Returns a group's name for log messages.
@@ -298,7 +298,7 @@ impl Inner {
     /// Returns how long each node that is down has been silent.
     pub fn down_ms(&self, image: &Image) -> BTreeMap<NodeId, i64> {
         let down = image.nodes().map(|node| node.id).filter(|&id| !self.is_alive(id));
-        down.map(|id| (id, self.liveness.silence_ms(id, self.monotonic_ms()))).collect()
+        down.map(|id| (id, self.liveness.silence_ms(id, self.monotonic_ms()))).collect_map()
     }
 
     /// Returns the controller voters known to this node.

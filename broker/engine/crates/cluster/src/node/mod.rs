@@ -43,7 +43,7 @@ mod voters;
 use std::sync::Arc;
 use std::time::Duration;
 
-use headrace_env::Env;
+use headrace_env::{BoxFuture, Env};
 use tokio::sync::{broadcast, oneshot, watch};
 use tokio::time::Instant;
 use uuid::Uuid;
@@ -65,8 +65,8 @@ use crate::rpc::messages::{Request, Response};
 use crate::runtime::RpcRuntime;
 use crate::shard::{Input, PartitionHandle};
 use crate::verify::report::Verification;
+pub use inner::ForwardHandler;
 use inner::Inner;
-pub use inner::{BoxFuture, ForwardHandler};
 pub use usage::ClusterUsage;
 
 /// How long [`Node::drain_leadership`] waits for transfers.
@@ -156,8 +156,11 @@ impl Node {
     ///
     /// # Errors
     /// `NotLeader` if no leader is known, `TimedOut` if it does not respond.
-    pub async fn progress(&self, group: ReplicaGroupId) -> Result<Progress, PartitionError> {
-        controller::progress(&self.inner, group).await
+    pub fn progress(
+        &self,
+        group: ReplicaGroupId,
+    ) -> BoxFuture<'_, Result<Progress, PartitionError>> {
+        Box::pin(controller::progress(&self.inner, group))
     }
 
     /// Returns the bound RPC address, with the actual port if port 0 was configured.
@@ -169,15 +172,17 @@ impl Node {
     ///
     /// # Errors
     /// [`NotReady`] on timeout, or immediately if there is a [`Node::failure`].
-    pub async fn wait_ready(&self, timeout: Duration) -> Result<(), NotReady> {
-        let deadline = Instant::now() + timeout;
-        loop {
-            let Some(reason) = self.inner.not_ready_reason() else { return Ok(()) };
-            if Instant::now() >= deadline || self.inner.health.failure().is_some() {
-                return Err(NotReady(reason));
+    pub fn wait_ready(&self, timeout: Duration) -> BoxFuture<'_, Result<(), NotReady>> {
+        Box::pin(async move {
+            let deadline = Instant::now() + timeout;
+            loop {
+                let Some(reason) = self.inner.not_ready_reason() else { return Ok(()) };
+                if Instant::now() >= deadline || self.inner.health.failure().is_some() {
+                    return Err(NotReady(reason));
+                }
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
+        })
     }
 
     /// Returns a permanent failure detected after startup, such as a cluster or node ID mismatch.
@@ -255,19 +260,24 @@ impl Node {
     }
 
     /// Returns what [`Node::record_missing_topic`] has recorded recently, on any live node.
-    pub async fn missing_topics(&self) -> Vec<MissingTopic> {
-        let (inner, image) = (&self.inner, self.image());
-        let mut topics = inner.missing_topics.local(&image, inner.monotonic_ms());
-        for node in inner.missing_topics.peers().into_iter().filter(|&node| inner.is_alive(node)) {
-            let response =
-                inner.request(node, &Request::MissingTopics, loss_reports::HEALTH_TIMEOUT).await;
-            if let Some(Ok(Response::MissingTopics(more))) = response {
-                topics.extend(more);
+    pub fn missing_topics(&self) -> BoxFuture<'_, Vec<MissingTopic>> {
+        Box::pin(async move {
+            let (inner, image) = (&self.inner, self.image());
+            let mut topics = inner.missing_topics.local(&image, inner.monotonic_ms());
+            for node in
+                inner.missing_topics.peers().into_iter().filter(|&node| inner.is_alive(node))
+            {
+                let response = inner
+                    .request(node, &Request::MissingTopics, loss_reports::HEALTH_TIMEOUT)
+                    .await;
+                if let Some(Ok(Response::MissingTopics(more))) = response {
+                    topics.extend(more);
+                }
             }
-        }
-        topics.sort_unstable();
-        topics.dedup();
-        topics
+            topics.sort_unstable();
+            topics.dedup();
+            topics
+        })
     }
 
     /// Returns the leader of the controller group.
@@ -330,11 +340,11 @@ impl Node {
     ///
     /// # Errors
     /// `Rejected` if the controller rejected it. After `TimedOut`, it may still be applied.
-    pub async fn controller_request(
+    pub fn controller_request(
         &self,
         command: ControllerCommand,
-    ) -> Result<ControllerReply, ControllerError> {
-        controller::request(&self.inner, command).await
+    ) -> BoxFuture<'_, Result<ControllerReply, ControllerError>> {
+        Box::pin(controller::request(&self.inner, command))
     }
 
     /// Subscribes to local leadership changes. After `Lagged`, check the partitions directly.
@@ -346,19 +356,21 @@ impl Node {
     ///
     /// # Errors
     /// `NotSent` if the request was definitely not executed, `Unknown` if it may have been.
-    pub async fn forward(
+    pub fn forward(
         &self,
         node: NodeId,
         body: bytes::Bytes,
         timeout: Duration,
-    ) -> Result<bytes::Bytes, ForwardError> {
-        let address = self.inner.node_address(node);
-        let address = address.ok_or(ForwardError::NotSent("unknown node address".into()))?;
-        let hello = self.inner.hello(headrace_rpc::hello::Purpose::Requests);
-        let response = self.inner.client.forward(&address, &hello, body, timeout).await;
-        response.map_err(|error| match error {
-            RequestError::NotSent(error) => ForwardError::NotSent(error.to_string()),
-            RequestError::Unknown(error) => ForwardError::Unknown(error.to_string()),
+    ) -> BoxFuture<'_, Result<bytes::Bytes, ForwardError>> {
+        Box::pin(async move {
+            let address = self.inner.node_address(node);
+            let address = address.ok_or(ForwardError::NotSent("unknown node address".into()))?;
+            let hello = self.inner.hello(headrace_rpc::hello::Purpose::Requests);
+            let response = self.inner.client.forward(&address, &hello, body, timeout).await;
+            response.map_err(|error| match error {
+                RequestError::NotSent(error) => ForwardError::NotSent(error.to_string()),
+                RequestError::Unknown(error) => ForwardError::Unknown(error.to_string()),
+            })
         })
     }
 
@@ -375,24 +387,24 @@ impl Node {
     ///
     /// # Errors
     /// `NotEnoughReplicas` if the target is not in sync, `NotLeader` if no leader is known.
-    pub async fn transfer_leadership(
+    pub fn transfer_leadership(
         &self,
         group: ReplicaGroupId,
         to: Option<NodeId>,
-    ) -> Result<NodeId, PartitionError> {
-        controller::transfer(&self.inner, group, to).await
+    ) -> BoxFuture<'_, Result<NodeId, PartitionError>> {
+        Box::pin(controller::transfer(&self.inner, group, to))
     }
 
     /// Returns the recoverable part of a group's log on `node`, or `None` if there is none.
     ///
     /// # Errors
     /// A message for the operator.
-    pub async fn inspect_log(
+    pub fn inspect_log(
         &self,
         group: ReplicaGroupId,
         node: NodeId,
-    ) -> Result<Option<RecoverableLog>, String> {
-        forced_recovery::inspect_log(&self.inner, group, node).await
+    ) -> BoxFuture<'_, Result<Option<RecoverableLog>, String>> {
+        Box::pin(forced_recovery::inspect_log(&self.inner, group, node))
     }
 
     /// Begins a new history of a group that cannot elect a leader, from the replica on `source`.
@@ -401,39 +413,43 @@ impl Node {
     ///
     /// # Errors
     /// A message for the operator.
-    pub async fn recover(
+    pub fn recover(
         &self,
         group: ReplicaGroupId,
         source: NodeId,
-    ) -> Result<Vec<NodeId>, String> {
-        forced_recovery::recover(&self.inner, group, source).await
+    ) -> BoxFuture<'_, Result<Vec<NodeId>, String>> {
+        Box::pin(forced_recovery::recover(&self.inner, group, source))
     }
 
     /// Returns what the controller does about each node that is down.
-    pub async fn healing(&self) -> Vec<NodeHealing> {
-        balance::healing_status(&self.inner).await
+    pub fn healing(&self) -> BoxFuture<'_, Vec<NodeHealing>> {
+        Box::pin(balance::healing_status(&self.inner))
     }
 
     /// Returns the unacknowledged losses of all live nodes.
-    pub async fn lost_offsets(&self) -> Vec<LostOffsets> {
-        loss_reports::lost_offsets(&self.inner).await
+    pub fn lost_offsets(&self) -> BoxFuture<'_, Vec<LostOffsets>> {
+        Box::pin(loss_reports::lost_offsets(&self.inner))
     }
 
     /// Stops reporting a group's lost offsets, and returns them.
     ///
     /// # Errors
     /// A message for the operator.
-    pub async fn acknowledge_losses(
+    pub fn acknowledge_losses(
         &self,
         group: ReplicaGroupId,
-    ) -> Result<Vec<LostOffsets>, String> {
-        loss_reports::acknowledge_losses(&self.inner, group).await
+    ) -> BoxFuture<'_, Result<Vec<LostOffsets>, String>> {
+        Box::pin(loss_reports::acknowledge_losses(&self.inner, group))
     }
 
     /// Compares the committed records and the state of a partition's replicas, each of which reads
     /// at most `bytes_per_s`. Dropping the future stops the work.
-    pub async fn verify_replicas(&self, group: ReplicaGroupId, bytes_per_s: u64) -> Verification {
-        verify::verify(&self.inner, group, bytes_per_s).await
+    pub fn verify_replicas(
+        &self,
+        group: ReplicaGroupId,
+        bytes_per_s: u64,
+    ) -> BoxFuture<'_, Verification> {
+        Box::pin(verify::verify(&self.inner, group, bytes_per_s))
     }
 
     /// Returns the local replicas, including the controller's.
@@ -449,13 +465,19 @@ impl Node {
     }
 
     /// Returns the usage of each live node, omitting nodes that do not respond.
-    pub async fn node_usages(&self) -> std::collections::BTreeMap<NodeId, NodeUsage> {
-        usage::node_usages(&self.inner, &self.inner.view.image()).await
+    pub fn node_usages(&self) -> BoxFuture<'_, std::collections::BTreeMap<NodeId, NodeUsage>> {
+        Box::pin(async { usage::node_usages(&self.inner, &self.inner.view.image()).await })
     }
 
     /// Refreshes `usage` from all nodes, unless it is more recent than `max_age`.
-    pub async fn refresh_usage(&self, usage: &mut ClusterUsage, max_age: Duration) {
-        usage.refresh(&self.inner, &self.inner.view.image(), max_age).await;
+    pub fn refresh_usage<'a>(
+        &'a self,
+        usage: &'a mut ClusterUsage,
+        max_age: Duration,
+    ) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            usage.refresh(&self.inner, &self.inner.view.image(), max_age).await;
+        })
     }
 
     /// Plans up to `budget` reassignments toward `goal`. Slow with many partitions.
@@ -486,36 +508,40 @@ impl Node {
     }
 
     /// Stops accepting leadership and transfers existing leaderships, waiting up to ten seconds.
-    pub async fn drain_leadership(&self) {
-        self.inner.draining.start_local();
-        self.inner.announce_draining();
-        let deadline = Instant::now() + DRAIN_TIMEOUT;
-        while Instant::now() < deadline && self.inner.has_transferable_leadership() {
-            tokio::time::sleep(POLL_INTERVAL).await;
-        }
-        let remaining = self.inner.leaders.serving_count();
-        tracing::info!(still_led = remaining, "leadership drain finished");
+    pub fn drain_leadership(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.draining.start_local();
+            self.inner.announce_draining();
+            let deadline = Instant::now() + DRAIN_TIMEOUT;
+            while Instant::now() < deadline && self.inner.has_transferable_leadership() {
+                tokio::time::sleep(POLL_INTERVAL).await;
+            }
+            let remaining = self.inner.leaders.serving_count();
+            tracing::info!(still_led = remaining, "leadership drain finished");
+        })
     }
 
     /// Stops all tasks and closes the logs. Idempotent. For a graceful shutdown, call
     /// [`Node::drain_leadership`] first.
-    pub async fn shutdown(&self) {
-        self.inner.lifecycle.stop_tasks();
-        self.inner.links.close();
-        drop(self.inner.shards.starting.lock().await);
-        for thread in self.inner.shards.take() {
-            let (reply, done) = oneshot::channel();
-            let mut stop = Input::Stop { reply };
-            while let Err((PartitionError::Overloaded, returned)) = thread.sender.offer(stop) {
-                stop = *returned;
-                tokio::time::sleep(POLL_INTERVAL).await;
+    pub fn shutdown(&self) -> BoxFuture<'_, ()> {
+        Box::pin(async move {
+            self.inner.lifecycle.stop_tasks();
+            self.inner.links.close();
+            drop(self.inner.shards.starting.lock().await);
+            for thread in self.inner.shards.take() {
+                let (reply, done) = oneshot::channel();
+                let mut stop = Input::Stop { reply };
+                while let Err((PartitionError::Overloaded, returned)) = thread.sender.offer(stop) {
+                    stop = *returned;
+                    tokio::time::sleep(POLL_INTERVAL).await;
+                }
+                if tokio::time::timeout(CLOSE_TIMEOUT, done).await.is_err() {
+                    tracing::error!(
+                        "timed out closing a shard; its journal will be replayed at startup"
+                    );
+                }
             }
-            if tokio::time::timeout(CLOSE_TIMEOUT, done).await.is_err() {
-                tracing::error!(
-                    "timed out closing a shard; its journal will be replayed at startup"
-                );
-            }
-        }
-        self.inner.data_dir.unlock();
+            self.inner.data_dir.unlock();
+        })
     }
 }

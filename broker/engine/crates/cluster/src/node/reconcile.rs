@@ -8,6 +8,7 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use headrace_env::TaskSet;
 use headrace_log::{LogConfig, LogMeta};
 use headrace_raft::{recovery_number, ConfState};
 use headrace_recovery::Peers;
@@ -298,7 +299,7 @@ async fn reconcile(
         configure(inner, group, &desired[&group]);
     }
     for chunk in missing.chunks(MAX_CONCURRENT_OPENS) {
-        let mut opening = tokio::task::JoinSet::new();
+        let mut opening = TaskSet::new();
         for &group in chunk {
             let (inner, replica) = (inner.clone(), prepare(local_id, group, &desired[&group]));
             let peers = if registered { replica.peers } else { Peers::Unknown };

@@ -1,6 +1,5 @@
 //! The node's side of the RPC layer: admits peers, and handles their messages and requests.
 
-use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
@@ -12,6 +11,7 @@ use headrace_rpc::frame::kind;
 use headrace_rpc::hello::{Hello, Purpose};
 use headrace_rpc::link::LinkHost;
 use headrace_rpc::server::ServerHost;
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 use super::inner::Inner;
@@ -87,7 +87,7 @@ impl ServerHost for Inner {
             .into_iter()
             .filter(|f| !image.is_decommissioned(f.node_uuid));
         let members = image.nodes().map(|node| node.rpc.clone()).chain(initial.map(|f| f.rpc));
-        let mut addresses: BTreeSet<_> = members.chain(self.config.seeds.clone()).collect();
+        let mut addresses = members.chain(self.config.seeds.clone()).collect_set();
         addresses.remove(&self.config.rpc_advertised);
         addresses.into_iter().collect()
     }

@@ -138,13 +138,13 @@ impl ShardOutput for Output {
             // The shard has logged it; the handle shows it.
             ShardEvent::Fenced { group, .. } => inner.leaders.remove(group),
             ShardEvent::RepairNeeded { group, gaps } => {
-                inner.rt.spawn(repair::fetch(inner.clone(), group, gaps));
+                headrace_env::spawn_on(&inner.rt, repair::fetch(inner.clone(), group, gaps));
             }
             ShardEvent::StateNeeded { group } => {
-                inner.rt.spawn(repair::fetch_state(inner.clone(), group));
+                headrace_env::spawn_on(&inner.rt, repair::fetch_state(inner.clone(), group));
             }
             ShardEvent::LogIncomplete { group } => {
-                inner.rt.spawn(repair::compare_logs(inner.clone(), group));
+                headrace_env::spawn_on(&inner.rt, repair::compare_logs(inner.clone(), group));
             }
             // A running node must not see its metadata go back to the start.
             ShardEvent::Discarded { group: CONTROLLER_GROUP } => inner.health.require_restart(
@@ -153,7 +153,7 @@ impl ShardOutput for Output {
                     .into(),
             ),
             ShardEvent::Discarded { group } => {
-                inner.rt.spawn(repair::reopen(inner.clone(), group));
+                headrace_env::spawn_on(&inner.rt, repair::reopen(inner.clone(), group));
             }
             ShardEvent::Losses { group, ranges } => inner.losses.set_local(group, ranges),
             ShardEvent::CacheLoss { partition, offset, .. } => {

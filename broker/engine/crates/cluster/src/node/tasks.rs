@@ -9,6 +9,7 @@ use headrace_env::Listener;
 use headrace_rpc::frame::kind;
 use headrace_rpc::link::LinkHost;
 use headrace_rpc::server::serve;
+use headrace_wire::CollectOrdered;
 use tokio::time::Instant;
 
 use super::inner::Inner;
@@ -169,7 +170,7 @@ fn open_links(inner: &Arc<Inner>, host: &Arc<dyn LinkHost>) {
     // Until this node catches up, its metadata may lack the controller that it must respond to.
     let callers = (!inner.lifecycle.is_registered()).then(|| inner.addresses.nodes());
     let peers = peers.chain(callers.unwrap_or_default());
-    let peers: BTreeSet<NodeId> = peers.filter(|&node| node != local_id).collect();
+    let peers: BTreeSet<NodeId> = peers.filter(|&node| node != local_id).collect_set();
     for &node in &peers {
         inner.links.open(node, host, &inner.rt);
     }

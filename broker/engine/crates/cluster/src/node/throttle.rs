@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use headrace_wire::CollectOrdered;
+
 use super::leaders::Leaders;
 use crate::image::{Image, NodeId, NodeInfo, Topic};
 use crate::shard::{Rates, Throttled};
@@ -74,7 +76,7 @@ pub(super) fn rates(image: &Image, local_id: NodeId, leaders: &Leaders) -> Rates
             let Some(info) = leaders.get(partition.group) else { continue };
             let others = partition.replicas.iter().copied().filter(|&node| node != info.leader);
             let followers: BTreeSet<NodeId> =
-                others.filter(|&node| receiving.contains(index, node)).collect();
+                others.filter(|&node| receiving.contains(index, node)).collect_set();
             for &lagging in followers.iter().filter(|node| !info.in_sync.contains(node)) {
                 senders.entry(lagging).or_default().insert(info.leader);
             }
@@ -85,7 +87,7 @@ pub(super) fn rates(image: &Image, local_id: NodeId, leaders: &Leaders) -> Rates
         }
     }
     let followers: BTreeSet<NodeId> =
-        rates.partitions.values().flat_map(|throttled| throttled.followers.clone()).collect();
+        rates.partitions.values().flat_map(|throttled| throttled.followers.clone()).collect_set();
     let share = |node: NodeId| {
         let senders = senders.get(&node).map_or(1, BTreeSet::len) as u64;
         Some((node, rate(image, node, FOLLOWER_RATE)? / senders))

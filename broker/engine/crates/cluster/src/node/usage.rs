@@ -4,6 +4,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use headrace_env::TaskSet;
+use headrace_wire::CollectOrdered;
 use tokio::time::Instant;
 
 use super::inner::Inner;
@@ -41,7 +43,7 @@ pub(super) async fn local_usage(inner: &Arc<Inner>) -> NodeUsage {
 /// Returns the usage of each live node, omitting nodes that do not respond.
 pub(super) async fn node_usages(inner: &Arc<Inner>, image: &Image) -> BTreeMap<NodeId, NodeUsage> {
     let local_id = inner.node_id();
-    let mut requests = tokio::task::JoinSet::new();
+    let mut requests = TaskSet::new();
     for id in image.nodes().map(|node| node.id).filter(|&id| inner.is_alive(id)) {
         let inner = inner.clone();
         requests.spawn(async move {
@@ -54,7 +56,7 @@ pub(super) async fn node_usages(inner: &Arc<Inner>, image: &Image) -> BTreeMap<N
             }
         });
     }
-    requests.join_all().await.into_iter().flatten().collect()
+    requests.join_all().await.into_iter().flatten().collect_map()
 }
 
 /// Cached disk usage and write rates for the whole cluster.

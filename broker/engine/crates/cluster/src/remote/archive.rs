@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
+use headrace_env::BoxFuture;
 use headrace_tier::frame::{self, Document};
 use headrace_tier::keys::PartitionKeys;
 use headrace_tier::{FormatError, Index, Link, Manifest, ObjectId, Page, Pointer, Span};
@@ -58,35 +59,45 @@ impl Archive {
         Ok(document)
     }
 
-    pub async fn manifest(&self, pointer: Pointer) -> Result<Arc<Manifest>, RemoteError> {
-        self.cached(self.keys.manifest(pointer.id), pointer).await
+    pub fn manifest(&self, pointer: Pointer) -> BoxFuture<'_, Result<Arc<Manifest>, RemoteError>> {
+        Box::pin(async move { self.cached(self.keys.manifest(pointer.id), pointer).await })
     }
 
     /// Reads a manifest from the bucket itself, by its name alone.
-    pub async fn read_manifest(&self, id: ObjectId) -> Result<(Manifest, Pointer), RemoteError> {
-        let parse = |data: Bytes| match frame::decode::<Manifest>(&data)? {
-            (manifest, crc) if (manifest.id, manifest.partition) == (id, self.keys) => {
-                Ok((manifest, Pointer { id, size: data.len() as u32, crc }))
-            }
-            _ => Err(FormatError::Corrupt("it has the content of another object")),
-        };
-        self.store.get_checked(&self.keys.manifest(id), None, parse).await
+    pub fn read_manifest(
+        &self,
+        id: ObjectId,
+    ) -> BoxFuture<'_, Result<(Manifest, Pointer), RemoteError>> {
+        Box::pin(async move {
+            let parse = |data: Bytes| match frame::decode::<Manifest>(&data)? {
+                (manifest, crc) if (manifest.id, manifest.partition) == (id, self.keys) => {
+                    Ok((manifest, Pointer { id, size: data.len() as u32, crc }))
+                }
+                _ => Err(FormatError::Corrupt("it has the content of another object")),
+            };
+            self.store.get_checked(&self.keys.manifest(id), None, parse).await
+        })
     }
 
     /// Reads the links of a page that lie within `link`, which a repair may have shortened.
-    pub async fn page(&self, link: &Link) -> Result<Page, RemoteError> {
-        let Link { id, size, crc, span, .. } = *link;
-        let page: Arc<Page> = self.cached(self.keys.object(id), Pointer { id, size, crc }).await?;
-        let mut links = page.links.clone();
-        links.retain(|inner| inner.span.start < span.end);
-        links.iter_mut().for_each(|inner| inner.shorten(span.end));
-        Ok(Page { links })
+    pub fn page<'a>(&'a self, link: &'a Link) -> BoxFuture<'a, Result<Page, RemoteError>> {
+        Box::pin(async move {
+            let Link { id, size, crc, span, .. } = *link;
+            let page: Arc<Page> =
+                self.cached(self.keys.object(id), Pointer { id, size, crc }).await?;
+            let mut links = page.links.clone();
+            links.retain(|inner| inner.span.start < span.end);
+            links.iter_mut().for_each(|inner| inner.shorten(span.end));
+            Ok(Page { links })
+        })
     }
 
     /// Reads the index of a records object.
-    pub async fn index(&self, link: &Link) -> Result<Arc<Index>, RemoteError> {
-        let Link { id, size, crc, .. } = *link;
-        self.cached(self.keys.object(id), Pointer { id, size, crc }).await
+    pub fn index<'a>(&'a self, link: &'a Link) -> BoxFuture<'a, Result<Arc<Index>, RemoteError>> {
+        Box::pin(async move {
+            let Link { id, size, crc, .. } = *link;
+            self.cached(self.keys.object(id), Pointer { id, size, crc }).await
+        })
     }
 
     /// Returns the first block whose span `matches`. If a block matches, so must every span that
@@ -141,33 +152,37 @@ impl Archive {
     }
 
     /// Downloads and verifies a block, without the cache.
-    pub async fn download(self, located: Located) -> Result<Bytes, RemoteError> {
-        let Located { link, index, block } = located;
-        let verify = |data: Bytes| index.blocks[block].verify(&data).map(|()| data);
-        let (key, range) = (self.keys.object(link.id), index.range(&link, block));
-        let data = self.store.get_checked(&key, Some(range), verify).await?;
-        if index.blocks[block].span.end <= link.span.end {
-            return Ok(data);
-        }
-        let kept =
-            batches(data.clone()).flatten().take_while(|(h, _)| h.base_offset < link.span.end);
-        Ok(data.slice(..kept.map(|(header, _)| header.size_bytes).sum::<usize>()))
+    pub fn download(self, located: Located) -> BoxFuture<'static, Result<Bytes, RemoteError>> {
+        Box::pin(async move {
+            let Located { link, index, block } = located;
+            let verify = |data: Bytes| index.blocks[block].verify(&data).map(|()| data);
+            let (key, range) = (self.keys.object(link.id), index.range(&link, block));
+            let data = self.store.get_checked(&key, Some(range), verify).await?;
+            if index.blocks[block].span.end <= link.span.end {
+                return Ok(data);
+            }
+            let kept =
+                batches(data.clone()).flatten().take_while(|(h, _)| h.base_offset < link.span.end);
+            Ok(data.slice(..kept.map(|(header, _)| header.size_bytes).sum::<usize>()))
+        })
     }
 
     /// Returns whether the bucket has the last byte of a page or a records object.
-    pub async fn has(&self, link: &Link) -> Result<bool, RemoteError> {
-        let size = u64::from(link.size) + if link.level == 0 { link.span.bytes } else { 0 };
-        let is_whole = |data: Bytes| match data.len() {
-            1 => Ok(()),
-            _ => Err(FormatError::Corrupt("truncated")),
-        };
-        match self
-            .store
-            .get_checked(&self.keys.object(link.id), Some(size - 1..size), is_whole)
-            .await
-        {
-            Err(error) if error.is_damage() => Ok(false),
-            read => read.map(|()| true),
-        }
+    pub fn has<'a>(&'a self, link: &'a Link) -> BoxFuture<'a, Result<bool, RemoteError>> {
+        Box::pin(async move {
+            let size = u64::from(link.size) + if link.level == 0 { link.span.bytes } else { 0 };
+            let is_whole = |data: Bytes| match data.len() {
+                1 => Ok(()),
+                _ => Err(FormatError::Corrupt("truncated")),
+            };
+            match self
+                .store
+                .get_checked(&self.keys.object(link.id), Some(size - 1..size), is_whole)
+                .await
+            {
+                Err(error) if error.is_damage() => Ok(false),
+                read => read.map(|()| true),
+            }
+        })
     }
 }

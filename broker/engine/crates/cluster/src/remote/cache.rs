@@ -151,7 +151,7 @@ impl Cache {
         let entry = Entry { bytes, outcome: outcome.clone(), usage: Usage::Loading, since: now };
         entries.insert(key, entry);
         let (cache, download) = (self.clone(), download());
-        tokio::spawn(async move {
+        headrace_env::spawn(async move {
             let _permit = cache.downloads.acquire().await;
             let result = download.await.map(|value| Arc::new(value) as Arc<dyn Any + Send + Sync>);
             if let Some(error) = result.as_ref().err().filter(|error| error.is_damage()) {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use headrace_env::{BucketError, BucketRequest, Buckets};
+use headrace_env::{BoxFuture, BucketError, BucketRequest, Buckets};
 use headrace_tier::frame::{self, Document};
 use headrace_tier::{FormatError, ObjectId};
 use tokio::sync::Semaphore;
@@ -117,21 +117,33 @@ impl Store {
         Err(RemoteError::Unavailable(format!("cannot {action} the bucket: {reason}")))
     }
 
-    pub async fn put(&self, key: &str, parts: Vec<Bytes>) -> Result<(), RemoteError> {
-        let bytes = parts.iter().map(|part| part.len() as u64).sum();
-        self.send(Kind::Put, (key, bytes), || self.buckets.put(&self.url, key, parts.clone()))
-            .await?;
-        self.counts.uploaded_bytes.fetch_add(bytes, Ordering::Relaxed);
-        Ok(())
+    pub fn put<'a>(
+        &'a self,
+        key: &'a str,
+        parts: Vec<Bytes>,
+    ) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            let bytes = parts.iter().map(|part| part.len() as u64).sum();
+            self.send(Kind::Put, (key, bytes), || self.buckets.put(&self.url, key, parts.clone()))
+                .await?;
+            self.counts.uploaded_bytes.fetch_add(bytes, Ordering::Relaxed);
+            Ok(())
+        })
     }
 
-    pub async fn get(&self, key: &str, range: Option<Range<u64>>) -> Result<Bytes, RemoteError> {
-        let bytes = range.as_ref().map_or(0, |range| range.end - range.start);
-        let data = self
-            .send(Kind::Get, (key, bytes), || self.buckets.get(&self.url, key, range.clone()))
-            .await?;
-        self.counts.downloaded_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
-        Ok(data)
+    pub fn get<'a>(
+        &'a self,
+        key: &'a str,
+        range: Option<Range<u64>>,
+    ) -> BoxFuture<'a, Result<Bytes, RemoteError>> {
+        Box::pin(async move {
+            let bytes = range.as_ref().map_or(0, |range| range.end - range.start);
+            let data = self
+                .send(Kind::Get, (key, bytes), || self.buckets.get(&self.url, key, range.clone()))
+                .await?;
+            self.counts.downloaded_bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
+            Ok(data)
+        })
     }
 
     /// Downloads until `parse` accepts the data, a few times at most.
@@ -167,12 +179,17 @@ impl Store {
     }
 
     /// Returns the sorted names in a directory. Those of subdirectories end in a slash.
-    pub async fn list(&self, directory: &str) -> Result<Vec<String>, RemoteError> {
-        let request = || self.buckets.list(&self.url, directory);
-        let mut names = self.send(Kind::List, (directory, 0), request).await?;
-        names.sort_unstable();
-        names.dedup();
-        Ok(names)
+    pub fn list<'a>(
+        &'a self,
+        directory: &'a str,
+    ) -> BoxFuture<'a, Result<Vec<String>, RemoteError>> {
+        Box::pin(async move {
+            let request = || self.buckets.list(&self.url, directory);
+            let mut names = self.send(Kind::List, (directory, 0), request).await?;
+            names.sort_unstable();
+            names.dedup();
+            Ok(names)
+        })
     }
 
     /// Returns the objects in a directory, oldest first. Ignores files that no node wrote.
@@ -180,11 +197,13 @@ impl Store {
         Ok(self.list(directory).await?.iter().filter_map(|name| name.parse().ok()).collect())
     }
 
-    pub async fn delete(&self, keys: &[String]) -> Result<(), RemoteError> {
-        for chunk in keys.chunks(KEYS_PER_DELETE) {
-            self.send(Kind::Delete, ("", 0), || self.buckets.delete(&self.url, chunk.to_vec()))
-                .await?;
-        }
-        Ok(())
+    pub fn delete<'a>(&'a self, keys: &'a [String]) -> BoxFuture<'a, Result<(), RemoteError>> {
+        Box::pin(async move {
+            for chunk in keys.chunks(KEYS_PER_DELETE) {
+                self.send(Kind::Delete, ("", 0), || self.buckets.delete(&self.url, chunk.to_vec()))
+                    .await?;
+            }
+            Ok(())
+        })
     }
 }

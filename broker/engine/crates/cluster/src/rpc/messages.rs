@@ -7,7 +7,7 @@ use uuid::Uuid;
 use crate::controller::command::NodeRegistration;
 use crate::controller::healing::NodeHealing;
 use crate::controller::health::MissingTopic;
-use crate::controller::{ControllerCommand, ControllerError, ControllerReply};
+use crate::controller::{json, ControllerCommand, ControllerError, ControllerReply};
 use crate::identity::InitialMember;
 use crate::image::{HostPort, NodeId, ReplicaGroupId};
 use crate::partition::{Progress, RecoverableLog, Survey};
@@ -55,9 +55,9 @@ pub enum Request {
     /// Requests the peer's identity and cluster.
     Discover,
     /// Joins the peer's cluster.
-    Join(Box<NodeRegistration>),
+    Join(#[serde(with = "json")] Box<NodeRegistration>),
     /// Submits a command to the controller leader.
-    Controller(Box<ControllerCommand>),
+    Controller(#[serde(with = "json")] Box<ControllerCommand>),
     /// Requests a leadership transfer from a group's leader.
     Transfer { group: ReplicaGroupId, to: Option<NodeId> },
     /// Requests replication progress from a group's leader.
@@ -121,6 +121,7 @@ pub enum Response {
     /// The command was applied at `index`.
     Applied {
         index: u64,
+        #[serde(with = "json")]
         reply: Result<ControllerReply, ControllerError>,
     },
     /// A leadership transfer has started.

@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
+use headrace_env::BoxFuture;
 use headrace_log::TimestampedOffset;
 use headrace_tier::{Aborted, Change, Manifest, Uploaded};
 
@@ -102,61 +103,68 @@ impl PartitionHandle {
         self.call(move |group, reply| Input::Tier { group, epoch, change, reply })
     }
 
-    async fn open_archive(&self) -> Result<(Archive, Arc<Manifest>), PartitionError> {
-        let shared: &PartitionShared = self.shared();
-        let missing = || PartitionError::Storage("the partition has no objects".to_owned());
-        let (remote, meta) = shared.remote.get().ok_or_else(missing)?;
-        let archive = remote.own_archive(meta.topic_id, meta.partition)?;
-        let manifest = archive.manifest(self.uploaded().ok_or_else(missing)?.manifest).await?;
-        Ok((archive, manifest))
+    fn open_archive(&self) -> BoxFuture<'_, Result<(Archive, Arc<Manifest>), PartitionError>> {
+        Box::pin(async move {
+            let shared: &PartitionShared = self.shared();
+            let missing = || PartitionError::Storage("the partition has no objects".to_owned());
+            let (remote, meta) = shared.remote.get().ok_or_else(missing)?;
+            let archive = remote.own_archive(meta.topic_id, meta.partition)?;
+            let manifest = archive.manifest(self.uploaded().ok_or_else(missing)?.manifest).await?;
+            Ok((archive, manifest))
+        })
     }
 
     /// Waits until [`Self::try_read_remote`] has a result for `offset`.
-    pub async fn download(self, offset: i64) {
-        if let Ok((archive, manifest)) = self.open_archive().await {
-            let _ = archive.load(&manifest, offset).await;
-        }
+    pub fn download(self, offset: i64) -> BoxFuture<'static, ()> {
+        Box::pin(async move {
+            if let Ok((archive, manifest)) = self.open_archive().await {
+                let _ = archive.load(&manifest, offset).await;
+            }
+        })
     }
 
     /// Reads batches that [`Self::read_replica`] reports as evicted.
     ///
     /// # Errors
     /// `OutOfRange`, `Fenced` or `Storage`.
-    pub async fn read_remote(
+    pub fn read_remote(
         &self,
         offset: i64,
         max_bytes: usize,
         isolation: Isolation,
-    ) -> Result<ReadResult, PartitionError> {
-        loop {
-            let (offsets, mut result) = self.begin_read(offset)?;
-            let end = readable_end(&offsets, isolation);
-            if offset >= end {
-                return Ok(result);
+    ) -> BoxFuture<'_, Result<ReadResult, PartitionError>> {
+        Box::pin(async move {
+            loop {
+                let (offsets, mut result) = self.begin_read(offset)?;
+                let end = readable_end(&offsets, isolation);
+                if offset >= end {
+                    return Ok(result);
+                }
+                let (archive, manifest) = self.open_archive().await?;
+                let mut slice =
+                    archive.read(&manifest, offset..end, max_bytes, offsets.local_start).await?;
+                result.batches.extend(Some(slice.batches).filter(|batches| !batches.is_empty()));
+                result.next_offset = slice.next_offset;
+                if isolation == Isolation::ReadCommitted {
+                    slice.aborted.extend(self.aborted(offset, slice.next_offset));
+                    slice.aborted.sort_unstable_by_key(|txn| (txn.1, txn.0));
+                    slice.aborted.dedup();
+                    let convert = |Aborted(producer_id, first_offset, last_offset)| AbortedTxn {
+                        producer_id,
+                        first_offset,
+                        last_offset,
+                        last_stable: first_offset,
+                    };
+                    result.aborted = slice.aborted.into_iter().map(convert).collect();
+                }
+                // Otherwise an abort may have left the replica's memory for a later manifest.
+                if self.offsets().local_start <= manifest.head.all.end || result.batches.is_empty()
+                {
+                    return Ok(result);
+                }
+                tokio::task::yield_now().await;
             }
-            let (archive, manifest) = self.open_archive().await?;
-            let mut slice =
-                archive.read(&manifest, offset..end, max_bytes, offsets.local_start).await?;
-            result.batches.extend(Some(slice.batches).filter(|batches| !batches.is_empty()));
-            result.next_offset = slice.next_offset;
-            if isolation == Isolation::ReadCommitted {
-                slice.aborted.extend(self.aborted(offset, slice.next_offset));
-                slice.aborted.sort_unstable_by_key(|txn| (txn.1, txn.0));
-                slice.aborted.dedup();
-                let convert = |Aborted(producer_id, first_offset, last_offset)| AbortedTxn {
-                    producer_id,
-                    first_offset,
-                    last_offset,
-                    last_stable: first_offset,
-                };
-                result.aborted = slice.aborted.into_iter().map(convert).collect();
-            }
-            // Otherwise an abort may have left the replica's memory for a later manifest.
-            if self.offsets().local_start <= manifest.head.all.end || result.batches.is_empty() {
-                return Ok(result);
-            }
-            tokio::task::yield_now().await;
-        }
+        })
     }
 
     /// Like [`Self::read_remote`], for as many blocks as are downloaded and fit. Returns `None`

@@ -3,6 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::Range;
 
+use headrace_wire::CollectOrdered;
+
 use crate::command::Reassignment;
 use crate::image::{Image, NodeId, Partition, ReplicaGroupId, Topic};
 use crate::layout::{Item, Layout, PartitionLoad, FILL_MAX};
@@ -131,7 +133,7 @@ impl<'a> Plan<'a> {
     /// Moves all replicas off the `leaving` nodes, and returns what keeps any from moving.
     /// Internal topics go first, then small partitions, which regain their redundancy soonest.
     pub fn drain(&mut self, leaving: &[NodeId], may_overfill: bool) -> BTreeMap<NodeId, Obstacle> {
-        let leaving: BTreeSet<usize> = self.layout.indexes(leaving).collect();
+        let leaving: BTreeSet<usize> = self.layout.indexes(leaving).collect_set();
         leaving.iter().for_each(|&node| self.layout.nodes[node].can_receive = false);
         let mut due = Vec::new();
         for (index, Planned { item, current, replicas, .. }) in self.partitions.iter().enumerate() {

@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 
+use headrace_wire::CollectOrdered;
 use serde_json::Value;
 
 use crate::access::{REGISTRY, SUBJECT};
@@ -82,8 +83,7 @@ pub fn is_local(local_subjects: &BTreeSet<String>, key: &str) -> bool {
 /// those `differing`, instead of losing the final state.
 pub fn returnable(image: &Image, name: &str, link: &Link, differing: &[String]) -> Vec<String> {
     let (topics, _) = local_topics(image, name, link);
-    let kept: BTreeSet<_> =
-        differing.iter().flat_map(|k| matching(&link.local_access, k)).collect();
+    let kept = differing.iter().flat_map(|k| matching(&link.local_access, k)).collect_set();
     let is_mirrored = |topic| image.topic(topic).is_some_and(|topic| topic.mirror.is_some());
     (link.local_access.difference(&topics))
         .filter(|s| topics.is_empty() || s.strip_prefix(TOPIC_PREFIX).is_some_and(is_mirrored))

@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headrace_wire::CollectOrdered;
+
 use super::{cluster_property, Property, Support, ValueKind, MATCHES};
 use crate::names;
 
@@ -129,7 +131,7 @@ fn parse_topic_name(value: &str) -> Result<String, String> {
 }
 
 fn parse_principals(value: &str) -> Result<String, String> {
-    let parts: BTreeSet<&str> = principals(value).collect();
+    let parts: BTreeSet<&str> = principals(value).collect_set();
     let is_valid = |principal: &&str| {
         principal.split_once(':').is_some_and(|(kind, name)| !kind.is_empty() && !name.is_empty())
     };

@@ -47,7 +47,7 @@ impl ShareService {
             return;
         }
         let (shares, mut closing) = (Arc::clone(self), closing.clone());
-        self.runtime.spawn(async move {
+        headrace_env::spawn_on(&self.runtime, async move {
             // An error means that the sender was dropped, so the connection is closed too.
             let _ = closing.wait_for(|closing| *closing).await;
             lock(&shares.watched).remove(&connection);

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use headrace_cluster::PartitionHandle;
+use headrace_env::BoxFuture;
 use headrace_groups::share::{
     AcquireLimits, MemberKey, SharePartition, StateKey, StateUpdate, StateWrite,
 };
@@ -134,55 +135,60 @@ impl ShareService {
         Ok(Arc::clone(partition))
     }
 
-    async fn load(
-        &self,
-        key: &StateKey,
+    fn load<'a>(
+        &'a self,
+        key: &'a StateKey,
         handle: PartitionHandle,
-        config: &ShareConfig,
-    ) -> Result<Arc<LeaderPartition>, ErrorCode> {
-        let offsets = handle.offsets();
-        let state = match self.read_state(key, offsets.epoch).await? {
-            Some(state) => state,
-            None => {
-                let start = match config.reset {
-                    OffsetReset::Latest => offsets.high_watermark,
-                    OffsetReset::Earliest => offsets.log_start,
-                    OffsetReset::ByDuration { age_ms } => {
-                        let since_ms = self.node.cluster_time().now_ms.saturating_sub(age_ms);
-                        handle.check_leader().map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-                        let on_disk = |find| self.disk.run(Ipv4Addr::UNSPECIFIED.into(), find);
-                        let listed =
-                            handle.find_timestamp(Some(since_ms), config.isolation, on_disk).await;
-                        let listed = listed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
-                        listed.map_or(offsets.high_watermark, |listed| listed.offset)
-                    }
-                };
-                // Persist the start offset before any delivery, so that the next leader uses the
-                // same one.
-                self.initialize_state(key, 0, start).await?;
-                self.read_state(key, offsets.epoch).await?.ok_or(ErrorCode::UnknownServerError)?
-            }
-        };
-        // Trimming keeps the pending dead letters of records that have been deleted.
-        let now_ms = self.now_ms();
-        let mut window =
-            SharePartition::new(config.limits, state.start_offset, &state.batches, now_ms);
-        window.resume(&lock(&self.idle_retries).take(key, offsets.epoch), now_ms);
-        window.trim(offsets.log_start);
-        let start = window.start();
-        tracing::info!(group = %key.group, topic = %key.topic, partition = key.partition, start,
-            "share partition loaded");
-        Ok(Arc::new(LeaderPartition {
-            key: key.clone(),
-            handle,
-            epoch: offsets.epoch,
-            state_epoch: state.state_epoch,
-            window: Mutex::new(window),
-            writing: tokio::sync::Mutex::new(()),
-            changed: watch::channel(()).0,
-            fenced: AtomicBool::new(false),
-            archiving: AtomicBool::new(false),
-        }))
+        config: &'a ShareConfig,
+    ) -> BoxFuture<'a, Result<Arc<LeaderPartition>, ErrorCode>> {
+        Box::pin(async move {
+            let offsets = handle.offsets();
+            let state = match self.read_state(key, offsets.epoch).await? {
+                Some(state) => state,
+                None => {
+                    let start = match config.reset {
+                        OffsetReset::Latest => offsets.high_watermark,
+                        OffsetReset::Earliest => offsets.log_start,
+                        OffsetReset::ByDuration { age_ms } => {
+                            let since_ms = self.node.cluster_time().now_ms.saturating_sub(age_ms);
+                            handle.check_leader().map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+                            let on_disk = |find| self.disk.run(Ipv4Addr::UNSPECIFIED.into(), find);
+                            let listed = handle
+                                .find_timestamp(Some(since_ms), config.isolation, on_disk)
+                                .await;
+                            let listed = listed.map_err(|_| ErrorCode::NotLeaderOrFollower)?;
+                            listed.map_or(offsets.high_watermark, |listed| listed.offset)
+                        }
+                    };
+                    // Persist the start offset before delivery, so that the next leader uses the
+                    // same one.
+                    self.initialize_state(key, 0, start).await?;
+                    self.read_state(key, offsets.epoch)
+                        .await?
+                        .ok_or(ErrorCode::UnknownServerError)?
+                }
+            };
+            // Trimming keeps the pending dead letters of records that have been deleted.
+            let now_ms = self.now_ms();
+            let mut window =
+                SharePartition::new(config.limits, state.start_offset, &state.batches, now_ms);
+            window.resume(&lock(&self.idle_retries).take(key, offsets.epoch), now_ms);
+            window.trim(offsets.log_start);
+            let start = window.start();
+            tracing::info!(group = %key.group, topic = %key.topic, partition = key.partition, start,
+                "share partition loaded");
+            Ok(Arc::new(LeaderPartition {
+                key: key.clone(),
+                handle,
+                epoch: offsets.epoch,
+                state_epoch: state.state_epoch,
+                window: Mutex::new(window),
+                writing: tokio::sync::Mutex::new(()),
+                changed: watch::channel(()).0,
+                fenced: AtomicBool::new(false),
+                archiving: AtomicBool::new(false),
+            }))
+        })
     }
 
     /// Applies a member's acknowledgements and waits until they are durable.
@@ -205,7 +211,7 @@ impl ShareService {
             return;
         }
         let (shares, partition) = (Arc::clone(self), Arc::clone(partition));
-        self.runtime.spawn(async move {
+        headrace_env::spawn_on(&self.runtime, async move {
             let mut stop = shares.stop.subscribe();
             tokio::select! {
                 _ = stop.wait_for(|stop| *stop) => return,
@@ -217,45 +223,47 @@ impl ShareService {
     }
 
     /// Archives records once their dead letters are written or, as in Apache Kafka, refused.
-    async fn archive(&self, partition: &LeaderPartition) {
-        let StateKey { group, topic, partition: index } = &partition.key;
-        let mut backoff = MIN_BACKOFF;
-        // The letters of an invalid batch are written one by one, up to this offset.
-        let mut isolate_until = -1;
-        while partition.is_current() {
-            let mut letters: Vec<_> = lock(&partition.window).dead_letters().collect();
-            let Some(offset) = letters.first().map(|letter| letter.offset) else { return };
-            if offset <= isolate_until {
-                letters.truncate(1);
-            }
-            let (count, outcome) =
-                self.write_dead_letters(&partition.key, &partition.handle, &letters).await;
-            match outcome {
-                Ok(()) => drop(self.dead_letters.fetch_add(count as u64, Ordering::Relaxed)),
-                Err(Failure::Invalid(..)) if count > 1 => {
-                    isolate_until = letters[count - 1].offset;
-                    continue;
+    fn archive<'a>(&'a self, partition: &'a LeaderPartition) -> BoxFuture<'a, ()> {
+        Box::pin(async move {
+            let StateKey { group, topic, partition: index } = &partition.key;
+            let mut backoff = MIN_BACKOFF;
+            // The letters of an invalid batch are written one by one, up to this offset.
+            let mut isolate_until = -1;
+            while partition.is_current() {
+                let mut letters: Vec<_> = lock(&partition.window).dead_letters().collect();
+                let Some(offset) = letters.first().map(|letter| letter.offset) else { return };
+                if offset <= isolate_until {
+                    letters.truncate(1);
                 }
-                Err(Failure::Refused(reason) | Failure::Invalid(_, reason)) => {
-                    tracing::warn!(%group, %topic, partition = index, offset, count, %reason,
-                        "records archived without dead letters");
-                }
-                Err(Failure::Unavailable(reason)) => {
-                    if backoff == MAX_BACKOFF {
-                        tracing::warn!(%group, %topic, partition = index, offset, %reason,
-                            "dead-letter topic unavailable; retrying");
+                let (count, outcome) =
+                    self.write_dead_letters(&partition.key, &partition.handle, &letters).await;
+                match outcome {
+                    Ok(()) => drop(self.dead_letters.fetch_add(count as u64, Ordering::Relaxed)),
+                    Err(Failure::Invalid(..)) if count > 1 => {
+                        isolate_until = letters[count - 1].offset;
+                        continue;
                     }
-                    tokio::time::sleep(backoff).await;
-                    backoff = MAX_BACKOFF.min(2 * backoff);
-                    continue;
+                    Err(Failure::Refused(reason) | Failure::Invalid(_, reason)) => {
+                        tracing::warn!(%group, %topic, partition = index, offset, count, %reason,
+                            "records archived without dead letters");
+                    }
+                    Err(Failure::Unavailable(reason)) => {
+                        if backoff == MAX_BACKOFF {
+                            tracing::warn!(%group, %topic, partition = index, offset, %reason,
+                                "dead-letter topic unavailable; retrying");
+                        }
+                        tokio::time::sleep(backoff).await;
+                        backoff = MAX_BACKOFF.min(2 * backoff);
+                        continue;
+                    }
                 }
+                backoff = MIN_BACKOFF;
+                let _writing = partition.writing.lock().await;
+                let update = lock(&partition.window).archive(&letters[..count]);
+                // If the write fails, the next leader may write these dead letters again.
+                let _ = self.persist(partition, update).await;
             }
-            backoff = MIN_BACKOFF;
-            let _writing = partition.writing.lock().await;
-            let update = lock(&partition.window).archive(&letters[..count]);
-            // If the write fails, the next leader may write these dead letters again.
-            let _ = self.persist(partition, update).await;
-        }
+        })
     }
 
     /// Releases records whose acquisition lock has expired.
@@ -315,38 +323,41 @@ impl ShareService {
         partitions.values().filter_map(|slot| slot.get().cloned()).collect()
     }
 
-    async fn persist(
-        &self,
-        partition: &LeaderPartition,
+    fn persist<'a>(
+        &'a self,
+        partition: &'a LeaderPartition,
         update: StateUpdate,
-    ) -> Result<(), ErrorCode> {
-        if update.is_empty() {
-            return Ok(());
-        }
-        let write = StateWrite {
-            state_epoch: partition.state_epoch,
-            leader_epoch: partition.epoch,
-            start_offset: update.start,
-            complete: update.complete,
-            batches: update.batches.clone(),
-        };
-        let outcome = self.write_state(&partition.key, write).await;
-        if let Err(code) = outcome {
-            // The local state is stale: there is a newer leader, or the state was reset or deleted.
-            let is_stale = matches!(
-                code,
-                ErrorCode::FencedLeaderEpoch
-                    | ErrorCode::FencedStateEpoch
-                    | ErrorCode::InvalidRequest
-            );
-            partition.fenced.fetch_or(is_stale, Ordering::AcqRel);
-        }
-        if outcome.is_ok() {
-            self.discarded.fetch_add(update.discarded, Ordering::Relaxed);
-        }
-        lock(&partition.window).settle(update, outcome.is_ok());
-        partition.changed.send_replace(());
-        outcome.map_err(client_error)
+    ) -> BoxFuture<'a, Result<(), ErrorCode>> {
+        Box::pin(async move {
+            if update.is_empty() {
+                return Ok(());
+            }
+            let write = StateWrite {
+                state_epoch: partition.state_epoch,
+                leader_epoch: partition.epoch,
+                start_offset: update.start,
+                complete: update.complete,
+                batches: update.batches.clone(),
+            };
+            let outcome = self.write_state(&partition.key, write).await;
+            if let Err(code) = outcome {
+                // The local state is stale: there is a newer leader, or the state was reset
+                // or deleted.
+                let is_stale = matches!(
+                    code,
+                    ErrorCode::FencedLeaderEpoch
+                        | ErrorCode::FencedStateEpoch
+                        | ErrorCode::InvalidRequest
+                );
+                partition.fenced.fetch_or(is_stale, Ordering::AcqRel);
+            }
+            if outcome.is_ok() {
+                self.discarded.fetch_add(update.discarded, Ordering::Relaxed);
+            }
+            lock(&partition.window).settle(update, outcome.is_ok());
+            partition.changed.send_replace(());
+            outcome.map_err(client_error)
+        })
     }
 }
 

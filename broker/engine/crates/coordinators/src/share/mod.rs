@@ -76,7 +76,7 @@ impl ShareService {
             clock,
             runtime: runtime.clone(),
         });
-        runtime.spawn(housekeeping::run(Arc::clone(&shares)));
+        headrace_env::spawn_on(&runtime, housekeeping::run(Arc::clone(&shares)));
         shares
     }
 

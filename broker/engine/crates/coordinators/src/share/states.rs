@@ -4,6 +4,7 @@
 use std::future::Future;
 use std::time::Duration;
 
+use headrace_env::BoxFuture;
 use headrace_groups::share::{ShareState, StateBatch, StateKey, StateWrite, NO_OFFSET};
 use headrace_wire::messages::{
     delete_share_group_state as delete, initialize_share_group_state as initialize,
@@ -224,20 +225,24 @@ impl ShareService {
     }
 
     /// Initializes or resets a share partition.
-    pub async fn initialize_state(
-        &self,
-        key: &StateKey,
+    pub fn initialize_state<'a>(
+        &'a self,
+        key: &'a StateKey,
         state_epoch: i32,
         start_offset: i64,
-    ) -> Result<(), ErrorCode> {
-        let partition = key.partition;
-        let partitions = vec![initialize::PartitionData { partition, state_epoch, start_offset }];
-        let topics = vec![initialize::InitializeStateData { topic_id: key.topic, partitions }];
-        let request = InitializeShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
-        self.send(key, request, |response| {
-            check(only_partition!(response).map(|result| result.error_code))
+    ) -> BoxFuture<'a, Result<(), ErrorCode>> {
+        Box::pin(async move {
+            let partition = key.partition;
+            let partitions =
+                vec![initialize::PartitionData { partition, state_epoch, start_offset }];
+            let topics = vec![initialize::InitializeStateData { topic_id: key.topic, partitions }];
+            let request =
+                InitializeShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
+            self.send(key, request, |response| {
+                check(only_partition!(response).map(|result| result.error_code))
+            })
+            .await
         })
-        .await
     }
 
     /// Reads a share partition's state, or returns `None` if it was never initialized.
@@ -291,34 +296,38 @@ impl ShareService {
         .await
     }
 
-    pub async fn delete_state(&self, key: &StateKey) -> Result<(), ErrorCode> {
-        let partitions = vec![delete::PartitionData { partition: key.partition }];
-        let topics = vec![delete::DeleteStateData { topic_id: key.topic, partitions }];
-        let request = DeleteShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
-        self.send(key, request, |response| {
-            check(only_partition!(response).map(|result| result.error_code))
+    pub fn delete_state<'a>(&'a self, key: &'a StateKey) -> BoxFuture<'a, Result<(), ErrorCode>> {
+        Box::pin(async move {
+            let partitions = vec![delete::PartitionData { partition: key.partition }];
+            let topics = vec![delete::DeleteStateData { topic_id: key.topic, partitions }];
+            let request = DeleteShareGroupStateRequest { group_id: Str::from(&*key.group), topics };
+            self.send(key, request, |response| {
+                check(only_partition!(response).map(|result| result.error_code))
+            })
+            .await
         })
-        .await
     }
 
-    pub async fn summary(&self, key: &StateKey) -> Result<Summary, ErrorCode> {
-        let partitions =
-            vec![summary::PartitionData { partition: key.partition, leader_epoch: -1 }];
-        let topics = vec![summary::ReadStateSummaryData { topic_id: key.topic, partitions }];
-        let request =
-            ReadShareGroupStateSummaryRequest { group_id: Str::from(&*key.group), topics };
-        self.send(key, request, |response| {
-            let result = only_partition!(response).ok_or(ErrorCode::UnknownServerError)?;
-            check(Some(result.error_code))?;
-            Ok(Summary {
-                state_epoch: result.state_epoch,
-                leader_epoch: result.leader_epoch,
-                start_offset: result.start_offset,
-                complete: result.delivery_complete_count,
-                waiting: result.waiting_records,
+    pub fn summary<'a>(&'a self, key: &'a StateKey) -> BoxFuture<'a, Result<Summary, ErrorCode>> {
+        Box::pin(async move {
+            let partitions =
+                vec![summary::PartitionData { partition: key.partition, leader_epoch: -1 }];
+            let topics = vec![summary::ReadStateSummaryData { topic_id: key.topic, partitions }];
+            let request =
+                ReadShareGroupStateSummaryRequest { group_id: Str::from(&*key.group), topics };
+            self.send(key, request, |response| {
+                let result = only_partition!(response).ok_or(ErrorCode::UnknownServerError)?;
+                check(Some(result.error_code))?;
+                Ok(Summary {
+                    state_epoch: result.state_epoch,
+                    leader_epoch: result.leader_epoch,
+                    start_offset: result.start_offset,
+                    complete: result.delivery_complete_count,
+                    waiting: result.waiting_records,
+                })
             })
+            .await
         })
-        .await
     }
 }
 

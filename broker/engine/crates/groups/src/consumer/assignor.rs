@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 use super::member::Partitions;
@@ -59,7 +60,7 @@ fn range(candidates: &MemberSpecs, counts: &PartitionCounts) -> BTreeMap<String,
         let count = counts.get(&topic).copied().unwrap_or(0).max(0).unsigned_abs() as usize;
         let model = *models.entry((count, members.clone())).or_insert(topic);
         let (quota, mut extra) = (count / members.len(), count % members.len());
-        let mut unassigned: BTreeSet<i32> = (0..).take(count).collect();
+        let mut unassigned: BTreeSet<i32> = (0..).take(count).collect_set();
         let mut unfilled = Vec::new();
         for member in members {
             let previous = candidates.get(member).and_then(|c| c.previous.get(&model));
@@ -68,7 +69,7 @@ fn range(candidates: &MemberSpecs, counts: &PartitionCounts) -> BTreeMap<String,
                 .flatten()
                 .copied()
                 .filter(|p| unassigned.contains(p))
-                .collect();
+                .collect_set();
             let capacity = quota + usize::from(kept.len() > quota && extra > 0);
             extra -= capacity - quota;
             while kept.len() > capacity {
@@ -126,7 +127,7 @@ struct AssignmentBuilder {
 
 impl AssignmentBuilder {
     fn new(candidates: &MemberSpecs, even_total: Option<usize>) -> Self {
-        let loads = candidates.keys().map(|id| (id.clone(), 0)).collect();
+        let loads = candidates.keys().map(|id| (id.clone(), 0)).collect_map();
         let mut quotas = BTreeMap::new();
         if let Some(total) = even_total.filter(|_| !candidates.is_empty()) {
             let (base_quota, extra) = (total / candidates.len(), total % candidates.len());

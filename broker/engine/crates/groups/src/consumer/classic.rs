@@ -11,7 +11,7 @@ use headrace_wire::messages::{
     ConsumerProtocolAssignment, ConsumerProtocolSubscription, HeartbeatRequest, JoinGroupRequest,
     JoinGroupResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use headrace_wire::{ErrorCode, Message, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Message, Str};
 
 use super::member::{holds, without_epochs, ClassicMetadata, Member, Partitions};
 use super::{ConsumerGroup, ConsumerState};
@@ -43,7 +43,7 @@ pub(crate) fn asks_for_same(protocol: &str, before: &[u8], after: &[u8]) -> bool
     let carries_state = protocol.to_ascii_lowercase().contains("sticky") || protocol == "stream";
     let inputs = |metadata| {
         let (_, subscription) = decode_embedded::<ConsumerProtocolSubscription>(metadata)?;
-        let topics: BTreeSet<String> = subscription.topics.iter().map(Str::to_string).collect();
+        let topics: BTreeSet<String> = subscription.topics.iter().map(Str::to_string).collect_set();
         let user_data = subscription.user_data.filter(|_| !carries_state).unwrap_or_default();
         Some((topics, subscription.rack_id.unwrap_or_default(), user_data))
     };
@@ -60,7 +60,7 @@ pub(crate) fn decode_assignment(blob: &[u8], topics: &dyn Topics) -> Option<Part
         let metadata = topics.find(&topic.topic)?;
         Some((metadata.id, topic.partitions.into_iter().collect()))
     });
-    Some(partitions.collect())
+    Some(partitions.collect_map())
 }
 
 /// Encodes a member's assignment in the version of its subscription.
@@ -198,7 +198,7 @@ impl ConsumerGroup {
             let topic_metadata = ctx.topics.find(&topic.topic)?;
             Some((topic_metadata.id, topic.partitions.iter().copied().collect()))
         });
-        self.update_assignment(ctx, &id, Some(&owned.collect()), resubscribed);
+        self.update_assignment(ctx, &id, Some(&owned.collect_map()), resubscribed);
         Ok(self.complete_classic_join(ctx, id))
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 use super::Consumer;
@@ -60,5 +61,5 @@ pub(crate) fn holds(held: &PartitionEpochs, id: Uuid, partition: i32) -> bool {
 
 pub(crate) fn without_epochs(held: &PartitionEpochs) -> Partitions {
     let topics = held.iter().filter(|(_, partitions)| !partitions.is_empty());
-    topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect())).collect()
+    topics.map(|(id, partitions)| (*id, partitions.keys().copied().collect())).collect_map()
 }

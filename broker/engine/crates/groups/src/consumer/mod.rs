@@ -16,6 +16,7 @@ mod visibility;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 use crate::config::Config;
@@ -129,7 +130,8 @@ impl ConsumerState {
 
     /// Returns the names of a member's subscribed topics, including nonexistent ones.
     pub(crate) fn subscribed<'a>(&'a self, member: &'a Member) -> BTreeSet<&'a str> {
-        let mut names: BTreeSet<&str> = member.profile.topics.iter().map(String::as_str).collect();
+        let mut names: BTreeSet<&str> =
+            member.profile.topics.iter().map(String::as_str).collect_set();
         if let Some(resolved) = self.protocol.regexes.get(&member.profile.regex) {
             names.extend(resolved.topics.iter().map(String::as_str));
         }
@@ -143,7 +145,7 @@ impl ConsumerState {
 
     fn subscribed_ids(&self, member: &Member, topics: &dyn Topics) -> BTreeSet<Uuid> {
         let names = self.subscribed(member).into_iter();
-        names.filter_map(|name| topics.find(name)).map(|metadata| metadata.id).collect()
+        names.filter_map(|name| topics.find(name)).map(|metadata| metadata.id).collect_set()
     }
 
     /// Returns a hash that changes when a subscribed topic is created, deleted or expanded.

@@ -13,7 +13,7 @@ use headrace_wire::messages::{
     ConsumerGroupMetadataValue, ConsumerGroupRegularExpressionValue,
     ConsumerGroupTargetAssignmentMemberValue, ConsumerGroupTargetAssignmentMetadataValue,
 };
-use headrace_wire::Str;
+use headrace_wire::{CollectOrdered, Str};
 
 use super::member::{
     ClassicMetadata, CurrentAssignment, PartitionEpochs, Partitions, Subscription,
@@ -224,7 +224,7 @@ fn decode_partition_epochs(topics: &[TopicPartitions], member_epoch: i32) -> Par
     let held = topics.iter().map(|t| {
         (t.topic_id, with_epochs(&t.partitions, t.assignment_epochs.as_deref(), member_epoch))
     });
-    held.collect()
+    held.collect_map()
 }
 
 fn encode_target(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValue {
@@ -237,5 +237,5 @@ fn encode_target(target: &Partitions) -> ConsumerGroupTargetAssignmentMemberValu
 
 fn decode_target(value: &ConsumerGroupTargetAssignmentMemberValue) -> Partitions {
     let topics = value.topic_partitions.iter();
-    topics.map(|t| (t.topic_id, t.partitions.iter().copied().collect())).collect()
+    topics.map(|t| (t.topic_id, t.partitions.iter().copied().collect())).collect_map()
 }

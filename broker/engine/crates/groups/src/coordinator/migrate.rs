@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use headrace_wire::ErrorCode;
+use headrace_wire::{CollectOrdered, ErrorCode};
 
 use crate::consumer::classic::{decode_assignment, decode_subscription, encode_assignment};
 use crate::consumer::member::{
@@ -86,8 +86,9 @@ fn upgraded_member(
 ) -> Option<(Member, Partitions)> {
     let (_, requested) = decode_subscription(&member.protocols)?;
     let target = decode_assignment(&member.assignment, ctx.topics)?;
-    let with_epoch = |held: &BTreeSet<i32>| held.iter().map(|p| (*p, generation)).collect();
-    let assigned = target.iter().map(|(id, partitions)| (*id, with_epoch(partitions))).collect();
+    let with_epoch = |held: &BTreeSet<i32>| held.iter().map(|p| (*p, generation)).collect_map();
+    let assigned =
+        target.iter().map(|(id, partitions)| (*id, with_epoch(partitions))).collect_map();
     let subscription = Subscription {
         instance_id: member.instance_id.clone(),
         rack_id: requested.rack_id.as_ref().map(ToString::to_string),

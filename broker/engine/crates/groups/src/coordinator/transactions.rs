@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::iter::repeat;
 
 use headrace_wire::marker::Marker;
-use headrace_wire::ErrorCode;
+use headrace_wire::{CollectOrdered, ErrorCode};
 
 use super::commit::codes;
 use super::completion::CommitAction;
@@ -256,7 +256,7 @@ impl Coordinator {
         let writing = writing
             .filter(|(group_id, ..)| *group_id == group)
             .map(|(_, topic_partition, _)| topic_partition);
-        written.chain(writing).collect()
+        written.chain(writing).collect_set()
     }
 
     /// Creates a group that has only pending offsets, so that they can be deleted. Apache Kafka

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headrace_wire::CollectOrdered;
 use uuid::Uuid;
 
 /// Partitions by topic.
@@ -17,8 +18,8 @@ pub fn assign(
     topics: &dyn Fn(&str) -> Option<(Uuid, i32)>,
 ) -> BTreeMap<String, Assignment> {
     let mut assignments: BTreeMap<String, Assignment> =
-        members.keys().map(|member| ((*member).to_owned(), Assignment::new())).collect();
-    let names: BTreeSet<&String> = members.values().copied().flatten().collect();
+        members.keys().map(|member| ((*member).to_owned(), Assignment::new())).collect_map();
+    let names: BTreeSet<&String> = members.values().copied().flatten().collect_set();
     let mut rotation = 0;
     for name in names {
         let Some((topic, partitions)) = topics(name) else { continue };

@@ -17,7 +17,7 @@ use headrace_wire::messages::{
     share_group_target_assignment_metadata_record as target_epoch, ShareGroupHeartbeatRequest,
     ShareGroupHeartbeatResponse,
 };
-use headrace_wire::{ErrorCode, Reader, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Reader, Str};
 use uuid::Uuid;
 
 use super::assignor::{assign, Assignment};
@@ -145,8 +145,8 @@ impl ShareGroups {
                 let entry = |t: partition_metadata::TopicPartitionsInfo| {
                     (t.topic_id, (t.topic_name.to_string(), t.partitions.into_iter().collect()))
                 };
-                group.initialized = value.initialized_topics.into_iter().map(entry).collect();
-                group.initializing = value.initializing_topics.into_iter().map(entry).collect();
+                group.initialized = value.initialized_topics.into_iter().map(entry).collect_map();
+                group.initializing = value.initializing_topics.into_iter().map(entry).collect_map();
             }
             _ => {
                 let member = key.string(false).ok()?.to_string();
@@ -365,7 +365,7 @@ impl Group {
                 type Value = target::ShareGroupTargetAssignmentMemberValue;
                 let value = Value::decode(&mut value, version).ok()?;
                 let topics = value.topic_partitions.into_iter();
-                member.target = topics.map(|t| (t.topic_id, t.partitions)).collect();
+                member.target = topics.map(|t| (t.topic_id, t.partitions)).collect_map();
             }
             CURRENT => {
                 type Value = current::ShareGroupCurrentMemberAssignmentValue;
@@ -373,7 +373,7 @@ impl Group {
                 member.epoch = value.member_epoch;
                 member.previous_epoch = value.previous_member_epoch;
                 let topics = value.assigned_partitions.into_iter();
-                member.assigned = topics.map(|t| (t.topic_id, t.partitions)).collect();
+                member.assigned = topics.map(|t| (t.topic_id, t.partitions)).collect_map();
             }
             _ => return None,
         }
@@ -492,7 +492,7 @@ impl Group {
     /// Registers the subscribed partitions, and returns whether any is new. If the group has
     /// offsets for that topic name, all records of a new partition were written for it.
     fn register_partitions(&mut self, topics: TopicLookup<'_>) -> bool {
-        let known: BTreeSet<String> = self.initialized.values().map(|t| t.0.clone()).collect();
+        let known: BTreeSet<String> = self.initialized.values().map(|t| t.0.clone()).collect_set();
         let mut has_new = false;
         for (name, (topic, count)) in self.subscribed_topics(topics) {
             let empty = || (name.clone(), BTreeSet::new());
@@ -509,7 +509,7 @@ impl Group {
     /// Returns the subscribed topics that exist.
     fn subscribed_topics(&self, topics: TopicLookup<'_>) -> BTreeMap<String, (Uuid, i32)> {
         let names = self.members.values().flat_map(|member| &member.topics);
-        names.filter_map(|name| Some((name.clone(), topics(name)?))).collect()
+        names.filter_map(|name| Some((name.clone(), topics(name)?))).collect_map()
     }
 
     /// Hashes the subscribed topics' metadata with FNV-1a to detect changes.

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, HashMap};
 use bytes::Bytes;
 use headrace_wire::messages::share_snapshot_record as snapshot;
 use headrace_wire::messages::share_update_record as update;
-use headrace_wire::{ErrorCode, Reader, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Reader, Str};
 use uuid::Uuid;
 
 use super::records::{framed, record, split};
@@ -336,7 +336,8 @@ fn from_update(value: &update::ShareUpdateValue) -> StateWrite {
 /// Overlays `new` on `old`, drops offsets below `start`, and merges adjacent equal ranges.
 fn overlay(old: &[StateBatch], new: &[StateBatch], start: i64) -> Vec<StateBatch> {
     // Keyed by the last offset.
-    let mut batches: BTreeMap<i64, StateBatch> = old.iter().map(|b| (b.last_offset, *b)).collect();
+    let mut batches: BTreeMap<i64, StateBatch> =
+        old.iter().map(|b| (b.last_offset, *b)).collect_map();
     for &newer in new.iter().filter(|batch| batch.first_offset <= batch.last_offset) {
         let later = batches.range(newer.first_offset..).map(|(_, older)| *older);
         for older in Vec::from_iter(later.take_while(|b| b.first_offset <= newer.last_offset)) {

@@ -6,6 +6,8 @@
 
 use std::collections::BTreeMap;
 
+use headrace_wire::CollectOrdered;
+
 use super::tasks::{add_task, contains_task, Tasks};
 
 /// The assignor's input for one member.
@@ -37,7 +39,7 @@ pub(crate) fn assign(
     specs: &BTreeMap<String, SubtopologySpec>,
     standby_replicas: usize,
 ) -> BTreeMap<String, Tasks> {
-    let zero = || candidates.keys().map(|id| (id.as_str(), 0)).collect();
+    let zero = || candidates.keys().map(|id| (id.as_str(), 0)).collect_map();
     let targets = candidates.keys().map(|id| (id.as_str(), Tasks::default())).collect();
     let mut builder = AssignmentBuilder { candidates, targets, active: zero(), standby: zero() };
     if !candidates.is_empty() {
@@ -51,7 +53,7 @@ pub(crate) fn assign(
         tasks.retain(|(_, id)| specs[*id].stateful);
         builder.place_standbys(&tasks, standby_replicas);
     }
-    builder.targets.into_iter().map(|(id, tasks)| (id.to_owned(), tasks)).collect()
+    builder.targets.into_iter().map(|(id, tasks)| (id.to_owned(), tasks)).collect_map()
 }
 
 impl<'a> AssignmentBuilder<'a> {

@@ -12,7 +12,7 @@ use headrace_wire::messages::{
     StreamsGroupMetadataValue, StreamsGroupTargetAssignmentMemberValue,
     StreamsGroupTargetAssignmentMetadataValue,
 };
-use headrace_wire::Str;
+use headrace_wire::{CollectOrdered, Str};
 
 use super::member::{CurrentAssignment, MemberMetadata};
 use super::tasks::{AssignedTasks, TaskEpochs, TaskIds, Tasks};
@@ -133,7 +133,7 @@ impl StreamsState {
         let settings = value.last_assignment_configs.into_iter().flatten();
         self.protocol.inputs = AssignmentInputs {
             validated_epoch: value.validated_topology_epoch,
-            settings: settings.map(|config| (config.key.into(), config.value.into())).collect(),
+            settings: settings.map(|config| (config.key.into(), config.value.into())).collect_map(),
         };
     }
 }
@@ -257,7 +257,7 @@ fn decode_task_epochs(tasks: &[CurrentIds], member_epoch: i32) -> TaskEpochs {
         let epochs = with_epochs(&ids.partitions, ids.assignment_epochs.as_deref(), member_epoch);
         (ids.subtopology_id.to_string(), epochs)
     });
-    entries.collect()
+    entries.collect_map()
 }
 
 fn task_entry(subtopology: &str, partitions: &[i32]) -> (String, BTreeSet<i32>) {

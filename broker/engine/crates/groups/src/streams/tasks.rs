@@ -3,6 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use headrace_wire::CollectOrdered;
+
 /// Partitions by subtopology.
 pub(crate) type TaskIds = BTreeMap<String, BTreeSet<i32>>;
 
@@ -56,7 +58,7 @@ impl AssignedTasks {
     pub(crate) fn tasks(&self) -> Tasks {
         let ids = |epochs: &BTreeMap<i32, i32>| epochs.keys().copied().collect();
         let active = self.active.iter().map(|(id, epochs)| (id.clone(), ids(epochs)));
-        Tasks { active: active.collect(), standby: self.standby.clone() }
+        Tasks { active: active.collect_map(), standby: self.standby.clone() }
     }
 
     /// Returns whether any task of `owned` is in this set.

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use headrace_wire::messages::create_topics::{CreatableTopic, CreatableTopicConfig};
 use headrace_wire::messages::streams_group_topology_record::{Subtopology, TopicInfo};
 use headrace_wire::messages::{streams_group_heartbeat as heartbeat, StreamsGroupTopologyValue};
-use headrace_wire::{ErrorCode, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Str};
 
 use super::assignor::SubtopologySpec;
 use crate::rejection::Rejection;
@@ -71,7 +71,7 @@ fn internal(topology: &StreamsGroupTopologyValue) -> impl Iterator<Item = &Topic
 /// Returns all source and internal topics.
 pub(crate) fn required_topics(topology: &StreamsGroupTopologyValue) -> BTreeSet<&str> {
     let external = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
-    external.map(|name| &**name).chain(internal(topology).map(|topic| &*topic.name)).collect()
+    external.map(|name| &**name).chain(internal(topology).map(|topic| &*topic.name)).collect_set()
 }
 
 /// Returns the subtopology that consumes the topic.
@@ -131,7 +131,7 @@ pub(crate) fn configure(
 fn missing_sources(topology: &StreamsGroupTopologyValue, topics: &dyn Topics) -> Option<Problem> {
     let sources = topology.subtopologies.iter().flat_map(|s| &s.source_topics);
     let missing: BTreeSet<&str> =
-        sources.map(|name| &**name).filter(|name| topics.find(name).is_none()).collect();
+        sources.map(|name| &**name).filter(|name| topics.find(name).is_none()).collect_set();
     let names: Vec<&str> = missing.into_iter().collect();
     (!names.is_empty()).then(|| {
         let message = format!("Source topics {} are missing.", names.join(", "));
@@ -217,7 +217,7 @@ impl Sizing<'_> {
     /// Resolves the topics whose partition count can be derived. With `OnUnresolved::Ignore`,
     /// resolves only one, because that may unblock the others.
     fn size_next(&mut self, unresolved: &mut Vec<&str>, on_unresolved: OnUnresolved) {
-        let pending: BTreeSet<&str> = unresolved.iter().copied().collect();
+        let pending: BTreeSet<&str> = unresolved.iter().copied().collect_set();
         let mut budget = if on_unresolved == OnUnresolved::Ignore { 1 } else { usize::MAX };
         unresolved.retain(|name| match self.size_by_writers(name, &pending, on_unresolved) {
             Some(size) if budget > 0 => {
@@ -288,7 +288,7 @@ impl Sizing<'_> {
         names: impl Iterator<Item = &'n Str>,
     ) -> Result<Option<i32>, Problem> {
         let sizes: BTreeMap<&str, i32> =
-            names.filter_map(|name| Some((&**name, self.size(name)?))).collect();
+            names.filter_map(|name| Some((&**name, self.size(name)?))).collect_map();
         let mut distinct: Vec<i32> = sizes.values().copied().collect();
         distinct.dedup();
         if distinct.len() > 1 {
@@ -328,7 +328,7 @@ impl Sizing<'_> {
     fn missing(&self) -> Vec<CreatableTopic> {
         let absent =
             internal(self.topology).filter(|topic| self.topics.find(&topic.name).is_none());
-        let by_name: BTreeMap<&str, &TopicInfo> = absent.map(|t| (&*t.name, t)).collect();
+        let by_name: BTreeMap<&str, &TopicInfo> = absent.map(|t| (&*t.name, t)).collect_map();
         let topics = by_name.into_values().map(|topic| CreatableTopic {
             name: topic.name.clone(),
             num_partitions: self.sizes.get(&*topic.name).copied().unwrap_or(-1),

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use headrace_cluster::{
-    AppendOptions, AppendReplies, AppendSubmission, Appended, BoxFuture, PartitionError,
-    PartitionHandle,
+    AppendOptions, AppendReplies, AppendSubmission, Appended, PartitionError, PartitionHandle,
 };
+use headrace_env::BoxFuture;
 use headrace_links::LinkedPartition;
 use headrace_txn::Producer;
 use headrace_wire::{ErrorCode, Str};
@@ -42,7 +42,7 @@ enum State {
     Waiting,
     /// Holds its position in the request's replies.
     Submitted(usize),
-    Linked(BoxFuture<Result<Appended, PartitionError>>),
+    Linked(BoxFuture<'static, Result<Appended, PartitionError>>),
     Done(Result<Appended, BatchRejection>),
 }
 

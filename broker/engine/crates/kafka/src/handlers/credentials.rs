@@ -16,7 +16,7 @@ use headrace_wire::messages::{
     AlterUserScramCredentialsRequest, AlterUserScramCredentialsResponse,
     DescribeUserScramCredentialsRequest, DescribeUserScramCredentialsResponse,
 };
-use headrace_wire::{ErrorCode, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Str};
 
 use super::access;
 use crate::context::RequestContext;
@@ -39,7 +39,7 @@ pub(crate) async fn describe_user_scram_credentials(
     let requested = request.users.unwrap_or_default();
     let mut unique = BTreeSet::new();
     let duplicates: BTreeSet<&str> =
-        requested.iter().map(|user| &*user.name).filter(|name| !unique.insert(*name)).collect();
+        requested.iter().map(|user| &*user.name).filter(|name| !unique.insert(*name)).collect_set();
     let users: Vec<&str> = if requested.is_empty() {
         by_user.keys().copied().collect()
     } else {

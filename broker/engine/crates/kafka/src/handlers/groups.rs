@@ -17,7 +17,7 @@ use headrace_wire::messages::{
     ListGroupsResponse, OffsetCommitRequest, OffsetCommitResponse, OffsetFetchRequest,
     OffsetFetchResponse, SyncGroupRequest, SyncGroupResponse,
 };
-use headrace_wire::{ErrorCode, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Str};
 
 use super::{librdkafka, linked_groups, share_groups};
 use crate::context::RequestContext;
@@ -235,7 +235,7 @@ pub(crate) async fn offset_fetch(
         None => topic.name.to_string(),
     });
     let named = request.topics.iter().flatten().map(|topic| topic.name.to_string());
-    let named: BTreeSet<String> = named.chain(group_topics).collect();
+    let named: BTreeSet<String> = named.chain(group_topics).collect_set();
     let group = |group: &str| cx.authorize(Operation::Describe, Resource::Group(group));
     let topic = |topic: &str| match named.contains(topic) {
         true => cx.authorize(Operation::Describe, Resource::Topic(topic)),

@@ -11,7 +11,7 @@ use headrace_wire::messages::list_offsets::{
     ListOffsetsPartition, ListOffsetsPartitionResponse, ListOffsetsTopic, ListOffsetsTopicResponse,
 };
 use headrace_wire::messages::{ListOffsetsRequest, ListOffsetsResponse};
-use headrace_wire::ErrorCode;
+use headrace_wire::{CollectOrdered, ErrorCode};
 use uuid::Uuid;
 
 use super::lookup;
@@ -89,7 +89,7 @@ fn partition_response(
 /// Returns the partitions that appear more than once. All of their entries are rejected.
 fn duplicates(partitions: &[ListOffsetsPartition]) -> BTreeSet<i32> {
     let mut seen = BTreeSet::new();
-    partitions.iter().map(|p| p.partition_index).filter(|index| !seen.insert(*index)).collect()
+    partitions.iter().map(|p| p.partition_index).filter(|index| !seen.insert(*index)).collect_set()
 }
 
 /// Returns the first version that supports a timestamp, or `None` for an unknown sentinel.

@@ -20,7 +20,7 @@ use headrace_wire::messages::{
     ShareAcknowledgeRequest, ShareAcknowledgeResponse, ShareFetchRequest, ShareFetchResponse,
 };
 use headrace_wire::records::{batches, RecordIter};
-use headrace_wire::{ErrorCode, Records, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Records, Str};
 use tokio::time::{timeout_at, Instant};
 use uuid::Uuid;
 
@@ -594,7 +594,7 @@ impl ResponseBuilder {
             .chain(self.failed.keys())
             .chain(self.fetched.keys())
             .copied()
-            .collect();
+            .collect_set();
         let bytes: usize = self.fetched.values().map(AcquiredBatches::bytes).sum();
         let mut responses: Vec<fetch::ShareFetchableTopicResponse> = Vec::new();
         for tp in partitions {

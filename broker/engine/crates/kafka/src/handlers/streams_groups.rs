@@ -13,7 +13,7 @@ use headrace_wire::messages::{
     StreamsGroupHeartbeatResponse, StreamsGroupTopologyDescriptionUpdateRequest,
     StreamsGroupTopologyDescriptionUpdateResponse,
 };
-use headrace_wire::{ErrorCode, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Str};
 
 use super::groups::split_authorized;
 use super::linked_groups;
@@ -102,7 +102,7 @@ fn required_topics(topology: &Topology) -> BTreeSet<&Str> {
         let sinks = subtopology.source_topics.iter().chain(&subtopology.repartition_sink_topics);
         sinks.chain(internal.map(|topic| &topic.name))
     });
-    topics.collect()
+    topics.collect_set()
 }
 
 /// Creates the missing topics if authorized, and returns any failure messages.

@@ -6,8 +6,9 @@ use headrace_access::{Operation, Resource};
 use headrace_cluster::controller::links::MirrorState;
 use headrace_cluster::controller::names::CONSUMER_OFFSETS;
 use headrace_cluster::image::Image;
-use headrace_cluster::{Acks, AppendOptions, BoxFuture, ProducerChecks};
+use headrace_cluster::{Acks, AppendOptions, ProducerChecks};
 use headrace_coordinators::MarkerRequest;
+use headrace_env::BoxFuture;
 use headrace_wire::marker::Marker;
 use headrace_wire::messages::write_txn_markers::{
     WritableTxnMarker, WritableTxnMarkerPartitionResult, WritableTxnMarkerResult,
@@ -74,7 +75,7 @@ fn submit(
     (requested, decided_ms): (&WritableTxnMarker, Option<i64>),
     began_before: &mut impl Iterator<Item = i64>,
     allowed: Result<(), ErrorCode>,
-) -> Vec<Vec<BoxFuture<ErrorCode>>> {
+) -> Vec<Vec<BoxFuture<'static, ErrorCode>>> {
     let marker = Marker {
         producer_id: requested.producer_id,
         producer_epoch: requested.producer_epoch,
@@ -84,7 +85,7 @@ fn submit(
     };
     let transaction_v2 = requested.transaction_version >= TRANSACTION_V2;
     let topics = requested.topics.iter().map(|topic| {
-        let submit_partition = |index: &i32| -> BoxFuture<ErrorCode> {
+        let submit_partition = |index: &i32| -> BoxFuture<'static, ErrorCode> {
             let rules = ProducerChecks {
                 transaction_v2,
                 verified: None,
@@ -105,7 +106,7 @@ fn append_marker(
     (topic, index): (&str, i32),
     marker: Marker,
     rules: ProducerChecks,
-) -> Result<BoxFuture<ErrorCode>, ErrorCode> {
+) -> Result<BoxFuture<'static, ErrorCode>, ErrorCode> {
     if marker.producer_id < 0 || marker.producer_epoch < 0 {
         return Err(ErrorCode::InvalidRequest);
     }

@@ -131,7 +131,7 @@ impl Listeners {
             plaintext_log: LogLimiter::every(LOG_INTERVAL),
         });
         for bound in bound_listeners {
-            runtime.spawn(accept(Arc::clone(&shared), bound));
+            headrace_env::spawn_on(runtime, accept(Arc::clone(&shared), bound));
         }
         let max_connections = config.max_connections;
         Ok(Listeners { stop, addresses, certificates, slots, max_connections })
@@ -244,7 +244,7 @@ fn admit<S: Service>(
     };
     let id = shared.next_id.fetch_add(1, Ordering::Relaxed);
     let (shared, bound) = (Arc::clone(shared), Arc::clone(bound));
-    tokio::spawn(async move {
+    headrace_env::spawn(async move {
         let _held = (slot, ip_slot);
         let delay = shared.service.connection_throttle(address.ip());
         if !delay.is_zero() {

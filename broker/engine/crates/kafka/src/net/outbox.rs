@@ -136,7 +136,7 @@ mod tests {
         let expected: Vec<u8> = chunks.iter().flat_map(|c| c.to_vec()).collect();
         outbox.push(chunks, MemoryLease::default());
         let (mut near, mut far) = tokio::io::duplex(97);
-        let reading = tokio::spawn(async move {
+        let reading = headrace_env::spawn(async move {
             let mut received = Vec::new();
             far.read_to_end(&mut received).await.map(|_| received)
         });

@@ -284,7 +284,7 @@ mod tests {
             held.push(pool.acquire(&ann, 20 * MIB).await);
             assert_eq!(held[held.len() - 1].bytes(), expected * MIB);
         }
-        let more = tokio::spawn({
+        let more = headrace_env::spawn({
             let (pool, ann) = (pool.clone(), ann.clone());
             async move { pool.acquire(&ann, 20 * MIB).await }
         });
@@ -304,7 +304,7 @@ mod tests {
         large.resize(8 * MIB);
         let wait = |user: &Arc<str>| {
             let (pool, user) = (pool.clone(), user.clone());
-            tokio::spawn(async move { pool.acquire(&user, 4 * MIB).await })
+            headrace_env::spawn(async move { pool.acquire(&user, 4 * MIB).await })
         };
         let (first, canceled, second) = (wait(&ann), wait(&bob), wait(&bob));
         run_until_blocked().await;

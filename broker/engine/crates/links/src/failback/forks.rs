@@ -8,8 +8,8 @@ use std::sync::Arc;
 use headrace_cluster::controller::links::{Fork, Takeover};
 use headrace_cluster::image::TimestampType;
 use headrace_coordinators::ServiceDeps;
+use headrace_env::TaskSet;
 use headrace_wire::records::Record;
-use tokio::task::JoinSet;
 
 use crate::error::{incomplete, LinkError, Result};
 use crate::fetcher::{fetch_once, Isolation};
@@ -64,7 +64,7 @@ async fn lower_all(
         }
     }
     for chunk in claims.chunks(CONCURRENT_PARTITIONS) {
-        let mut tasks = JoinSet::new();
+        let mut tasks = TaskSet::new();
         for (position, remote, mut fork) in chunk.iter().cloned() {
             let (registry, source) = (Arc::clone(registry), Arc::clone(source));
             tasks.spawn(async move {

@@ -1,11 +1,11 @@
 //! Decides which topics rejoin and where their logs part, and describes that. It changes nothing.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headrace_cluster::controller::links::{LinkMode, LinkSettings, Mirror, Takeover};
 use headrace_cluster::image::Topic;
 use headrace_coordinators::ServiceDeps;
+use headrace_wire::CollectOrdered;
 
 use super::forks::{self, Findings};
 use super::promoted::Promoted;
@@ -128,7 +128,7 @@ impl Draft {
         plan.warn(Cause::Expired, expired);
         let waiting = image.mirrors(&request.name).filter(|(topic, _)| topic.awaits_failback());
         let names = waiting.map(|(topic, _)| topic.name.to_string());
-        let planned = BTreeSet::from_iter(self.takeovers.iter().map(|takeover| &takeover.topic));
+        let planned = self.takeovers.iter().map(|takeover| &takeover.topic).collect_set();
         plan.warn(Cause::Vanished, names.filter(|name| !planned.contains(name)));
         Ok(())
     }

@@ -6,6 +6,7 @@ use base64::prelude::{Engine, BASE64_URL_SAFE_NO_PAD};
 use headrace_cluster::controller::access::Acl;
 use headrace_cluster::Image;
 use headrace_wire::messages::DescribeAclsRequest;
+use headrace_wire::CollectOrdered;
 
 use super::report::{FailbackError, Result};
 use crate::error::LinkError;
@@ -60,7 +61,7 @@ impl Promoted {
     /// Returns this cluster's own topics of which the promoted one has no copy.
     pub fn missing_topics(&self, image: &Image) -> Vec<String> {
         let taken = self.link.topics.iter().map(|takeover| &takeover.topic);
-        let known = BTreeSet::from_iter(taken.chain(&self.link.mirrored));
+        let known = taken.chain(&self.link.mirrored).collect_set();
         let own = image.topics().filter(|topic| topic.mirror.is_none());
         let is_system = |name: &str| SYSTEM_PREFIXES.iter().any(|prefix| name.starts_with(prefix));
         own.map(|t| t.name.to_string()).filter(|n| !known.contains(n) && !is_system(n)).collect()
@@ -71,7 +72,7 @@ impl Promoted {
         let own = image.acls().iter().filter(|acl| acl.is_for_kafka()).cloned().collect();
         let differing = self.acls.symmetric_difference(&own);
         let copied = differing.filter(|acl| self.link.sync_acls && acl.resource_type != CLUSTER);
-        copied.map(|acl| acl.principal.clone()).collect()
+        copied.map(|acl| acl.principal.clone()).collect_set()
     }
 }
 

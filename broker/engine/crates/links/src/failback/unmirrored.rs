@@ -1,9 +1,8 @@
 //! Reads the records that a cluster lacks which has taken a topic over from this one.
 
-use std::collections::BTreeMap;
-
 use headrace_cluster::controller::links::Fork;
 use headrace_coordinators::ServiceDeps;
+use headrace_wire::CollectOrdered;
 
 use crate::error::Result;
 use crate::fetcher::Isolation;
@@ -24,8 +23,7 @@ pub(crate) async fn read(
         deps.node.image().topic(name).is_some_and(|t| t.config.cleanup_policy.compact);
     if is_compacted && page.records.first().is_some_and(|record| record.offset < fork.end) {
         // A replay must not undo a mirrored record that followed a transaction's.
-        let mut last =
-            BTreeMap::from_iter(page.records.iter().map(|record| (record.key.clone(), 0)));
+        let mut last = page.records.iter().map(|record| (record.key.clone(), 0)).collect_map();
         let mut log =
             Reader::open(Log::Local(deps, name, index), from, Isolation::Committed).await?;
         while let Some(record) = log.next_below(fork.end).await? {

@@ -20,6 +20,7 @@ use headrace_cluster::controller::ownership::groups::{
 };
 use headrace_cluster::image::Topic;
 use headrace_coordinators::GroupCoordinators;
+use headrace_env::BoxFuture;
 use headrace_wire::{ErrorCode, Str};
 use tokio::sync::OwnedRwLockReadGuard;
 use tokio::time::{sleep, timeout};
@@ -104,13 +105,20 @@ impl CommitPermit {
     /// # Errors
     /// For example UNKNOWN_MEMBER_ID if members have joined at the source. The consumer then
     /// rejoins here, and waits for them to leave.
-    pub async fn forward(&self, mut offsets: GroupOffsets) -> std::result::Result<(), Refusal> {
-        for linked in &self.links {
-            let take = |t: &Arc<Topic>| Some((Arc::clone(t), offsets.remove(&*t.name)?));
-            let topics: Vec<_> = linked.topics.iter().filter_map(take).collect();
-            promptly(linked.source(&self.group).write(&topics)).await.map_err(|e| refusal(&e))?;
-        }
-        Ok(())
+    pub fn forward(
+        &self,
+        mut offsets: GroupOffsets,
+    ) -> BoxFuture<'_, std::result::Result<(), Refusal>> {
+        Box::pin(async move {
+            for linked in &self.links {
+                let take = |t: &Arc<Topic>| Some((Arc::clone(t), offsets.remove(&*t.name)?));
+                let topics: Vec<_> = linked.topics.iter().filter_map(take).collect();
+                promptly(linked.source(&self.group).write(&topics))
+                    .await
+                    .map_err(|e| refusal(&e))?;
+            }
+            Ok(())
+        })
     }
 }
 
@@ -149,26 +157,28 @@ impl LinkedGroups {
 
     /// Returns the outcome of this node's last sync of a link's groups, or of one made `now`.
     /// That one also hands over the idle groups of the topics that are `returning`.
-    pub async fn report(
-        &self,
-        link: &str,
+    pub fn report<'a>(
+        &'a self,
+        link: &'a str,
         now: bool,
         returning: BTreeSet<String>,
-    ) -> Option<GroupSyncReport> {
-        let registry = &self.0.registry;
-        if now {
-            registry.reporter.send(None).await;
-        }
-        let client = registry.client(link, registry.deps.node.image().links().get(link)?);
-        if now {
-            let (shared, client) = (Arc::clone(&self.0), Arc::clone(&client));
-            registry
-                .spawn(async move { sync::round(&shared, &client, returning.into()).await })
-                .await
-                .ok()?;
-        }
-        let report = lock(&client.group_report).clone();
-        Some(report)
+    ) -> BoxFuture<'a, Option<GroupSyncReport>> {
+        Box::pin(async move {
+            let registry = &self.0.registry;
+            if now {
+                registry.reporter.send(None).await;
+            }
+            let client = registry.client(link, registry.deps.node.image().links().get(link)?);
+            if now {
+                let (shared, client) = (Arc::clone(&self.0), Arc::clone(&client));
+                registry
+                    .spawn(async move { sync::round(&shared, &client, returning.into()).await })
+                    .await
+                    .ok()?;
+            }
+            let report = lock(&client.group_report).clone();
+            Some(report)
+        })
     }
 
     /// Has the start offsets of a share group copied soon, because a member has left.
@@ -256,7 +266,7 @@ impl LinkedGroups {
                 false => Ok(()),
             }
         };
-        tokio::spawn(fetch).await.map_err(|_| incomplete())?
+        headrace_env::spawn(fetch).await.map_err(|_| incomplete())?
     }
 
     fn records_owners(&self) -> bool {
@@ -267,30 +277,32 @@ impl LinkedGroups {
     ///
     /// # Errors
     /// The group has members at a source, or that is unknown.
-    pub async fn admit(
-        &self,
-        (group, is_share_group): (&Str, bool),
-        topics: &[Arc<Topic>],
+    pub fn admit<'a>(
+        &'a self,
+        (group, is_share_group): (&'a Str, bool),
+        topics: &'a [Arc<Topic>],
         is_subscribed: bool,
-    ) -> std::result::Result<(), Refusal> {
-        let attempt = || async {
-            for mut linked in self.by_link(topics) {
-                let unclaimed = linked.owned_by(Owner::Source, group, false);
-                linked.topics.retain(|topic| runs_in_one_cluster(&linked.link, topic));
-                if self.runs_at_source(&linked, (group, is_share_group), is_subscribed).await? {
-                    return Ok(Some(linked.client.name.clone()));
+    ) -> BoxFuture<'a, std::result::Result<(), Refusal>> {
+        Box::pin(async move {
+            let attempt = || async {
+                for mut linked in self.by_link(topics) {
+                    let unclaimed = linked.owned_by(Owner::Source, group, false);
+                    linked.topics.retain(|topic| runs_in_one_cluster(&linked.link, topic));
+                    if self.runs_at_source(&linked, (group, is_share_group), is_subscribed).await? {
+                        return Ok(Some(linked.client.name.clone()));
+                    }
+                    // Other groups are claimed by their first commit.
+                    if is_share_group && !unclaimed.is_empty() && self.records_owners() {
+                        self.fetch_from_source(&linked, (group, true), unclaimed, true).await?;
+                    }
                 }
-                // Other groups are claimed by their first commit.
-                if is_share_group && !unclaimed.is_empty() && self.records_owners() {
-                    self.fetch_from_source(&linked, (group, true), unclaimed, true).await?;
-                }
-            }
-            Ok(None)
-        };
-        let Some(link) = self.serve(group, topics, attempt).await? else { return Ok(()) };
-        let reason =
-            format!("waiting for the group's members to leave the source of link {link:?}");
-        Err((ErrorCode::CoordinatorLoadInProgress, reason))
+                Ok(None)
+            };
+            let Some(link) = self.serve(group, topics, attempt).await? else { return Ok(()) };
+            let reason =
+                format!("waiting for the group's members to leave the source of link {link:?}");
+            Err((ErrorCode::CoordinatorLoadInProgress, reason))
+        })
     }
 
     async fn runs_at_source(
@@ -314,7 +326,7 @@ impl LinkedGroups {
                 // The group may have run at the source since its last member left.
                 let exchange = Exchange::begin(&self.0, &linked.client.name, group, is_share_group);
                 let mut exchange = promptly(exchange).await?;
-                let sync = tokio::spawn(async move {
+                let sync = headrace_env::spawn(async move {
                     let claimed = exchange.claimed();
                     exchange.settle(claimed.clone(), false).await?;
                     exchange.settle(claimed, false).await
@@ -334,60 +346,64 @@ impl LinkedGroups {
     ///
     /// # Errors
     /// The offsets cannot change hands now.
-    pub async fn begin_commit(
-        &self,
-        group: &Str,
-        topics: &[Arc<Topic>],
+    pub fn begin_commit<'a>(
+        &'a self,
+        group: &'a Str,
+        topics: &'a [Arc<Topic>],
         can_forward: bool,
-    ) -> std::result::Result<CommitPermit, Refusal> {
-        let unclaimed = |linked: &Linked| {
-            let topics = linked.owned_by(Owner::Source, group, can_forward);
-            Some(topics).filter(|topics| !topics.is_empty() && self.records_owners())
-        };
-        let attempt = || async {
-            let slot = self.0.slot(group);
-            for linked in self.by_link(topics) {
-                if let Some(topics) = unclaimed(&linked) {
-                    self.fetch_from_source(&linked, (group, false), topics, true).await?;
+    ) -> BoxFuture<'a, std::result::Result<CommitPermit, Refusal>> {
+        Box::pin(async move {
+            let unclaimed = |linked: &Linked| {
+                let topics = linked.owned_by(Owner::Source, group, can_forward);
+                Some(topics).filter(|topics| !topics.is_empty() && self.records_owners())
+            };
+            let attempt = || async {
+                let slot = self.0.slot(group);
+                for linked in self.by_link(topics) {
+                    if let Some(topics) = unclaimed(&linked) {
+                        self.fetch_from_source(&linked, (group, false), topics, true).await?;
+                    }
                 }
-            }
-            let _gate = Arc::clone(&slot.gate).read_owned().await;
-            let links = self.by_link(topics);
-            links.iter().try_for_each(|linked| linked.check_thawed(group, can_forward))?;
-            if links.iter().any(|linked| unclaimed(linked).is_some()) {
-                return Err(LinkError::NotSent("its offsets are changing hands".to_owned()));
-            }
-            Ok(CommitPermit { group: group.detach(), links, can_forward, slot, _gate })
-        };
-        self.serve(group, topics, attempt).await
+                let _gate = Arc::clone(&slot.gate).read_owned().await;
+                let links = self.by_link(topics);
+                links.iter().try_for_each(|linked| linked.check_thawed(group, can_forward))?;
+                if links.iter().any(|linked| unclaimed(linked).is_some()) {
+                    return Err(LinkError::NotSent("its offsets are changing hands".to_owned()));
+                }
+                Ok(CommitPermit { group: group.detach(), links, can_forward, slot, _gate })
+            };
+            self.serve(group, topics, attempt).await
+        })
     }
 
     /// Brings the local offsets in `topics` up to date, and returns those that replace them.
     ///
     /// # Errors
     /// Their owner cannot be reached.
-    pub async fn prepare_fetch(
-        &self,
-        group: &Str,
-        topics: &[Arc<Topic>],
-    ) -> std::result::Result<GroupOffsets, Refusal> {
-        let attempt = || async {
-            let mut offsets = GroupOffsets::new();
-            for linked in self.by_link(topics) {
-                linked.check_thawed(group, true)?;
-                let mut unclaimed = linked.owned_by(Owner::Source, group, true);
-                unclaimed.retain(|topic| runs_in_one_cluster(&linked.link, topic));
-                if !unclaimed.is_empty() {
-                    self.fetch_from_source(&linked, (group, false), unclaimed, false).await?;
+    pub fn prepare_fetch<'a>(
+        &'a self,
+        group: &'a Str,
+        topics: &'a [Arc<Topic>],
+    ) -> BoxFuture<'a, std::result::Result<GroupOffsets, Refusal>> {
+        Box::pin(async move {
+            let attempt = || async {
+                let mut offsets = GroupOffsets::new();
+                for linked in self.by_link(topics) {
+                    linked.check_thawed(group, true)?;
+                    let mut unclaimed = linked.owned_by(Owner::Source, group, true);
+                    unclaimed.retain(|topic| runs_in_one_cluster(&linked.link, topic));
+                    if !unclaimed.is_empty() {
+                        self.fetch_from_source(&linked, (group, false), unclaimed, false).await?;
+                    }
+                    let forwarded = linked.owned_by(Owner::Forwarded, group, true);
+                    if !forwarded.is_empty() {
+                        offsets.extend(self.read_forwarded(&linked, group, forwarded).await?);
+                    }
                 }
-                let forwarded = linked.owned_by(Owner::Forwarded, group, true);
-                if !forwarded.is_empty() {
-                    offsets.extend(self.read_forwarded(&linked, group, forwarded).await?);
-                }
-            }
-            Ok(offsets)
-        };
-        self.serve(group, topics, attempt).await
+                Ok(offsets)
+            };
+            self.serve(group, topics, attempt).await
+        })
     }
 
     /// Returns the source's offsets, and the local ones that it has lost rather than deleted.

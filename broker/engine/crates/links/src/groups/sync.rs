@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use headrace_cluster::controller::links::{LinkMode, MirrorState, OWNERS_SINCE_LEVEL};
 use headrace_cluster::controller::ownership::groups::{is_copied, Handover};
+use headrace_env::TaskSet;
 use headrace_wire::messages::list_groups::ListedGroup;
 use headrace_wire::messages::ListGroupsRequest;
 use headrace_wire::Str;
-use tokio::task::JoinSet;
 use tokio::time::{sleep, timeout, Instant};
 
 use super::exchange::{Exchange, Members};
@@ -36,7 +36,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         tasks.retain(|id, _| image.links().values().any(|link| link.producer_id == *id));
         for (name, link) in image.links() {
             tasks.entry(link.producer_id).or_insert_with(|| {
-                let (mut tasks, client) = (JoinSet::new(), shared.registry.client(name, link));
+                let (mut tasks, client) = (TaskSet::new(), shared.registry.client(name, link));
                 tasks.spawn(run_rounds(Arc::clone(&shared), Arc::clone(&client)));
                 tasks.spawn(run_urgent(Arc::clone(&shared), client));
                 tasks
@@ -111,7 +111,7 @@ async fn run_urgent(shared: Arc<Shared>, client: Arc<LinkClient>) -> Infallible 
 }
 
 async fn run_all<F: Future<Output: Send> + Send + 'static>(jobs: Vec<F>) -> Vec<F::Output> {
-    let (mut running, mut results) = (JoinSet::new(), Vec::new());
+    let (mut running, mut results) = (TaskSet::new(), Vec::new());
     for job in jobs {
         if running.len() == GROUPS_IN_FLIGHT {
             results.extend(running.join_next().await.and_then(|result| result.ok()));

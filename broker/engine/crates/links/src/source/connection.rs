@@ -7,7 +7,9 @@ use std::ops::RangeInclusive;
 use bytes::{Bytes, BytesMut};
 use headrace_tls::Stream;
 use headrace_wire::messages::{ApiVersionsRequest, RequestHeader, ResponseHeader};
-use headrace_wire::{api, ApiKey, EncodeError, Message, Reader, Request, Str, Writer};
+use headrace_wire::{
+    api, AnyRequest, AnyResponse, ApiKey, EncodeError, Reader, Request, Str, Writer,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufWriter};
 
 use crate::error::{check, LinkError, Result};
@@ -78,30 +80,31 @@ impl Connection {
     }
 
     pub async fn send<Q: Request>(&mut self, request: &Q) -> Result<Q::Response> {
-        self.pipeline(std::slice::from_ref(request)).await
+        self.pipeline(&[request]).await.map(AnyResponse::of::<Q>)
     }
 
-    /// Sends requests of which only the last has a response.
+    /// Sends at least one request of one API. Only the last has a response.
     ///
     /// Fails with UNSUPPORTED_VERSION if the broker has no usable version of the API.
-    pub async fn pipeline<Q: Request>(&mut self, requests: &[Q]) -> Result<Q::Response> {
+    pub async fn pipeline(&mut self, requests: &[&dyn AnyRequest]) -> Result<AnyResponse> {
+        let last = requests.last().expect("at least one request");
         let unsupported = LinkError::Rejected(headrace_wire::ErrorCode::UnsupportedVersion);
-        let version = self.version(Q::KEY).ok_or(unsupported)?;
-        let mut chunks = Vec::new();
+        let (key, mut chunks) = (last.key(), Vec::new());
+        let version = self.version(key).ok_or(unsupported)?;
         for request in requests {
             let mut out = Writer::new();
-            let frame = self.write_header(&mut out, Q::KEY, version).and_then(|()| {
-                request.encode(&mut out, version)?;
+            let frame = self.write_header(&mut out, key, version).and_then(|()| {
+                request.encode_body(&mut out, version)?;
                 out.into_frame()
             });
-            let invalid = |error| LinkError::NotSent(format!("{}: {error}", Q::NAME));
+            let invalid = |error| LinkError::NotSent(format!("{}Request: {error}", key.name()));
             chunks.extend(frame.map_err(invalid)?);
         }
         self.write(chunks).await.map_err(|error| self.failure(&error))?;
-        let header_version = api::response_header_version(Q::KEY, version);
+        let header_version = api::response_header_version(key, version);
         let mut body = self.receive(self.correlation_id, header_version).await?;
         let truncated = |error| format!("the response is truncated or malformed: {error}");
-        Q::Response::decode(&mut body, version).map_err(|error| self.failure(&truncated(error)))
+        last.decode_response(&mut body, version).map_err(|error| self.failure(&truncated(error)))
     }
 
     fn write_header(

@@ -13,13 +13,13 @@ use std::time::Duration;
 use headrace_cluster::controller::links::LinkSettings;
 use headrace_cluster::image::Topic;
 use headrace_cluster::HostPort;
-use headrace_env::Env;
+use headrace_env::{BoxFuture, Env};
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use headrace_wire::messages::metadata::{MetadataRequestTopic, MetadataResponseTopic};
 use headrace_wire::messages::{
     FindCoordinatorRequest, ListOffsetsRequest, MetadataRequest, MetadataResponse,
 };
-use headrace_wire::{ErrorCode, Request, Str};
+use headrace_wire::{AnyRequest, AnyResponse, CollectOrdered, ErrorCode, Request, Str};
 use tokio::time::{sleep_until, Instant};
 use uuid::Uuid;
 
@@ -33,6 +33,13 @@ pub use sasl::TokenSource;
 
 const MIN_REFRESH_INTERVAL: Duration = Duration::from_millis(100);
 const MAX_CACHED_COORDINATORS: usize = 10_000;
+
+/// The broker of the source that handles a request.
+pub enum Target {
+    Any,
+    Broker(i32),
+    Address(HostPort),
+}
 
 /// A partition of the source.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -132,8 +139,31 @@ impl Source {
         Arc::clone(&lock(&self.pool))
     }
 
+    /// Sends a request of any API. For [`Target::Any`], it must be safe to repeat.
+    pub fn exchange<'a>(
+        &'a self,
+        target: Target,
+        request: &'a dyn AnyRequest,
+    ) -> BoxFuture<'a, Result<AnyResponse>> {
+        Box::pin(async move {
+            match target {
+                Target::Any => self.try_servers(request).await,
+                Target::Broker(broker) => self.pipeline(broker, &[request]).await,
+                Target::Address(address) => self.pool().pipeline(&address, &[request]).await,
+            }
+        })
+    }
+
+    pub async fn send_to<Q: Request>(&self, target: Target, request: &Q) -> Result<Q::Response> {
+        self.exchange(target, request).await.map(AnyResponse::of::<Q>)
+    }
+
     /// Sends a request that is safe to repeat to the first broker that responds.
     pub async fn send_any<Q: Request>(&self, request: &Q) -> Result<Q::Response> {
+        self.send_to(Target::Any, request).await
+    }
+
+    async fn try_servers(&self, request: &dyn AnyRequest) -> Result<AnyResponse> {
         let pool = self.pool();
         let bootstrap = pool.settings.servers.iter().cloned();
         let mut servers: Vec<_> = bootstrap.map(|(host, port)| HostPort { host, port }).collect();
@@ -144,7 +174,7 @@ impl Source {
         for attempt in first..first + servers.len() {
             // Stored beforehand, so that a caller who times out does not try the same server again.
             self.preferred_server.store(attempt + 1, Ordering::Relaxed);
-            match pool.send(&servers[attempt % servers.len()], request).await {
+            match pool.pipeline(&servers[attempt % servers.len()], &[request]).await {
                 Err(LinkError::NotSent(reason) | LinkError::Unknown(reason)) => {
                     failure.get_or_insert(reason);
                 }
@@ -158,15 +188,7 @@ impl Source {
     }
 
     pub async fn send<Q: Request>(&self, broker: i32, request: &Q) -> Result<Q::Response> {
-        self.pipeline(broker, std::slice::from_ref(request)).await
-    }
-
-    pub async fn send_to<Q: Request>(
-        &self,
-        address: &HostPort,
-        request: &Q,
-    ) -> Result<Q::Response> {
-        self.pool().send(address, request).await
+        self.send_to(Target::Broker(broker), request).await
     }
 
     pub async fn brokers(&self) -> Result<Vec<i32>> {
@@ -183,8 +205,7 @@ impl Source {
         let response = self.metadata(&names).await?;
         self.check_cluster(&response)?;
         let found = response.topics.iter().filter(|topic| !topic.partitions.is_empty());
-        let ids: BTreeMap<_, _> =
-            found.map(|topic| (topic.name.as_deref(), topic.topic_id)).collect();
+        let ids = found.map(|topic| (topic.name.as_deref(), topic.topic_id)).collect_map();
         let is_intact = |topic: &Topic| {
             let ids = ids.get(&Some(&*topic.name)).zip(topic.mirror.as_ref().map(|m| &m.source_id));
             ids.is_some_and(|(now, before)| now == before || now.is_nil() || before.is_nil())
@@ -193,7 +214,7 @@ impl Source {
     }
 
     /// Sends requests that the broker must handle in order. Only the last has a response.
-    pub async fn pipeline<Q: Request>(&self, broker: i32, requests: &[Q]) -> Result<Q::Response> {
+    pub async fn pipeline(&self, broker: i32, requests: &[&dyn AnyRequest]) -> Result<AnyResponse> {
         let known = || lock(&self.cache).brokers.get(&broker).cloned();
         if known().is_none() {
             self.refresh().await?;
@@ -214,31 +235,36 @@ impl Source {
         request: &Q,
         code_of: impl Fn(&Q::Response) -> i16,
     ) -> Result<Q::Response> {
-        // The entry is put back only after a success, so that any failure causes a new lookup.
-        let cached = lock(&self.cache).coordinators.remove(group);
-        let address = match cached {
-            Some(address) => address,
-            None => self.find_coordinator(group).await?,
-        };
-        let response = self.pool().send(&address, request).await?;
+        let address = self.take_coordinator(group).await?;
+        let response = self.send_to(Target::Address(address.clone()), request).await?;
+        if code_of(&response) == 0 {
+            self.cache_coordinator(group, address);
+        }
+        Ok(response)
+    }
+
+    fn cache_coordinator(&self, group: &str, address: HostPort) {
         let mut cache = lock(&self.cache);
         if cache.coordinators.len() >= MAX_CACHED_COORDINATORS {
             // Most of those groups may be gone.
             cache.coordinators.clear();
         }
-        if code_of(&response) == 0 {
-            cache.coordinators.insert(group.to_owned(), address);
-        }
-        Ok(response)
+        cache.coordinators.insert(group.to_owned(), address);
     }
 
-    async fn find_coordinator(&self, group: &str) -> Result<HostPort> {
-        // Checks that the servers still belong to the source.
-        self.refresh_if_empty().await?;
-        let request = FindCoordinatorRequest { key: Str::from(group), ..Default::default() };
-        let response = self.send_any(&request).await?;
-        check(response.error_code)?;
-        Ok(address(&response.host, response.port))
+    /// The entry is put back only after a success, so that any failure causes a new lookup.
+    fn take_coordinator<'a>(&'a self, group: &'a str) -> BoxFuture<'a, Result<HostPort>> {
+        Box::pin(async move {
+            if let Some(address) = lock(&self.cache).coordinators.remove(group) {
+                return Ok(address);
+            }
+            // Checks that the servers still belong to the source.
+            self.refresh_if_empty().await?;
+            let request = FindCoordinatorRequest { key: Str::from(group), ..Default::default() };
+            let response = self.send_any(&request).await?;
+            check(response.error_code)?;
+            Ok(address(&response.host, response.port))
+        })
     }
 
     async fn refresh_if_empty(&self) -> Result<()> {
@@ -281,18 +307,21 @@ impl Source {
     }
 
     /// Fetches the brokers and the stale topics.
-    pub async fn refresh(&self) -> Result<()> {
-        let requested = Instant::now();
-        let mut last = self.last_refresh.lock().await;
-        match &*last {
-            Some((started, result)) if *started > requested => return result.clone(),
-            Some((started, _)) => sleep_until(*started + MIN_REFRESH_INTERVAL).await,
-            None => {}
-        }
-        let (started, stale) = (Instant::now(), lock(&self.cache).stale.clone());
-        let result = self.metadata(&stale).await.and_then(|response| self.store(&stale, response));
-        *last = Some((started, result.clone()));
-        result
+    pub fn refresh(&self) -> BoxFuture<'_, Result<()>> {
+        Box::pin(async move {
+            let requested = Instant::now();
+            let mut last = self.last_refresh.lock().await;
+            match &*last {
+                Some((started, result)) if *started > requested => return result.clone(),
+                Some((started, _)) => sleep_until(*started + MIN_REFRESH_INTERVAL).await,
+                None => {}
+            }
+            let (started, stale) = (Instant::now(), lock(&self.cache).stale.clone());
+            let result =
+                self.metadata(&stale).await.and_then(|response| self.store(&stale, response));
+            *last = Some((started, result.clone()));
+            result
+        })
     }
 
     pub async fn metadata(&self, topics: &BTreeSet<Arc<str>>) -> Result<MetadataResponse> {

@@ -8,7 +8,7 @@ use headrace_cluster::controller::links::LinkSettings;
 use headrace_cluster::HostPort;
 use headrace_env::{Env, OnClose};
 use headrace_tls::{Connector, Stream};
-use headrace_wire::Request;
+use headrace_wire::{AnyRequest, AnyResponse};
 use tokio::sync::Semaphore;
 use tokio::time::{timeout, Instant};
 
@@ -101,16 +101,12 @@ impl Pool {
         Pool::new(settings, self.env.clone(), Arc::clone(&self.tokens), self.options.clone())
     }
 
-    pub async fn send<Q: Request>(&self, address: &HostPort, request: &Q) -> Result<Q::Response> {
-        self.pipeline(address, std::slice::from_ref(request)).await
-    }
-
     /// Sends requests on one connection, so that the broker handles them in order.
-    pub async fn pipeline<Q: Request>(
+    pub async fn pipeline(
         &self,
         address: &HostPort,
-        requests: &[Q],
-    ) -> Result<Q::Response> {
+        requests: &[&dyn AnyRequest],
+    ) -> Result<AnyResponse> {
         let broker = self.broker(address);
         let _slot = broker.slots.acquire().await;
         let mut pooled = self.check_out(address, &broker).await?;

@@ -9,8 +9,7 @@ use base64::prelude::{Engine as _, BASE64_STANDARD as BASE64};
 use bytes::Bytes;
 use headrace_access::Hash;
 use headrace_cluster::controller::links::LinkSasl;
-use headrace_cluster::BoxFuture;
-use headrace_env::Threads;
+use headrace_env::{BoxFuture, Threads};
 use headrace_gssapi::Initiated;
 use headrace_wire::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use headrace_wire::{ErrorCode, Str};
@@ -23,7 +22,8 @@ use crate::error::error_code;
 const SCRAM_ITERATIONS: RangeInclusive<u32> = 4096..=1_000_000;
 
 /// Obtains an OAuth token, or returns why it cannot.
-pub type TokenSource = Arc<dyn Fn(&LinkSasl) -> BoxFuture<Result<String, String>> + Send + Sync>;
+pub type TokenSource =
+    Arc<dyn Fn(&LinkSasl) -> BoxFuture<'static, Result<String, String>> + Send + Sync>;
 
 /// Logs in, and returns the session's lifetime if it is limited (KIP-368).
 pub(super) async fn log_in(

@@ -6,6 +6,7 @@ use headrace_cluster::controller::balance::BalanceGoal;
 use headrace_cluster::controller::command::Reassignment;
 use headrace_cluster::controller::{ControllerCommand, ControllerError, ControllerReply};
 use headrace_cluster::image::{Image, NodeId, Partition, ReplicaGroupId, Topic};
+use headrace_env::Threads;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -171,10 +172,9 @@ pub async fn propose(
     }
     let sizes = context.size_cache.get(&context.node).await;
     let (node, weights) = (context.node.clone(), sizes.clone());
-    let planned = tokio::task::spawn_blocking(move || {
-        node.plan_reassignments(&weights, &goal, MAX_PLAN_SIZE)
-    })
-    .await;
+    let planned = Threads::Real
+        .spawn_blocking(move || node.plan_reassignments(&weights, &goal, MAX_PLAN_SIZE))
+        .await;
     let planned = planned.map_err(|error| Failure::new(Code::Internal, error.to_string()))?;
     let proposed = planned.into_iter().filter_map(|change| {
         let Reassignment { topic, partition, replicas } = change;

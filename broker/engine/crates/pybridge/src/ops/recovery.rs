@@ -5,6 +5,8 @@ use std::collections::BTreeMap;
 use headrace_cluster::controller::health::LostOffsets;
 use headrace_cluster::image::CONTROLLER_GROUP;
 use headrace_cluster::{NodeId, RecoverableLog, ReplicaGroupId};
+use headrace_env::TaskSet;
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -67,7 +69,7 @@ pub async fn inspect_replicas(
     args: InspectReplicas,
 ) -> Outcome<BTreeMap<NodeId, ReplicaLog>> {
     let group = group(context, args.topic.as_deref(), args.partition)?;
-    let mut requests = tokio::task::JoinSet::new();
+    let mut requests = TaskSet::new();
     for id in args.nodes {
         let node = context.node.clone();
         requests.spawn(async move {
@@ -78,7 +80,7 @@ pub async fn inspect_replicas(
             (id, copy)
         });
     }
-    let mut logs: BTreeMap<_, _> = requests.join_all().await.into_iter().collect();
+    let mut logs = requests.join_all().await.into_iter().collect_map();
     let copies: Vec<_> = logs.values().filter_map(|log| log.copy.clone()).collect();
     for log in logs.values_mut() {
         log.is_recommended = log.copy.as_ref().is_some_and(|own| own.is_recommended(copies.iter()));

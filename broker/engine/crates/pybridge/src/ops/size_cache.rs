@@ -36,7 +36,7 @@ impl SizeCache {
     pub async fn get(self: &Arc<Self>, node: &Node) -> Arc<ClusterUsage> {
         if !self.current().is_fresh(MAX_AGE) {
             let (cache, node) = (Arc::clone(self), node.clone());
-            let refresh = tokio::spawn(async move { cache.refresh(&node).await });
+            let refresh = headrace_env::spawn(async move { cache.refresh(&node).await });
             let is_populated = self.current().is_fresh(Duration::MAX);
             let wait = if is_populated { REFRESH_WAIT } else { INITIAL_WAIT };
             let _ = tokio::time::timeout(wait, refresh).await;

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use headrace_cluster::identity::random_uuid;
-use headrace_cluster::{BoxFuture, ReplicaGroupId, Verification};
+use headrace_cluster::{ReplicaGroupId, Verification};
+use headrace_env::BoxFuture;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +17,7 @@ const STEP: Duration = Duration::from_secs(3);
 /// How long a paused verification waits for its next step.
 const MAX_PAUSE: Duration = Duration::from_secs(60);
 
-type ByToken = HashMap<(ReplicaGroupId, String), BoxFuture<Verification>>;
+type ByToken = HashMap<(ReplicaGroupId, String), BoxFuture<'static, Verification>>;
 
 #[derive(Default)]
 pub struct PausedVerifications(Mutex<ByToken>);
@@ -57,7 +58,7 @@ pub async fn verify_partition(context: &Context, args: Verify) -> Outcome<Verifi
     let token = random_uuid(context.env.random.as_ref()).to_string();
     let (key, verifications) = ((group, token.clone()), Arc::downgrade(&context.verifications));
     context.verifications.lock().insert(key.clone(), verification);
-    tokio::spawn(async move {
+    headrace_env::spawn(async move {
         tokio::time::sleep(MAX_PAUSE).await;
         if let Some(verifications) = verifications.upgrade() {
             verifications.lock().remove(&key);

@@ -9,6 +9,7 @@ use std::time::Duration;
 use base64::prelude::{Engine as _, BASE64_STANDARD};
 use bytes::Bytes;
 use headrace_cluster::NodeId;
+use headrace_env::TaskSet;
 use headrace_wire::aborted::AbortedFilter;
 use headrace_wire::messages::fetch::{FetchPartition, FetchTopic, PartitionData};
 use headrace_wire::messages::FetchRequest;
@@ -16,7 +17,6 @@ use headrace_wire::records::{batches, BatchBuilder, Record, RecordIter};
 use headrace_wire::{DecodeError, ErrorCode, Records, Str};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize, Serializer};
-use tokio::task::JoinSet;
 use tokio::time::{timeout_at, Instant};
 
 use super::filter::{RecordView, Selector};
@@ -255,8 +255,8 @@ impl InternalClient {
         routes: &Routes,
         options: FetchOptions,
         wait: Duration,
-    ) -> JoinSet<Responses> {
-        let mut requests = JoinSet::new();
+    ) -> TaskSet<Responses> {
+        let mut requests = TaskSet::new();
         for (&node, partitions) in routes {
             let (client, user) = (self.clone(), user.clone());
             let request = request(partitions, options, wait);

@@ -4,12 +4,12 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use headrace_cluster::NodeId;
+use headrace_env::TaskSet;
 use headrace_wire::messages::list_offsets::{ListOffsetsPartition, ListOffsetsTopic};
 use headrace_wire::messages::ListOffsetsRequest;
 use headrace_wire::{ErrorCode, Str};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::{InternalClient, User};
@@ -92,7 +92,7 @@ impl InternalClient {
                 Err(code) => offsets[index].error = code.code(),
             }
         }
-        let mut requests = JoinSet::new();
+        let mut requests = TaskSet::new();
         for (leader, indexes) in by_leader {
             let request = request(indexes.iter().map(|&index| &queries[index]), read_committed);
             let (client, user) = (self.clone(), user.cloned());

@@ -287,7 +287,7 @@ impl InternalClient {
         queues.insert(queue_key.clone(), VecDeque::from([pending]));
         drop(queues);
         let client = self.clone();
-        tokio::spawn(async move {
+        headrace_env::spawn(async move {
             // Let concurrently arriving records join the first batch.
             tokio::task::yield_now().await;
             loop {

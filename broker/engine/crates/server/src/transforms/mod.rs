@@ -23,13 +23,14 @@ use std::time::Duration;
 use headrace_cluster::controller::names::TRANSFORMS;
 use headrace_cluster::PartitionHandle;
 use headrace_coordinators::{Coordinators, ServiceDeps};
+use headrace_env::Task;
 use headrace_transforms::messages::{Counts, LogLine, SchemaQuery, Setup};
 use headrace_transforms::{Schemas, Worker};
+use headrace_wire::CollectOrdered;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tokio::sync::broadcast::error::RecvError;
 use tokio::sync::{oneshot, watch, Notify};
-use tokio::task::JoinHandle;
 
 use crate::peer_requests::PeerRequests;
 use crate::shared_log::SharedLog;
@@ -110,7 +111,7 @@ pub struct TransformStatus {
 
 struct Running {
     stop: watch::Sender<bool>,
-    task: JoinHandle<()>,
+    task: Task,
     handle: PartitionHandle,
     epoch: i32,
     progress: Arc<Mutex<Progress>>,
@@ -165,7 +166,7 @@ impl Transforms {
             changed: Notify::new(),
             stop: watch::channel(false).0,
         });
-        deps.runtime.spawn(watch_all(Arc::clone(&shared)));
+        headrace_env::spawn_on(&deps.runtime, watch_all(Arc::clone(&shared)));
         let definitions = Arc::new(SharedLog::new(deps, TRANSFORMS));
         Transforms { shared, definitions }
     }
@@ -332,7 +333,7 @@ impl Transform {
         let (ready, next) = oneshot::channel();
         self.next = Some(next);
         let is_idle = self.processors.is_empty();
-        shared.deps.runtime.spawn(async move {
+        headrace_env::spawn_on(&shared.deps.runtime, async move {
             let prepared = if is_idle { Ok(()) } else { workers.prepare().await };
             let _ = ready.send(prepared.map(|()| workers));
         });
@@ -351,7 +352,7 @@ impl Transform {
             .zip(partitions)
             .filter_map(|(index, partition)| Some((index, node.partition(partition.group)?)))
             .filter(|(_, handle)| handle.offsets().is_leader)
-            .collect();
+            .collect_map();
         for (index, processor) in &self.processors {
             let is_same = led.get(index).is_some_and(|handle| {
                 handle.group() == processor.handle.group()
@@ -427,7 +428,9 @@ impl Running {
             has_copied_position: false.into(),
             last_program: Mutex::default(),
         };
-        let task = shared.deps.runtime.spawn(async move { processor::run(&partition).await });
+        let task = headrace_env::spawn_on(&shared.deps.runtime, async move {
+            processor::run(&partition).await
+        });
         Running { stop, task, handle, epoch, progress }
     }
 

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use headrace_cluster::controller::links::LinkMode;
 use headrace_cluster::{Isolation, NodeId, PartitionError, PartitionHandle, ReadResult};
 use headrace_coordinators::{Coordinators, ServiceDeps};
+use headrace_env::TaskSet;
 use headrace_groups::TRANSFORMS_PREFIX;
 use headrace_transforms::messages::{Counts, DestinationTopic, Stopped, Task};
 use headrace_wire::messages::offset_commit::{
@@ -27,7 +28,6 @@ use headrace_wire::messages::{
 use headrace_wire::records::batches;
 use headrace_wire::{ErrorCode, Str};
 use tokio::sync::watch;
-use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::processor::{Outcome, ProcessorError, ProcessorIo, Producer, Recovery};
@@ -218,7 +218,7 @@ impl PartitionIo {
                 ..Default::default()
             });
         }
-        let mut requests = JoinSet::new();
+        let mut requests = TaskSet::new();
         for (leader, topic_data) in by_leader {
             let request = ProduceRequest {
                 transactional_id: producer.map(|_| Str::from(self.transactional_id())),

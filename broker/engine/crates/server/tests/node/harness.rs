@@ -20,7 +20,7 @@ use headrace_wire::messages::{
     ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader,
 };
 use headrace_wire::records::{read_all, BatchBuilder, Record};
-use headrace_wire::{api, Message, Reader, Records, Request, Str, Writer};
+use headrace_wire::{api, AnyRequest, Message, Reader, Records, Request, Str, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Handle;
 
@@ -230,17 +230,19 @@ pub struct Client {
 
 impl Client {
     /// Sends a request; returns its correlation ID.
-    pub async fn send<Q: Request>(&mut self, version: i16, request: &Q) -> i32 {
+    pub async fn send(&mut self, version: i16, request: &dyn AnyRequest) -> i32 {
         let correlation_id = NEXT_CORRELATION_ID.fetch_add(1, Ordering::Relaxed);
         let header = RequestHeader {
-            request_api_key: Q::KEY as i16,
+            request_api_key: request.key() as i16,
             request_api_version: version,
             correlation_id,
             client_id: Some(Str::from("test")),
         };
         let mut out = Writer::new();
-        header.encode(&mut out, api::request_header_version(Q::KEY, version)).expect("a header");
-        request.encode(&mut out, version).expect("a request of this version");
+        header
+            .encode(&mut out, api::request_header_version(request.key(), version))
+            .expect("a header");
+        request.encode_body(&mut out, version).expect("a request of this version");
         for chunk in out.into_frame().expect("short") {
             self.stream.write_all(&chunk).await.expect("open");
         }

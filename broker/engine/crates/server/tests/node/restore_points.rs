@@ -317,7 +317,7 @@ fn cluster_restore_outlasts_throttling_and_names_the_topics_that_it_omits() {
         let refusal = new.broker.server.backups().restore(select("lgos-*")).await.unwrap_err();
         assert!(refusal.to_string().contains("'lgos-*'"), "{refusal}");
         buckets.set_fault(Some(BucketFault::Reject), 1);
-        tokio::spawn(async move {
+        headrace_env::spawn(async move {
             sleep(Duration::from_secs(20)).await;
             buckets.set_fault(None, 1);
         });

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use headrace_env::Task;
 use headrace_server::ServerConfig;
 use headrace_sim_runtime::scenario::simulate;
 use headrace_wire::messages::FetchRequest;
@@ -43,7 +44,7 @@ fn slow_readers_do_not_block_others() {
         }
         readers[0].stream.read_u32().await.expect("the first response has started");
         let slow = readers.into_iter().map(|mut reader| {
-            tokio::spawn(async move {
+            headrace_env::spawn(async move {
                 // 128 KiB a second
                 let mut piece = vec![0; 16 << 10];
                 while reader.stream.read_exact(&mut piece).await.is_ok() {
@@ -58,7 +59,7 @@ fn slow_readers_do_not_block_others() {
             next += i64::try_from(records(&read).len()).expect("few");
         }
         assert_eq!(next, BATCHES);
-        slow.iter().for_each(tokio::task::JoinHandle::abort);
+        slow.iter().for_each(Task::abort);
         broker.stop().await;
     });
 }

@@ -11,7 +11,7 @@ use headrace_sim_runtime::system::{pick, random, sleep_between};
 use headrace_wire::messages::{
     FindCoordinatorRequest, MetadataRequest, MetadataResponse, RequestHeader, ResponseHeader,
 };
-use headrace_wire::{api, ErrorCode, Message, Reader, Request, Writer};
+use headrace_wire::{api, AnyRequest, AnyResponse, ErrorCode, Reader, Request, Writer};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::timeout;
 use uuid::Uuid;
@@ -78,6 +78,17 @@ impl Client {
         version: i16,
         requests: &[Q],
     ) -> Vec<Q::Response> {
+        let requests = Vec::from_iter(requests.iter().map(|request| request as &dyn AnyRequest));
+        let responses = self.pipeline_any(node, version, &requests).await;
+        responses.into_iter().map(AnyResponse::of::<Q>).collect()
+    }
+
+    async fn pipeline_any(
+        &mut self,
+        node: i32,
+        version: i16,
+        requests: &[&dyn AnyRequest],
+    ) -> Vec<AnyResponse> {
         let mut responses = Vec::new();
         let limit = self.request_timeout;
         if timeout(limit, self.exchange(node, version, requests, &mut responses))
@@ -99,15 +110,15 @@ impl Client {
         version: i16,
         request: &Q,
     ) -> Option<Q::Response> {
-        self.pipeline(node, version, std::slice::from_ref(request)).await.pop()
+        self.pipeline_any(node, version, &[request]).await.pop().map(AnyResponse::of::<Q>)
     }
 
-    async fn exchange<Q: Request>(
+    async fn exchange(
         &mut self,
         node: i32,
         version: i16,
-        requests: &[Q],
-        responses: &mut Vec<Q::Response>,
+        requests: &[&dyn AnyRequest],
+        responses: &mut Vec<AnyResponse>,
     ) -> Option<()> {
         let host = ip(self.recorder.host(node)).to_string();
         let mut socket = match self.sockets.remove(&node) {
@@ -122,30 +133,32 @@ impl Client {
         for (correlation_id, request) in (0..).zip(requests) {
             let client_id = Some(self.name.into());
             let header = RequestHeader {
-                request_api_key: Q::KEY as i16,
+                request_api_key: request.key() as i16,
                 request_api_version: version,
                 correlation_id,
                 client_id,
             };
             let mut out = Writer::new();
             header
-                .encode(&mut out, api::request_header_version(Q::KEY, version))
+                .encode(&mut out, api::request_header_version(request.key(), version))
                 .expect("a header");
-            request.encode(&mut out, version).expect("the version has these fields");
+            request.encode_body(&mut out, version).expect("the version has these fields");
             socket.write_all(&out.into_frame().expect("a small request").concat()).await.ok()?;
         }
-        for correlation_id in 0..requests.len() as i32 {
+        for (correlation_id, request) in (0..).zip(requests) {
             let mut frame = vec![0; socket.read_u32().await.ok()? as usize];
             socket.read_exact(&mut frame).await.ok()?;
             let mut body = Reader::new(frame.into());
-            let header =
-                ResponseHeader::decode(&mut body, api::response_header_version(Q::KEY, version));
+            let header = ResponseHeader::decode(
+                &mut body,
+                api::response_header_version(request.key(), version),
+            );
             assert_eq!(
                 header.expect("a header").correlation_id,
                 correlation_id,
                 "responses are in order"
             );
-            responses.push(Q::Response::decode(&mut body, version).expect("a valid response"));
+            responses.push(request.decode_response(&mut body, version).expect("a valid response"));
         }
         self.sockets.insert(node, socket);
         Some(())

@@ -9,7 +9,7 @@ use headrace_wire::messages::offset_commit::{
 };
 use headrace_wire::messages::offset_fetch::OffsetFetchRequestTopic;
 use headrace_wire::messages::{OffsetCommitRequest, OffsetFetchRequest};
-use headrace_wire::{ErrorCode, Str};
+use headrace_wire::{CollectOrdered, ErrorCode, Str};
 
 use super::connection::{error_code, Coordinator};
 use super::{consumer, topics, Client, TopicPartition, EVENTS};
@@ -147,7 +147,7 @@ pub async fn of_standalone(mut client: Client) -> BTreeMap<i32, i64> {
     let (coordinator, request) = (Coordinator::Group(STANDALONE), fetch_request(STANDALONE));
     let response = client.call_coordinator(coordinator, (7, &request), |r| r.error_code).await;
     let partitions = response.expect("no permanent error").topics.remove(0).partitions;
-    partitions.iter().map(|p| (p.partition_index, p.committed_offset)).collect()
+    partitions.iter().map(|p| (p.partition_index, p.committed_offset)).collect_map()
 }
 
 /// Returns the group's stable offsets for all partitions of the events topic.

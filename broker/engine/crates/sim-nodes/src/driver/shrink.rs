@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use headrace_wire::CollectOrdered;
+
 use super::pool;
 use crate::plan::{Operation, Plan, Scenario};
 use crate::run::Report;
@@ -84,7 +86,7 @@ impl Shrinker<'_> {
 
     fn times(&self) -> BTreeSet<u64> {
         let operations = self.plan.operations.iter().map(Operation::at_ms);
-        operations.chain(self.plan.faults.iter().map(|fault| fault.at_ms)).chain([0]).collect()
+        operations.chain(self.plan.faults.iter().map(|fault| fault.at_ms)).chain([0]).collect_set()
     }
 
     /// Shorter runs are easier to read, and leave time for more candidates.

@@ -9,6 +9,7 @@ use headrace_cluster::controller::links::Transition;
 use headrace_cluster::NodeConfig;
 use headrace_sim_runtime::network::Host;
 use headrace_sim_runtime::system::{between, hash, one_in, pick, sample, Stream};
+use headrace_wire::CollectOrdered;
 
 use crate::clients;
 use crate::plan::{
@@ -175,7 +176,7 @@ fn empty_plan(seed: u64, nodes: u64) -> Plan {
 }
 
 fn topics(counts: &[(&str, i32)]) -> BTreeMap<String, i32> {
-    counts.iter().map(|&(name, count)| (name.to_owned(), count)).collect()
+    counts.iter().map(|&(name, count)| (name.to_owned(), count)).collect_map()
 }
 
 fn use_full_workload(plan: &mut Plan) {

@@ -6,6 +6,7 @@ use std::sync::mpsc;
 use headrace_cluster::controller::links::{Fork, Takeover};
 use headrace_history::{Action, Operation, Outcome, Read, Record};
 use headrace_sim_runtime::system::sleep_between;
+use headrace_wire::CollectOrdered;
 
 use super::operator::{uses_source, SOURCE};
 use crate::clients;
@@ -86,7 +87,7 @@ impl Branch {
             }
             _ => None,
         });
-        produced.collect()
+        produced.collect_map()
     }
 
     /// Returns the offset and ID of each record that a replica has at the end.
@@ -95,7 +96,7 @@ impl Branch {
             Action::Read(read) if read.is_final && read.partition == self.partition => Some(read),
             _ => None,
         });
-        reads.flat_map(|read| read.records.iter().copied()).collect()
+        reads.flat_map(|read| read.records.iter().copied()).collect_set()
     }
 
     /// Returns the offset up to which a replay of the branch replaces each key's records.
@@ -103,7 +104,7 @@ impl Branch {
         let produced = self.produced(history);
         let saved =
             self.saved.iter().filter_map(|(at, id)| Some((produced.get(id)?.1.key.clone()?, *at)));
-        saved.chain(self.deleted.iter().map(|key| (key.clone(), i64::MAX))).collect()
+        saved.chain(self.deleted.iter().map(|key| (key.clone(), i64::MAX))).collect_map()
     }
 
     /// Checks that a replay deletes exactly the mirrored values that the primary has deleted, and
@@ -131,7 +132,7 @@ impl Branch {
                 return Err(format!("a replay of offset {replayed:?} undoes {record:?}"));
             }
         }
-        let last: BTreeMap<_, _> = self.audited(history).into_iter().filter_map(keyed).collect();
+        let last = self.audited(history).into_iter().filter_map(keyed).collect_map();
         for (key, (offset, is_tombstone)) in last {
             let is_mirrored_value = offset < self.fork.end && !is_tombstone;
             let (mut may_be_deleted, mut is_deleted) = (false, false);
@@ -170,7 +171,7 @@ impl Branch {
 
     /// Returns the primary's records that the standby never got.
     fn unmirrored(&self, history: &[Operation]) -> BTreeSet<u64> {
-        let saved: BTreeMap<u64, i64> = self.saved.iter().map(|(at, id)| (*id, *at)).collect();
+        let saved: BTreeMap<u64, i64> = self.saved.iter().map(|(at, id)| (*id, *at)).collect_map();
         let replaced = self.replaced(history);
         let mut produced = self.produced(history);
         produced.retain(|id, (op, record)| {
@@ -183,7 +184,7 @@ impl Branch {
             let is_missing = saved.contains_key(id) || offset.is_some_and(is_skipped);
             is_primary(op) && (is_missing || self.is_beyond_fork(record, offset))
         });
-        produced.into_keys().collect()
+        produced.into_keys().collect_set()
     }
 
     /// Returns what a record that is not known to be unmirrored contributes to the branch.

@@ -4,13 +4,13 @@
 //! the source, or an operator keeps switching topics back and forth. One group keeps moving between
 //! the clusters. Both must end with logs and offsets that fit the one history.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use headrace_cluster::controller::links::{LinkMode, Mirror, MirrorState, Transition};
 use headrace_cluster::controller::ownership::topics::{common_end, is_unsettled};
 use headrace_history::{Action, Operation, Outcome};
 use headrace_sim_runtime::system::{between, now_ms, pick};
+use headrace_wire::CollectOrdered;
 
 use super::operator::{high_watermarks, uses_source, Operator, SOURCE, TARGET};
 use crate::clients::moving_group::{self, LinkView};
@@ -148,10 +148,12 @@ fn check_beyond(history: &mut [Operation], partition: &str, end: i64) -> Result<
         return Err(format!("all replicas of both clusters have the record at {partition}@{end}"));
     }
     let sent = history.iter().filter(|op| op.outcome != Outcome::Rejected);
-    let sent = BTreeSet::from_iter(sent.filter_map(|op| match &op.action {
-        Action::Produce(record) if record.partition == partition => Some(record.id),
-        _ => None,
-    }));
+    let sent = sent
+        .filter_map(|op| match &op.action {
+            Action::Produce(record) if record.partition == partition => Some(record.id),
+            _ => None,
+        })
+        .collect_set();
     for op in history.iter_mut().filter(|op| op.client.starts_with(SOURCE_AUDIT)) {
         let Action::Read(read) = &mut op.action else { continue };
         if read.partition == partition {

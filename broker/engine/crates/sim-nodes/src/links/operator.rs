@@ -13,11 +13,11 @@ use headrace_cluster::controller::links::{
 use headrace_cluster::controller::FEATURE_LEVEL_MAX;
 use headrace_cluster::image::Topic;
 use headrace_cluster::{ControllerCommand, Image, Node};
+use headrace_env::Task;
 use headrace_server::failback::{FailbackError, FailbackPlan, FailbackRequest};
 use headrace_server::{cluster_id, Links};
 use headrace_sim_runtime::network::{ip, Host};
 use headrace_sim_runtime::system::{now_ms, pick, random};
-use tokio::task::JoinHandle;
 use uuid::Uuid;
 
 use crate::clients::topics;
@@ -122,7 +122,7 @@ impl Operator {
     }
 
     /// Runs a request in a random node, if that is running.
-    fn request<F>(&self, world: &World, request: impl FnOnce(Links) -> F) -> Option<JoinHandle<()>>
+    fn request<F>(&self, world: &World, request: impl FnOnce(Links) -> F) -> Option<Task>
     where
         F: Future<Output = ()> + Send + 'static,
     {

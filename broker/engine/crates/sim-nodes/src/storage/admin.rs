@@ -6,9 +6,9 @@ use std::time::Duration;
 use headrace_cluster::controller::command::{OperationCommand, StorageCommand};
 use headrace_cluster::controller::operations::{Operation, Phase};
 use headrace_cluster::ControllerCommand;
+use headrace_env::TaskSet;
 use headrace_server::backup::{BackupChoice, BackupError, RestoreReport, RestoreRequest};
 use headrace_sim_runtime::system::{one_in, pick, sleep_between};
-use tokio::task::JoinSet;
 
 use crate::bucket::{Endpoint, Services, URL};
 use crate::machine::Machine;
@@ -41,9 +41,9 @@ impl Admin {
     where
         F: Future<Output = Result<T, BackupError>> + Send + 'static,
     {
-        let (services, mut task) = (pick(&self.0).get()?, JoinSet::new());
+        let (services, mut task) = (pick(&self.0).get()?, TaskSet::new());
         let process = services.process.clone();
-        task.spawn_on(request(services), &process);
+        task.spawn_on(&process, request(services));
         match tokio::time::timeout(REQUEST_TIMEOUT, task.join_next()).await {
             Ok(Some(Ok(Ok(response)))) => return Some(response),
             Ok(Some(Ok(Err(error)))) => tracing::info!(%error, "a storage command failed"),

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use headrace_history::{check, summarize, Action, Anomaly, Operation, Outcome, Read, Record, Time};
+use headrace_wire::CollectOrdered;
 
 use crate::plan::TABLE;
 use crate::recorder::Recorder;
@@ -74,7 +75,7 @@ fn fetches(source: &[Operation], restored: &Restored) -> Result<Vec<Action>, Str
         Action::CommitOffset(commit) => commit.value.split_once('/'),
         _ => None,
     });
-    let commits: BTreeMap<&str, &str> = commits.map(|(offset, id)| (id, offset)).collect();
+    let commits: BTreeMap<&str, &str> = commits.map(|(offset, id)| (id, offset)).collect_map();
     let mut fetches = Vec::new();
     for ((group, partition), fetched) in restored.offsets.clone() {
         let end = restored.reads.iter().find(|r| r.partition == partition).map_or(0, |r| r.to);
@@ -118,7 +119,7 @@ impl<'a> Expectation<'a> {
         let mut this = Expectation { restored, moment, offsets, required, hidden, unfinished };
         let records = restored.reads.iter().flat_map(|read| &read.records).map(|(_, id)| *id);
         let commits = restored.offsets.values().flatten().filter_map(|(_, id)| id.parse().ok());
-        let visible: BTreeSet<u64> = records.chain(commits).collect();
+        let visible: BTreeSet<u64> = records.chain(commits).collect_set();
         for op in source {
             match &op.action {
                 Action::Produce(record) if visible.contains(&record.id) => {

@@ -3,7 +3,8 @@
 
 use std::sync::{Arc, Mutex, MutexGuard};
 
-use tokio::task::{yield_now, JoinSet};
+use headrace_env::TaskSet;
+use tokio::task::yield_now;
 
 use super::*;
 
@@ -182,7 +183,7 @@ impl ProcessorIo for Model {
 async fn outcome(seed: u64, fences: bool) -> Vec<i64> {
     let state = State { random: seed, fences, ..State::default() };
     let state = Arc::new(Mutex::new(state));
-    let mut processors = JoinSet::new();
+    let mut processors = TaskSet::new();
     for number in 0..5 {
         let grace = Mutex::new(state.lock().expect("not poisoned").draw(4));
         let model = Model { state: Arc::clone(&state), number, grace };
