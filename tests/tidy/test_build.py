@@ -1,12 +1,15 @@
-"""`make build` and `make test` must be able to share their compiled crates."""
+"""Builds and checkouts share their compiled crates, and never get a stale one."""
 
+import os
 import re
+import shutil
 import subprocess
 import tomllib
 from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 ENGINE = ROOT / "broker/engine"
+READS_CHECKOUT = 'const _: &str = env!("HEADRACE_CHECKOUT", "run Cargo in broker/engine");'
 
 
 def crates_with_features(*selection):
@@ -29,6 +32,39 @@ def test_development_build_overrides_only_cluster_its_dependents_and_test_tools(
     test_tools = {"headrace-history", "headrace-sim-runtime"}
     assert config["profile"]["release"].keys() == {"package"}
     assert config["profile"]["release"]["package"].keys() == dependents | test_tools
+
+
+def test_every_crate_depends_on_the_path_of_the_checkout():
+    for manifest in ENGINE.glob("crates/*/Cargo.toml"):
+        dependencies = tomllib.loads(manifest.read_text()).get("dependencies", {})
+        if not any(name.startswith("headrace-") for name in dependencies):
+            assert READS_CHECKOUT in (manifest.parent / "src/lib.rs").read_text(), manifest
+
+
+def test_shared_target_directory_has_no_stale_crate(tmp_path, monkeypatch):
+    monkeypatch.setenv("CARGO_TARGET_DIR", str(tmp_path / "target"))
+    monkeypatch.delenv("MAKEFLAGS", raising=False)
+    for name in "ab":
+        shutil.copytree(ENGINE / ".cargo", tmp_path / name / ".cargo")
+        (tmp_path / name / "src").mkdir()
+        (tmp_path / name / "Cargo.toml").write_text('[package]\nname = "app"\nedition = "2021"')
+        source = f'{READS_CHECKOUT} fn main() {{ print!("{name}") }}'
+        (tmp_path / name / "src/main.rs").write_text(source)
+        os.utime(tmp_path / name / "src/main.rs", (1, 1))
+
+    def run(name, *command):
+        return subprocess.check_output(command, cwd=tmp_path / name, text=True)
+
+    assert [run(name, "cargo", "run") for name in "aba"] == ["a", "b", "a"]
+
+    refresh = (ROOT / "tools/refresh-sources", tmp_path / "target", "0.0.0", "src")
+    run("a", *refresh)
+    assert run("a", "cargo", "run") == "a"
+    run("a", *refresh)
+    assert '"fresh":true' in run("a", "cargo", "build", "--message-format=json")
+    (tmp_path / "b/src/main.rs").rename(tmp_path / "a/src/main.rs")
+    run("a", *refresh)
+    assert run("a", "cargo", "run") == "b"
 
 
 def test_rust_clients_share_one_build_of_librdkafka():

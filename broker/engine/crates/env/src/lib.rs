@@ -30,6 +30,9 @@ pub use task::{spawn, spawn_on, BoxFuture, Task, TaskSet};
 pub use text::read_text;
 pub use threads::Threads;
 
+// Makes Cargo compile the workspace again for another checkout: docs/decisions/0001.
+const _: &str = env!("HEADRACE_CHECKOUT", "run Cargo in broker/engine");
+
 /// Wall-clock and monotonic time.
 pub trait Clock: Send + Sync {
     /// Unix time in milliseconds. May jump when the host's clock is set.

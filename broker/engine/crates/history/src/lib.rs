@@ -13,6 +13,9 @@ pub use operation::{Action, Commit, Operation, Outcome, Read, Record, Time};
 
 use transactions::Transactions;
 
+// Makes Cargo compile the workspace again for another checkout: docs/decisions/0001.
+const _: &str = env!("HEADRACE_CHECKOUT", "run Cargo in broker/engine");
+
 /// A broken guarantee.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Anomaly {
