@@ -2,7 +2,7 @@
 # The repository root is also the Ansible collection, so that it installs from a git URL.
 namespace: headrace
 name: cluster
-version: 0.5.0
+version: 0.6.0
 description: Installs and operates clusters of Headrace, a Kafka-compatible streaming platform
 readme: playbooks/README.md
 authors: [Headrace maintainers]

@@ -1,4 +1,4 @@
 """Headrace: a Kafka-API-compatible event streaming platform."""
 
 # Must equal the version in broker/engine/Cargo.toml; a test compares them.
-__version__ = "0.5.0"
+__version__ = "0.6.0"

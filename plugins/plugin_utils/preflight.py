@@ -120,7 +120,7 @@ class Host:
         if repository and not (key and re.fullmatch(r"[0-9][0-9A-Za-z.+~]*", version)):
             yield (
                 "headrace_package_repository requires headrace_package_version (for example "
-                "0.5.0) and headrace_package_key (a local copy of the repository's headrace.asc)"
+                "0.6.0) and headrace_package_key (a local copy of the repository's headrace.asc)"
             )
 
     def _network(self) -> Iterator[str]:

@@ -1,6 +1,6 @@
 """Create the hosts and their inventory, run site.yml, and write cluster.json.
 
-python -m headrace_infra.up --package dist/headrace_0.5.0_amd64.deb
+python -m headrace_infra.up --package dist/headrace_0.6.0_amd64.deb
 """
 
 import argparse

@@ -3,8 +3,8 @@ name: headrace
 description: Event streaming with the Kafka API, three replicated nodes with no configuration
 type: application
 # Both are the product's version.
-version: 0.5.0
-appVersion: 0.5.0
+version: 0.6.0
+appVersion: 0.6.0
 kubeVersion: ">=1.32.0-0"
 keywords: [kafka, streaming, messaging]
 annotations:

@@ -3,7 +3,7 @@
 ansible_user: admin
 
 headrace_cluster_name: stream
-headrace_package_file: "{{ inventory_dir }}/../../dist/headrace_0.5.0_amd64.deb"
+headrace_package_file: "{{ inventory_dir }}/../../dist/headrace_0.6.0_amd64.deb"
 
 # Inventory names of the seed nodes. Do not change this list when you add nodes.
 headrace_seeds: [stream-a1, stream-b1, stream-c1]
