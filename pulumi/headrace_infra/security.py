@@ -66,7 +66,7 @@ class Security(ComponentResource):
                 self._rule(flow, flow.destination, "from", flow.source)
             if not isinstance(flow.source, plan.Remote):
                 self._rule(flow, flow.source, "to", flow.destination)
-        self.register_outputs({"group_id": self.group.id})
+        self.register_outputs({"group_id": self.groups["broker"].id})
 
     def _rule(self, flow: plan.Flow, role: Role, direction: str, peer: Role | plan.Remote) -> None:
         """Allow a flow "from" or "to" `peer` in the group of `role`."""
