@@ -62,6 +62,7 @@ def listed(cluster, options=""):
     return {topic["name"] for topic in output["topics"]}
 
 
+@pytest.mark.node
 def test_lists_hide_them(cluster, capfd):
     assert listed(cluster) == {"_own"}
     assert httpx.get(f"{cluster.node(0)['proxy']}/topics").json() == ["_own"]
@@ -70,6 +71,7 @@ def test_lists_hide_them(cluster, capfd):
     assert capfd.readouterr().out == "_own\n"
 
 
+@pytest.mark.node
 @pytest.mark.parametrize("topic", UNFLAGGED)
 def test_cli_needs_an_explicit_option(cluster, topic):
     commands = [f"delete {topic}", f"trim {topic} --before end", f"alter {topic} -p 2"]
@@ -83,11 +85,13 @@ def test_cli_needs_an_explicit_option(cluster, topic):
     cli(cluster, f"topic delete {topic} --allow-internal --dry-run")
 
 
+@pytest.mark.node
 def test_producing_to_them_needs_the_option(cluster):
     assert "--allow-internal" in cli(cluster, "topic produce _schemas", 3, "")
     cli(cluster, "topic produce _schemas --allow-internal", 0, "")
 
 
+@pytest.mark.node
 def test_safe_settings_stay_open_and_compaction_stays_on(cluster):
     cli(cluster, "topic alter __audit_log --set retention.ms=30d")
     cli(cluster, "topic alter _schemas --set min.insync.replicas=1 --set cleanup.policy=compact")
@@ -96,12 +100,14 @@ def test_safe_settings_stay_open_and_compaction_stays_on(cluster):
     assert "must stay compacted" in cli(cluster, change, 3)
 
 
+@pytest.mark.node
 def test_backups_leave_out_the_state_topics(cluster):
     assert not yaml.safe_load(cli(cluster, "cluster backup -"))["topics"].keys() & STATE_TOPICS
     older = "topics: {_schemas: {replicas: 3, config: {retention.ms: 1}}}"
     assert cli(cluster, "cluster restore -", stdin=older) == "nothing to change\n"
 
 
+@pytest.mark.node
 def test_proxy_refuses(cluster):
     (described,) = httpx.get(f"{cluster.node(0)['proxy']}/v3/clusters").json()["data"]
     url = f"{described['metadata']['self']}/topics/_schemas"
@@ -116,6 +122,7 @@ def test_proxy_refuses(cluster):
         assert "_schemas" in response.json()["message"]
 
 
+@pytest.mark.node
 def test_console_refuses(cluster):
     console = cluster.node(0)["console"]
     url = f"{console}/topics/_schemas"
@@ -133,6 +140,7 @@ def test_console_refuses(cluster):
         assert REFUSAL in response.text, path
 
 
+@pytest.mark.node
 def test_kafka_tools_refuse_a_name_and_skip_a_pattern(cluster, capfd):
     for line, status, message in [
         ("topics --delete --topic _schemas", 1, REFUSAL),

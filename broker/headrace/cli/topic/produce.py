@@ -4,7 +4,7 @@ import os
 
 from headrace.cli.clients.kafka import Session
 from headrace.cli.clients.target import resolve
-from headrace.cli.errors import USAGE, CliError
+from headrace.cli.errors import REJECTED, USAGE, CliError
 from headrace.cli.names import TopicArgument
 from headrace.cli.options import (
     AllowInternalOption,
@@ -37,7 +37,6 @@ from headrace.cli.topic.produce_options import (
     SchemaOption,
     TombstonesOption,
 )
-from headrace.cluster.errors import INVALID, RequestError
 from headrace.cluster.internal_topics import refusal
 from headrace.readers.textfile import AUTO, BINARY, STDIN
 
@@ -92,12 +91,10 @@ def produce(
     _check_applicable(input_, applicable)
     pairs, file = _parse_headers(headers or []), file or STDIN
     options = Options(topic, file, encoding, pairs, partition, partitioner, compression, fmt)
-    _check_partition(options)
+    _check_destination(options, allow_internal=allow_internal)
     chosen: Selections = {"key": (key_schema, key_message_type), "value": (schema, message_type)}
     target = resolve(brokers=brokers, registry=registry)
     require_registry(target, chosen)
-    if not allow_internal and (reason := refusal(topic, "write to it")):
-        raise RequestError(INVALID, reason)
     session = Session(target, timeout)
     lines = LineProducer(session, options, acks) if input_ is Input.TEXT else None
     destination = Destination(session, topic)
@@ -122,7 +119,9 @@ def _check_applicable(input_: Input, options: dict[str, tuple[bool, set[Input]]]
             raise CliError(f"{option} does not apply to --input {input_}", USAGE)
 
 
-def _check_partition(options: Options) -> None:
+def _check_destination(options: Options, *, allow_internal: bool) -> None:
+    if not allow_internal and (reason := refusal(options.topic, "write to it")):
+        raise CliError(reason, REJECTED)
     if options.partition >= 0 and options.partitioner is not PartitionerChoice.AUTO:
         raise CliError("--partition cannot be combined with --partitioner", USAGE)
 
