@@ -16,6 +16,7 @@ from headrace.cli.options import (
     command_group,
 )
 from headrace.cli.output import StatusLine, confirm, emit, escape, table
+from headrace.cli.times import format_age
 from headrace.readers.units import format_duration
 from headrace.words import abridged, plural
 
@@ -40,7 +41,8 @@ def list_operations(
     """List the running operations and the last 20 others."""
     operations = admin_client(admin, timeout).get(OPERATIONS)
     rows = [
-        (o["id"], _title(o), o["phase"], _age(o["started_ms"]), _progress(o)) for o in operations
+        (o["id"], _title(o), o["phase"], f"{format_age(o['started_ms'])} ago", _progress(o))
+        for o in operations
     ]
     lines = [table(("ID", "OPERATION", "PHASE", "STARTED", "PROGRESS"), rows)]
     lines += [escape(f"operation {o['id']}: {why}") for o in operations if (why := _obstacle(o))]
@@ -150,7 +152,3 @@ def _progress(operation: dict[str, Any]) -> str | None:
     if total is None or remaining is None:
         return None
     return describe_progress(total, remaining, operation["remaining_ms"])
-
-
-def _age(unix_ms: int) -> str:
-    return f"{format_duration(time.time() - unix_ms / 1000)} ago"

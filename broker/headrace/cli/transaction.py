@@ -1,6 +1,5 @@
 """`headrace transaction`: find and abort open transactions."""
 
-import time
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -18,6 +17,7 @@ from headrace.cli.options import (
     command_group,
 )
 from headrace.cli.output import dict_table, emit, pairs, table
+from headrace.cli.times import format_age
 from headrace.readers.units import format_duration
 
 if TYPE_CHECKING:
@@ -45,21 +45,13 @@ def _summary(transaction: "Transaction") -> dict[str, Any]:
     }
 
 
-def _age(time_ms: int | None) -> str | None:
-    return (
-        None
-        if time_ms is None or time_ms < 0
-        else format_duration(max(0, time.time() - time_ms / 1000))
-    )
-
-
 def _details(summary: dict[str, Any]) -> str:
     return pairs(
         [
             ("transactional ID", summary["transactional_id"]),
             ("state", summary["state"]),
             ("producer", "{producer_id}, epoch {producer_epoch}".format_map(summary)),
-            ("open for", _age(summary["start_time_ms"])),
+            ("open for", format_age(summary["start_time_ms"])),
             ("timeout", format_duration(summary["timeout_ms"] / 1000)),
             ("partitions", ["{topic}/{partition}".format_map(tp) for tp in summary["partitions"]]),
         ]
@@ -83,7 +75,7 @@ def list_(
             s["transactional_id"],
             s["state"],
             s["producer_id"],
-            _age(s["start_time_ms"]),
+            format_age(s["start_time_ms"]),
             len(s["partitions"]),
         )
         for s in summaries
@@ -145,7 +137,9 @@ def producers(
         ).items()
         for state in states
     ]
-    rows = [entry | {"last_timestamp_ms": _age(entry["last_timestamp_ms"])} for entry in entries]
+    rows = [
+        entry | {"last_timestamp_ms": format_age(entry["last_timestamp_ms"])} for entry in entries
+    ]
     headers = ("PARTITION", "PRODUCER", "EPOCH", "IDLE FOR", "TRANSACTION START")
     emit(fmt, {"name": topic, "producers": entries}, dict_table(headers, rows))
 

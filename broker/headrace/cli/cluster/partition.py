@@ -1,6 +1,5 @@
 """`headrace partition`: forced recovery of offline partitions, and lost records."""
 
-from datetime import UTC, datetime
 from typing import Annotated, Any
 from urllib.parse import quote
 
@@ -19,6 +18,7 @@ from headrace.cli.options import (
     command_group,
 )
 from headrace.cli.output import emit, table
+from headrace.cli.times import format_time
 from headrace.words import NOTHING_TO_RECOVER, describe_loss
 
 app = command_group("Recover offline partitions, and acknowledge lost records.")
@@ -250,6 +250,4 @@ def _lost_offsets(replica: dict[str, Any]) -> int | None:
 
 
 def _format_timestamp(unix_ms: int | None) -> str | None:
-    if unix_ms is None or unix_ms < 0:
-        return None
-    return datetime.fromtimestamp(unix_ms / 1000, UTC).isoformat(" ", "seconds")
+    return None if unix_ms is None or unix_ms < 0 else format_time(unix_ms, "+00:00")

@@ -1,11 +1,10 @@
 """Format the results of link commands. Everything that comes from the source is escaped."""
 
-from datetime import UTC, datetime
 from typing import Any
 
 from headrace.cli.operation import watch_hint
 from headrace.cli.output import escape, pairs, table
-from headrace.readers.units import format_duration
+from headrace.cli.times import format_span, format_time
 from headrace.words import abridged, counted
 
 Json = dict[str, Any]
@@ -44,7 +43,7 @@ def status(link: Json, *, by_partition: bool) -> str:
     copied = ["topic settings", "committed offsets"]
     copied += ["ACLs", "roles"] * link["sync_acls"] + ["quotas"] * link["sync_quotas"]
     age_ms = link["synced_ms_ago"]
-    synced = "not yet" if age_ms is None else f"{_duration(age_ms)} ago"
+    synced = "not yet" if age_ms is None else f"{format_span(age_ms)} ago"
     summary = [
         ("Link", f"{link['name']} ({link['mode']})"),
         ("Health", link["health"]),
@@ -182,13 +181,11 @@ def _total_lag(link: Json) -> str:
     records = counted(link["lag"], "record")
     if not link["lag_known"]:
         records = f"at least {records}" if link["lag"] else "unknown"
-    return f"{records}, {_duration(link['lag_ms'])}"
+    return f"{records}, {format_span(link['lag_ms'])}"
 
 
 def _time(unix_ms: int | None) -> str:
-    if unix_ms is None:
-        return "unknown"
-    return datetime.fromtimestamp(unix_ms / 1000, UTC).strftime("%Y-%m-%d %H:%M:%S UTC")
+    return "unknown" if unix_ms is None else format_time(unix_ms)
 
 
 def _state(topic: Json) -> str:
@@ -199,12 +196,7 @@ def _state(topic: Json) -> str:
 
 def _lags(topic: Json, entry: Json) -> tuple[int | str | None, ...]:
     is_final = topic["state"] in {"switched", "failed_over"}
-    return (None, None) if is_final else (_lag(entry), _duration(entry["lag_ms"]))
-
-
-def _duration(milliseconds: int) -> str:
-    seconds = milliseconds / 1000
-    return f"{milliseconds} ms" if 0 < seconds < 1 else format_duration(seconds)
+    return (None, None) if is_final else (_lag(entry), format_span(entry["lag_ms"]))
 
 
 def _topic_states(link: Json) -> str:
@@ -244,7 +236,7 @@ def _writers(link: Json) -> str:
             topic,
             "not idempotent" if producer_id < 0 else str(producer_id),
             sum(writer["records"] for writer in writers),
-            f"{_duration(min(writer['idle_ms'] for writer in writers))} ago",
+            f"{format_span(min(writer['idle_ms'] for writer in writers))} ago",
         )
         for (topic, producer_id), writers in sorted(writes.items())
     ]

@@ -5,7 +5,8 @@ import time
 from typing import Any
 
 from headrace.cli.output import escape, pairs, table
-from headrace.readers.units import format_duration, format_size
+from headrace.cli.times import format_span, format_time
+from headrace.readers.units import format_size
 from headrace.words import abridged, counted, plural
 
 NO_BUCKET = "none; set one with: headrace storage set URL"
@@ -59,7 +60,7 @@ def _summary(status: dict[str, Any]) -> list[tuple[str, str]]:
     oldest = "none"
     if worst := max(waiting, key=lambda topic: topic["unsaved_age_ms"], default=None):
         partition = f"{worst['name']}/{worst['unsaved_partition']}"
-        oldest = f"{_duration(worst['unsaved_age_ms'])} old, in {partition}"
+        oldest = f"{format_span(worst['unsaved_age_ms'])} old, in {partition}"
     elif any(topic["is_paused"] or topic["offline_partitions"] for topic in status["topics"]):
         oldest = "none, apart from paused topics and offline partitions"
     age_ms = status["checkpoint_age_ms"]
@@ -67,7 +68,7 @@ def _summary(status: dict[str, Any]) -> list[tuple[str, str]]:
         "bucket": status["url"],
         "cluster": status["cluster_uuid"],
         "oldest record not uploaded": oldest,
-        "last checkpoint": "none yet" if age_ms is None else f"{_duration(age_ms)} ago",
+        "last checkpoint": "none yet" if age_ms is None else f"{format_span(age_ms)} ago",
         "next checkpoint": status["waiting_for"],
         "restore points": _restore_points(status),
         "error": status["error"],
@@ -79,7 +80,7 @@ def _restore_points(status: dict[str, Any]) -> str | None:
     retention_ms, oldest_ms = status["backup_retention_ms"], status["oldest_point_ms"]
     if not retention_ms:
         return "none; set remote.backup.retention.ms to keep them"
-    kept = "kept forever" if retention_ms < 0 else f"kept for {_duration(retention_ms)}"
+    kept = "kept forever" if retention_ms < 0 else f"kept for {format_span(retention_ms)}"
     return kept if oldest_ms is None else f"since {_point(oldest_ms)}, {kept}"
 
 
@@ -120,7 +121,7 @@ def _status_row(topic: dict[str, Any]) -> list[Any]:
         topic["name"],
         _state(topic),
         format_size(topic["unsaved_bytes"]) if topic["unsaved_bytes"] else None,
-        None if age_ms is None else _duration(age_ms),
+        None if age_ms is None else format_span(age_ms),
         format_size(topic["uploaded_bytes"]),
         format_size(topic["local_bytes"]),
         _records(topic["remote_only_records"]) if topic["remote_only_records"] else None,
@@ -196,7 +197,7 @@ def _restore_row(topic: dict[str, Any]) -> list[Any]:
         topic["replication_factor"],
         _offset_count(topic),
         format_size(topic["bytes"]),
-        None if topic["newest_ms"] is None else _clock(topic["newest_ms"]),
+        None if topic["newest_ms"] is None else format_time(topic["newest_ms"]),
     ]
 
 
@@ -208,28 +209,16 @@ def _records(count: int) -> str:
     return f"{count:,} {plural('record', count)}"
 
 
-def _duration(duration_ms: float) -> str:
-    return format_duration(duration_ms / 1000)
-
-
 def _checkpoint(unix_ms: int | None) -> str:
     return _time(unix_ms) if unix_ms else "unknown: no checkpoint"
 
 
 def _point(unix_ms: int) -> str:
     """Round up, so that --at selects this restore point with the printed time."""
-    return _clock(unix_ms + 999)
+    return format_time(unix_ms + 999)
 
 
 def _time(unix_ms: int) -> str:
     age_ms = time.time() * 1000 - unix_ms
-    age = "in the future" if age_ms < -CLOCK_SKEW_MS else f"{_duration(age_ms)} ago"
-    return f"{_clock(unix_ms)} ({age})"
-
-
-def _clock(unix_ms: int) -> str:
-    """Producers choose record timestamps, so they can be beyond any calendar."""
-    try:
-        return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(unix_ms // 1000))
-    except (OverflowError, OSError, ValueError):
-        return f"{unix_ms} ms"
+    age = "in the future" if age_ms < -CLOCK_SKEW_MS else f"{format_span(age_ms)} ago"
+    return f"{format_time(unix_ms)} ({age})"
