@@ -35,12 +35,11 @@ TESTS :=
 PART :=
 # pybridge has no tests. It selects the features with which the dependencies are already compiled.
 CRATES := $(if $(CRATE),-p headrace-$(CRATE:headrace-%=%) -p headrace-pybridge,--workspace)
-WORKERS ?= $(shell $(PY) tools/count_workers.py 4)
-# Each of these also runs a JVM or a browser.
-INTEGRATION_WORKERS ?= $(shell $(PY) tools/count_workers.py 3)
+# Tests of nodes spend half of their time waiting. More workers would starve the nodes on slow cores.
+WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 6 ? 2 * cores : 12)))
 # A playbook keeps more than one core busy.
 HOST_WORKERS ?= $(shell cores=$$(nproc); echo $$((cores < 4 ? 2 : cores < 12 ? cores / 2 : 6)))
-PYTEST = $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder
+PYTEST = $(PY) -m pytest -n $(WORKERS) --dist loadfile --no-loadscope-reorder --costs
 LOOPBACK_TESTS := tests $(addprefix --ignore tests/,package e2e kube)
 heading = @printf '\n== %s\n' "$(1)"
 
@@ -120,15 +119,24 @@ clean: ## delete build output from the checkout (keeps the shared cache)
 		.mypy_cache .ruff_cache .pytest_cache
 
 ##@ Tests and benchmarks
-.PHONY: test test-integration test-tools setup-checks build-tests test-rust test-python
+.PHONY: test test-integration test-tools setup-checks build-tests test-rust test-python test-quick
 .PHONY: check tidy lint-rust lint-python lint-infra lint-clients instructions
 .PHONY: test-long test-hosts test-machines test-kube compat sim fuzz bench
 # Each line is a phase, so that nothing compiles or downloads beside live clusters.
 PHASE := --no-print-directory --output-sync=line -o setup -o setup-checks -o test-tools
-test: setup-checks ## run the Rust tests and test every service on real nodes; needs no root
-	@$(MAKE) $(PHASE) -j1 build-dev build-tests
-	@$(MAKE) $(PHASE) -j2 test-rust docs
-	@$(MAKE) $(PHASE) -o build-dev -o docs test-python
+# Hides the MAKE variable, or else `make -n` would execute these lines.
+submake = $(MAKE) $(PHASE)
+timed = TIMEFORMAT='%0R $(1)'; { time $(2) 2>&3; } 3>&2 2>>build/test-phases
+test: ## run the Rust tests and test every service on real nodes; needs no root
+	@mkdir -p build && rm -f build/test-phases
+	@$(call timed,Setup,tools/setup checks)
+	@$(call timed,Compiling the engine,$(submake) build-dev)
+	@$(call timed,Compiling the Rust tests,$(submake) build-tests)
+	@$(call timed,Rust tests and docs,$(submake) -j2 test-rust docs)
+	@$(call timed,Python tests,$(submake) -o build-dev -o docs test-python)
+	@awk 'BEGIN {printf "\n%-48s%12s\n", "Phase", "Seconds"} {total += $$1; \
+		printf "%-48s%12d\n", substr($$0, length($$1) + 2), $$1} \
+		END {printf "%-48s%12d\n", "total", total}' build/test-phases
 
 # .ci/run has time for PART=core: Kafka's Java clients, Streams and the console's forms.
 CORE_TESTS := $(patsubst %,tests/clients/test_%.py,java_tools java_admin streams_groups) \
@@ -137,7 +145,6 @@ INTEGRATION_TESTS_ := $(LOOPBACK_TESTS)
 INTEGRATION_TESTS_core := $(CORE_TESTS)
 INTEGRATION_TESTS_rest := $(LOOPBACK_TESTS) $(addprefix --ignore ,$(CORE_TESTS))
 INTEGRATION_TESTS = $(or $(TESTS),$(INTEGRATION_TESTS_$(PART)),$(error PART must be core or rest))
-test-integration: WORKERS = $(INTEGRATION_WORKERS)
 test-integration: test-tools ## run the tests that need Java, Chromium, Node.js, Go, Helm or Valgrind
 	@$(MAKE) $(PHASE) -j1 docs $(if $(filter core,$(PART)),,instructions) build-dev
 	$(call heading,clients and tools)
@@ -170,7 +177,7 @@ lint-python: setup-checks
 	$(call heading,Python lints and types)
 	ruff format --check -q . && ruff check -q .
 	mypy broker/headrace broker/headrace_tables pulumi/headrace_infra plugins bench examples \
-		roles/*/files/*.py tools/{count_workers,gate}.py ansible/inventory_plugins
+		roles/*/files/*.py tools/gate.py ansible/inventory_plugins
 	PYTHONPATH=broker lint-imports --no-cache
 
 lint-infra: setup-checks
@@ -196,6 +203,11 @@ test-rust: setup ## run the Rust tests and the simulation; CRATE=cluster and FIL
 test-python: setup-checks build-dev docs ## run the Python tests of `make test`; TESTS=PATH selects some
 	$(call heading,pytest)
 	$(PYTEST) $(or $(TESTS),$(LOOPBACK_TESTS)) -m 'not integration and not long and not hosts'
+
+test-quick: WORKERS = $(shell cores=$$(nproc); echo $$((cores < 8 ? cores : 8)))
+test-quick: setup-checks build-dev ## run those of them that need no node
+	$(call heading,pytest: quick)
+	$(PYTEST) $(or $(TESTS),$(LOOPBACK_TESTS)) -m 'not (node or integration or long or hosts)'
 
 instructions: test-tools ## compare the optimized engine's instruction counts with their baseline
 	$(call heading,instruction counts)
@@ -228,7 +240,8 @@ test-long: build ## run long fault tests, randomized tests with a fresh seed and
 	@export PROPTEST_RNG_SEED=$${PROPTEST_RNG_SEED:-$$(od -An -N4 -tu4 /dev/urandom | tr -d ' ')}; \
 	rerun="PROPTEST_RNG_SEED=$$PROPTEST_RNG_SEED make test-long"; \
 	printf '\n== %s\n' "$$rerun"; \
-	{ $(PY) -m pytest tests -m '(long or random) and not hosts' && cd $(ENGINE) && \
+	{ HEADRACE_TEST_SEARCH=1 $(PY) -m pytest tests -m '(long or random) and not hosts' && \
+		cd $(ENGINE) && \
 		HEADRACE_SIM_SEEDS=2000 HEADRACE_SIM_NODE_SEEDS=10000 PROPTEST_CASES=2000 \
 		$(CARGO_TEST) --workspace; } || \
 	{ printf '\nTo reproduce: %s\n' "$$rerun" >&2; exit 1; }

@@ -9,22 +9,27 @@ import os
 import signal
 import time
 import zlib
-from collections import Counter
-from functools import partial
+from collections import Counter, defaultdict
+from functools import cache, partial
 from typing import TYPE_CHECKING
+from unittest import mock
 
 import httpx
 import pytest
 from confluent_kafka.admin import AdminClient, NewTopic
+from httpx._transports import default as default_transport
 from hypothesis import HealthCheck, settings
 
+from headrace.bridge.client import Engine
 from headrace_infra.local import image, podman
 
 from support.clients.javatools import SHARED_JVMS
 from support.clients.rawkafka import RawConnection
 from support.clients.records import eventually
-from support.inputs.seed import SEED
+from support.inputs.seed import SEED, cases
 from support.nodes.devcluster import DevCluster
+from support.plugins import shared
+from support.plugins.costs import METER
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -34,20 +39,8 @@ if TYPE_CHECKING:
 
 SERIAL = itertools.count()
 ADMIN_SECONDS = 60
-# Directories with modules that run for about a minute.
-SLOW = {
-    "admin",
-    "cli",
-    "clients",
-    "docs",
-    "faults",
-    "infra",
-    "links",
-    "proxy",
-    "records",
-    "registry",
-    "storage",
-}
+# The modules that use each of these run in succession, so that its nodes are seldom idle.
+SHARED_CLUSTERS = ("target_cluster", "dev_cluster")
 # The longest modules of each suite. Started last, each would run alone for a long time.
 LONGEST = (
     "tests/infra/test_molecule.py",
@@ -77,9 +70,13 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 @pytest.hookimpl(tryfirst=True)
 def pytest_configure(config: pytest.Config) -> None:
     # Results must not depend on earlier runs or on machine load.
-    suppressed = [HealthCheck.too_slow]
     settings.register_profile(
-        "stable", database=None, derandomize=False, deadline=None, suppress_health_check=suppressed
+        "stable",
+        database=None,
+        derandomize=False,
+        deadline=None,
+        suppress_health_check=[HealthCheck.too_slow],
+        max_examples=cases(sample=20, search=500),
     )
     settings.load_profile("stable")
     # Hypothesis ignores a seed of 0 unless it is a string.
@@ -87,6 +84,8 @@ def pytest_configure(config: pytest.Config) -> None:
     # All of httpx shares this default of five seconds, which a node on busy cores can exceed.
     timeout = inspect.signature(httpx.request).parameters["timeout"].default
     timeout.connect = timeout.read = timeout.write = timeout.pool = ADMIN_SECONDS
+    # Every client, even one for a single request, would load the authorities' certificates again.
+    default_transport.create_ssl_context = cache(httpx.create_ssl_context)
     # A developer's profile would direct the tests' commands to a real cluster.
     os.environ.pop("HEADRACE_PROFILE", None)
     os.environ["HEADRACE_PROFILES_FILE"] = "/dev/null/profiles.json"
@@ -106,6 +105,12 @@ def pytest_collection() -> Iterator[None]:
         gc.enable()
 
 
+def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
+    external = metafunc.config.getoption("--bootstrap")
+    if external and "bootstrap" in metafunc.fixturenames:
+        metafunc.parametrize("bootstrap", [external], ids=["external"], scope="module")
+
+
 def pytest_itemcollected(item: pytest.Item) -> None:
     # Schemathesis gives all operations of a test one ID, and xdist would run only the first.
     if label := getattr(item, "operation_label", None):
@@ -114,12 +119,16 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """In a parallel run, mix modules that wait with those that compute, and end with quick ones."""
+    """In a parallel run, group modules by shared cluster, and mix those that wait and compute."""
+    fixtures = defaultdict(set)
+    for item in items:
+        fixtures[item.path].update(item.fixturenames)
 
-    def position(item: pytest.Item) -> tuple[int, bool, int]:
+    def position(item: pytest.Item) -> tuple[list[bool], int, int]:
         module = item.nodeid.partition("::")[0]
+        group = [name not in fixtures[item.path] for name in SHARED_CLUSTERS]
         rank = LONGEST.index(module) if module in LONGEST else len(LONGEST)
-        return rank, item.path.parent.name not in SLOW, zlib.crc32(module.encode())
+        return group, rank, zlib.crc32(module.encode())
 
     repeated = [name for name, count in Counter(item.nodeid for item in items).items() if count > 1]
     assert not repeated, "xdist runs only one test of each ID"
@@ -141,15 +150,27 @@ def keep_host_image(request: pytest.FixtureRequest, worker_id: str) -> None:
         request.config.add_cleanup(partial(podman.run, "rm", "--ignore", name))
 
 
-@pytest.fixture(scope="session")
-def dev_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[DevCluster]:
-    """Run a three-node cluster for the session; fail if a node logs an error."""
-    cluster = DevCluster.up(tmp_path_factory.mktemp("cluster"), 3, forked=False)
+@shared.fixture
+def dev_cluster(directory: Path) -> Iterator[DevCluster]:
+    """Run a three-node cluster; fail if a node logs an error."""
+    cluster = DevCluster.up(directory, 3)
     try:
         yield cluster
     finally:
         cluster.down()
     assert not cluster.unexpected_log_lines()
+
+
+@pytest.fixture(scope="session", autouse=True)
+def count_own_nodes(request: pytest.FixtureRequest) -> Iterator[None]:
+    start = Engine.start
+
+    async def count_and_start(engine: Engine) -> None:
+        await start(engine)
+        request.config.stash[METER].count_own_node()
+
+    with mock.patch.object(Engine, "start", count_and_start):
+        yield
 
 
 @pytest.fixture
@@ -169,14 +190,13 @@ def start_cluster(tmp_path: Path) -> Iterator[Callable[..., DevCluster]]:
         cluster.down()
 
 
-@pytest.fixture(scope="session")
-def bootstrap(request: pytest.FixtureRequest) -> str:
-    """Return the bootstrap servers of the cluster under test."""
-    external = request.config.getoption("--bootstrap")
-    return str(external or request.getfixturevalue("dev_cluster").bootstrap)
+@pytest.fixture(scope="module")
+def bootstrap(dev_cluster: DevCluster) -> str:
+    """Return the bootstrap servers of the cluster under test, unless `--bootstrap` replaces it."""
+    return dev_cluster.bootstrap
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def admin(bootstrap: str) -> AdminClient:
     return AdminClient({"bootstrap.servers": bootstrap})
 

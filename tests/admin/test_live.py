@@ -17,6 +17,7 @@ from prometheus_client.parser import text_string_to_metric_families
 from support.clients.rawkafka import RawConnection
 from support.clients.records import produce
 from support.inputs.fuzzing import excluded_checks
+from support.inputs.seed import cases
 from support.nodes.devcluster import DevCluster
 from support.nodes.transforms import Commands
 
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 
 SETTLE_SECONDS = 60
 # Generated requests per operation.
-EXAMPLES = 25
+EXAMPLES = cases(sample=4, search=100)
 # The node would connect to the generated addresses, or write to the generated paths.
 CONNECTING = {
     "POST /v1/links",
@@ -46,6 +47,7 @@ def single_node(tmp_path_factory) -> Iterator[str]:
     assert not cluster.unexpected_log_lines()
 
 
+@pytest.mark.node
 @pytest.mark.random
 def test_node_conforms_to_its_openapi_schema(single_node):
     schema = schemathesis.openapi.from_url(f"{single_node}/openapi.json", timeout=SETTLE_SECONDS)

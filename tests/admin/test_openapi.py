@@ -8,12 +8,11 @@ import schemathesis
 from headrace.admin import AdminState, create_app
 
 from support.doubles.fakeengine import FakeEngine
-from support.inputs.fuzzing import excluded_checks
+from support.inputs.fuzzing import configuration, excluded_checks
 from support.inputs.manual import guide
-from support.inputs.seed import SEED
 
 app = create_app(AdminState(FakeEngine(), phase="ready"))
-schema = schemathesis.openapi.from_asgi("/openapi.json", app, config=schemathesis.Config(seed=SEED))
+schema = schemathesis.openapi.from_asgi("/openapi.json", app, config=configuration())
 
 
 @pytest.mark.random

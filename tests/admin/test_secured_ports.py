@@ -81,6 +81,7 @@ def connect(context: ssl.SSLContext, port: int, host: str = "127.0.0.1") -> ssl.
     return context.wrap_socket(connection, server_hostname=host)
 
 
+@pytest.mark.node
 @pytest.mark.parametrize("name", ["kafka/host-1", "a/members", "a%2Fb", "..", ".", "a?b#c ü"])
 def test_any_user_or_role_can_be_changed_and_deleted(api, name):
     segment = quote(name, safe="")
@@ -94,6 +95,7 @@ def test_any_user_or_role_can_be_changed_and_deleted(api, name):
     assert (api.get(USERS), api.get(ROLES)["roles"]) == (["admin"], [])
 
 
+@pytest.mark.node
 def test_rpc_listener_rejects_client_certificates_from_its_ca(cluster, api):
     directory, port = cluster.folder / "secured", api.get("/v1/brokers")[0]["internal_rpc_port"]
     for kind in ("node", "legacy", "client"):
@@ -109,6 +111,7 @@ def test_rpc_listener_rejects_client_certificates_from_its_ca(cluster, api):
         assert bool(response) is (kind == "node"), kind
 
 
+@pytest.mark.node
 def test_https_ports_serve_a_renewed_certificate_with_another_key_type(cluster):
     directory = cluster.folder / "secured"
     issue(directory, "node", "node", run("openssl", "genpkey", "-quiet", "-algorithm", "RSA"))
@@ -125,6 +128,7 @@ def test_https_ports_serve_a_renewed_certificate_with_another_key_type(cluster):
         assert served(service, "127.0.0.1") == renewed
 
 
+@pytest.mark.node
 def test_a_foreign_server_never_gets_the_cluster_credentials(cluster, api):
     assert api.get(USERS)
     address = cluster.node(0)["admin"]
@@ -171,6 +175,7 @@ def test_credentials_for_tls_are_never_sent_in_plain_text(tmp_path, monkeypatch,
             server.shutdown()
 
 
+@pytest.mark.node
 def test_a_new_cluster_enforces_acls_and_reports_an_unmarked_certificate(tmp_path, monkeypatch):
     run(sys.executable, CA_SCRIPT, "make", tmp_path, "test")
     issue(tmp_path, "node", "client")

@@ -14,6 +14,8 @@ from headrace.node.engine_config import engine_config_json
 from support.nodes.freeport import free_port
 from support.nodes.nodesettings import small_node
 
+pytestmark = pytest.mark.node
+
 TIMEOUT_S = 0.2
 
 

@@ -24,10 +24,17 @@ def test_generated_models_are_current():
     subprocess.run([sys.executable, GENERATOR, "--check"], cwd=ROOT, env=env, check=True)
 
 
-@pytest.mark.parametrize("operation", CANNED)
-def test_fake_result_matches_the_schema(operation):
+@pytest.fixture(scope="module")
+def schema():
     schema = json.loads(load_engine().result_schema())
-    jsonschema.validate(CANNED[operation], schema | schema["operations"][operation]["result"])
+    jsonschema.validators.validator_for(schema).check_schema(schema)
+    return schema
+
+
+@pytest.mark.parametrize("operation", CANNED)
+def test_fake_result_matches_the_schema(schema, operation):
+    validator = jsonschema.validators.validator_for(schema)
+    validator(schema | schema["operations"][operation]["result"]).validate(CANNED[operation])
 
 
 def test_every_operation_is_called_through_its_method():

@@ -23,9 +23,9 @@ REJECTED = 3
 @pytest.fixture(
     scope="module", params=["headrace", pytest.param("kafka", marks=pytest.mark.integration)]
 )
-def brokers(request, tmp_path_factory):
+def brokers(request, bootstrap, tmp_path_factory):
     if request.param == "headrace":
-        yield request.getfixturevalue("bootstrap")
+        yield bootstrap
         return
     sys.path.insert(0, str(Path(__file__).parents[1] / "clients/compat"))
     from clusters import ClusterSpec, running  # noqa: PLC0415 - needs that path

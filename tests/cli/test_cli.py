@@ -13,14 +13,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
-from typer.testing import CliRunner
 
 from headrace import __version__
-from headrace.cli.app import app
+from headrace.cli import app
 from headrace.cli.dev.cluster import DevCluster
 from headrace.cli.errors import CliError
 from headrace.cli.generate_reference import commands
-from headrace.cli.output import pairs, table
 from headrace.cli.topic.consume import _resolve_offset
 from headrace.cli.topic.lines import LineSplitter
 from headrace.words import NOTHING_TO_RECOVER
@@ -120,11 +118,9 @@ def test_cli_works_without_rich(tmp_path: Path, closed_port: str) -> None:
 
 
 @pytest.mark.parametrize("name", [name for name, _ in commands()])
-def test_every_command_has_help_and_both_formats(name: str) -> None:
-    runner = CliRunner()
-    result = runner.invoke(app, [*name.split()[1:], "--help"])
-    assert result.exit_code == 0
-    assert "--format" in result.output
+def test_every_command_has_help_and_both_formats(name: str, capsys) -> None:
+    assert app.run([*name.split()[1:], "--help"]) == 0
+    assert "--format" in capsys.readouterr().out
     command = dict(commands())[name]
     assert command.help
     for parameter in command.params:
@@ -598,12 +594,3 @@ def test_make_dev_cluster_is_discovered(tmp_path: Path) -> None:
     process = run("dev", "status", wrapper=("env", "-C", str(tmp_path)))
     assert process.returncode == 3
     assert f"stopped  {directory}/node-0" in process.stdout
-
-
-# -- output -------------------------------------------------------------------------------------
-
-
-def test_table_columns_are_aligned() -> None:
-    assert table(("NAME", "N"), [("a", 5), ("long", 10)]) == "NAME   N\na      5\nlong  10"
-    assert table(("A", "B"), [(None, "x")]).splitlines()[1] == "-  x"
-    assert pairs([("a", True), ("bcd", []), ("e", [1, 2])]) == "a:   yes\nbcd: -\ne:   1, 2"

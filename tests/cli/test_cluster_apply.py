@@ -8,6 +8,8 @@ import pytest
 
 from support.nodes.devcluster import DevCluster, headrace
 
+pytestmark = pytest.mark.node
+
 
 @pytest.fixture
 def apply(tmp_path):

@@ -20,6 +20,8 @@ from headrace.cli.options import dev_cluster
 from support.clients.records import eventually
 from support.nodes.devcluster import ROOT
 
+pytestmark = pytest.mark.node
+
 HEADRACE = (sys.executable, "-m", "headrace")
 PIPES = dict.fromkeys(("stdin", "stdout", "stderr"), subprocess.PIPE)
 

@@ -4,9 +4,8 @@ import json
 import os
 
 import pytest
-from typer.main import get_command
 
-from headrace.cli.app import app
+from headrace.cli.app import command_tree
 
 from support.clients.records import eventually
 from support.nodes.forkedcli import run_cli
@@ -30,7 +29,7 @@ def cli(dev_cluster):
 
 
 def test_every_deleting_command_has_a_dry_run():
-    commands = list(get_command(app).commands.values())
+    commands = list(command_tree().commands.values())
     for command in commands:
         commands += getattr(command, "commands", {}).values()
         if command.name.startswith(("delete", "abort", "trim", "seek", "resync")):

@@ -16,7 +16,6 @@ from typing import NamedTuple, get_type_hints
 from unittest import mock
 
 import pytest
-import typer
 
 from headrace._engine import make_certificate
 from headrace.cli import app as cli_app
@@ -32,7 +31,8 @@ from headrace.web.certificate import Certificate
 from support.inputs.savedas import VARIANTS
 from support.nodes.devcluster import ROOT, DevCluster
 
-ROOT_COMMAND = typer.main.get_command(cli_app.app)
+pytestmark = pytest.mark.node
+
 CONFIG = "# Köln\nheadrace:\n  rack: zoë\n  log_retention_ms: 2d\n"
 SCHEMA = (
     '{"type": "record", "name": "O", "doc": "zoë",\n"fields": [{"name": "id", "type": "long"}]}\n'
@@ -136,7 +136,6 @@ def cli(command, *more, stdin=b""):
         redirect_stderr(out),
         mock.patch("sys.stdin", Stream(stdin)),
         # Building the command tree takes longer than most commands.
-        mock.patch.object(cli_app, "app", ROOT_COMMAND),
     ):
         status = cli_app.run([*command.split(), *more])
         return status, out.buffer.getvalue().decode(errors="surrogateescape")
@@ -224,10 +223,9 @@ def test_limits_apply_within_one_gib_of_memory():
     runs += [(name, ".aliases", "limit of 200,000 values") for name in yaml]
     runs += [("transform test:samples", ".json", "line 1: the value is nested too deeply")]
     script = """
-import json, os, resource, sys, typer
+import json, os, resource, sys
 from headrace.cli import app
 resource.setrlimit(resource.RLIMIT_DATA, (1 << 30, 1 << 30))
-app.app = typer.main.get_command(app.app)
 for command, source, file in json.load(sys.stdin):
     os.link(source, file)
     assert app.run(command.split())

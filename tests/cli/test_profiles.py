@@ -122,6 +122,7 @@ def test_a_node_cannot_have_a_current_profile(cli, tmp_path):
     assert "--profile a" in cli("profile use a", 2).stderr
 
 
+@pytest.mark.node
 def test_a_profile_reaches_all_services_of_its_cluster_only(cli, clusters):
     dev, secured = clusters
     node, cwd = secured.node(0), dev.folder.parent
@@ -145,6 +146,7 @@ def test_a_profile_reaches_all_services_of_its_cluster_only(cli, clusters):
     assert "different clusters" in cli("cluster backup - --profile prod", 2).stderr
 
 
+@pytest.mark.node
 def test_another_name_of_the_local_node_is_recognized_by_its_cluster_id(cli, clusters):
     node = clusters[0].node(0)
     local = {"HEADRACE_CONFIG": str(Path(node["dir"], "headrace.yaml"))}

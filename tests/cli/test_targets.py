@@ -15,7 +15,6 @@ from types import SimpleNamespace
 from unittest.mock import MagicMock
 
 import pytest
-import typer
 
 from headrace.cli import app as cli_app
 from headrace.cli import invocation
@@ -24,7 +23,6 @@ from headrace.cli.clients.endpoint import Service
 from headrace.cli.errors import CliError
 from headrace.cli.output import confirm
 
-ROOT_COMMAND = typer.main.get_command(cli_app.app)
 # The first two digits of a port identify its cluster.
 CLUSTERS = {"11": "local", "12": "dev", "13": "other"}
 OTHER = {
@@ -96,7 +94,7 @@ def leaves(command, name=""):
         yield from leaves(child, f"{name} {child_name}")
 
 
-COMMANDS = dict(leaves(ROOT_COMMAND))
+COMMANDS = dict(leaves(cli_app.command_tree()))
 CLUSTER_COMMANDS = [name for name in COMMANDS if not WITHOUT_TARGET.fullmatch(name)]
 
 
@@ -152,7 +150,6 @@ def machine(tmp_path, monkeypatch):
         raise Connected
 
     for name, replacement in {
-        "cli.app.app": ROOT_COMMAND,
         "cli.clients.http.AdminApi.__init__": http,
         "cli.clients.kafka.Session.admin": kafka,
         "cli.clients.kafka.Session._create": kafka,

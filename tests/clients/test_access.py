@@ -22,6 +22,8 @@ from support.nodes.securedcluster import (
     settings,
 )
 
+pytestmark = pytest.mark.node
+
 
 def test_acl_and_security_init_commands(secured, tmp_path):
     flags = ("--admin", secured.node(0)["admin"])

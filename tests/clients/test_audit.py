@@ -38,6 +38,8 @@ from support.nodes.logins import (
 )
 from support.nodes.securedcluster import PASSWORD, TOPIC, as_ann, create, deliver, settings
 
+pytestmark = pytest.mark.node
+
 MARKERS = (f"marker-{number}" for number in itertools.count())
 
 

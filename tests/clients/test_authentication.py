@@ -6,6 +6,7 @@ import contextlib
 from base64 import b64decode
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
 from confluent_kafka.admin import (
     AdminClient,
     ScramCredentialInfo,
@@ -16,6 +17,8 @@ from confluent_kafka.admin import (
 from support.clients.records import WAIT_SECONDS
 from support.nodes.logins import CLUSTER, create_user, http, login_response, start_login
 from support.nodes.securedcluster import PASSWORD, TOPIC, as_ann, deliver, settings
+
+pytestmark = pytest.mark.node
 
 SHA_256, SHA_512 = ScramMechanism.SCRAM_SHA_256, ScramMechanism.SCRAM_SHA_512
 

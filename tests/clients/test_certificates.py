@@ -18,6 +18,8 @@ from support.nodes.devcluster import DevCluster, headrace
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+pytestmark = pytest.mark.node
+
 CA_SCRIPT = Path(__file__).parents[2] / "roles/headrace_tls/files/authority.py"
 TOPIC = "hers"
 

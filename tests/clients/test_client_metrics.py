@@ -18,6 +18,8 @@ from support.clients.records import eventually, produce
 from support.clients.steadyload import make_topic
 from support.nodes.devcluster import DevCluster, headrace, resident_mib
 
+pytestmark = pytest.mark.node
+
 SUBSCRIBE, PUSH = 71, 72
 INVALID_RECORD, TELEMETRY_TOO_LARGE = 87, 118
 GZIP = 1

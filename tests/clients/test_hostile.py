@@ -20,7 +20,7 @@ from support.clients.rawkafka import (
     string,
 )
 from support.clients.records import eventually, produce, read_partition
-from support.inputs.seed import SEED
+from support.inputs.seed import SEED, cases
 from support.nodes.devcluster import peak_mib, reset_peak, resident_mib
 
 MIB = 1 << 20
@@ -75,7 +75,7 @@ def test_oversized_frame_is_not_buffered(node):
 @pytest.mark.random
 def test_many_random_streams(node):
     rng = random.Random(SEED)
-    for _ in range(200):
+    for _ in range(cases(sample=40, search=2000)):
         with RawConnection(node["kafka"]) as connection:
             connection.socket.settimeout(0.05)
             try:

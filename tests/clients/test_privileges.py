@@ -16,6 +16,8 @@ from support.clients.records import WAIT_SECONDS, eventually
 from support.nodes.logins import CLUSTER, allow, connect, create_user, http, set_properties
 from support.nodes.securedcluster import TOPIC, as_ann, create, settings
 
+pytestmark = pytest.mark.node
+
 DENIED = KafkaError.CLUSTER_AUTHORIZATION_FAILED
 BROKER = 4
 SET, DELETE, APPEND, SUBTRACT = range(4)

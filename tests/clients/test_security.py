@@ -34,6 +34,8 @@ from support.nodes.securedcluster import (
     settings,
 )
 
+pytestmark = pytest.mark.node
+
 FLOOD_CONNECTIONS = 10_000
 # The broker keeps half of the connections at a time; TLS costs a few kilobytes each.
 FLOOD_GROWTH_MIB = 150

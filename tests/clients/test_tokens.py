@@ -121,6 +121,7 @@ def with_token(cluster: DevCluster, token) -> dict[str, object]:
     return shared | oauth
 
 
+@pytest.mark.node
 def test_acls_apply_to_the_token_principal(cluster, provider):
     errors = []
     conf = with_token(cluster, lambda: (provider.token(), time.time() + 600))
@@ -130,6 +131,7 @@ def test_acls_apply_to_the_token_principal(cluster, provider):
     assert errors == [None]
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(
     "changes",
     [
@@ -148,6 +150,7 @@ def test_invalid_token_is_rejected(cluster, provider, changes):
     assert "invalid_token" in " ".join(errors)
 
 
+@pytest.mark.node
 def test_client_refreshes_its_token_before_expiry(cluster, provider):
     """The broker would close a connection that did not reauthenticate."""
     refreshes = []
@@ -167,6 +170,7 @@ def test_client_refreshes_its_token_before_expiry(cluster, provider):
     assert len(refreshes) > 1
 
 
+@pytest.mark.node
 def test_other_clients_and_the_admin_api(cluster, provider):
     class TokenProvider(AbstractTokenProvider):
         def token(self) -> str:
@@ -221,6 +225,7 @@ def test_java_client_reads_its_token_from_a_file(cluster, provider, tmp_path, mo
     assert "invalid_token" in rejected.stdout + rejected.stderr
 
 
+@pytest.mark.node
 def test_password_client_reauthenticates(cluster):
     """librdkafka reauthenticates automatically within the session lifetime."""
     errors = []
@@ -243,6 +248,7 @@ def test_tokens_need_a_provider(tmp_path):
         )
 
 
+@pytest.mark.node
 def test_client_without_a_token_cannot_connect(cluster):
     def failing_provider() -> tuple[str, float]:
         raise KafkaException("the provider is down")
@@ -251,6 +257,7 @@ def test_client_without_a_token_cannot_connect(cluster):
         AdminClient(with_token(cluster, failing_provider)).list_topics(timeout=3)
 
 
+@pytest.mark.node
 def test_an_event_stream_ends_when_its_token_expires(cluster, provider, monkeypatch):
     node = cluster.node(0)
     monkeypatch.setenv("HEADRACE_CLIENT_CONFIG", cluster.info["client"])

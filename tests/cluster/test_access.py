@@ -11,6 +11,7 @@ from headrace.cluster.topic_spec import TopicSpec
 ANN = User(("User:ann",), "127.0.0.1")
 
 
+@pytest.mark.node
 def test_operations_are_authorized_as_the_user(run, engine, admin):
     topics = KafkaAdmin(Kafka(engine, ANN)).topics
     with pytest.raises(KafkaError) as caught:

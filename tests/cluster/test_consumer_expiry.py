@@ -4,6 +4,8 @@ import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 
+import pytest
+
 from headrace.bridge.peers import Peers
 from headrace.cluster.topic_spec import TopicSpec
 from headrace.proxy import actions, consumer, consumers
@@ -15,6 +17,7 @@ from headrace.tables.service import Tables
 IDLE_S = 300
 
 
+@pytest.mark.node
 def test_idle_consumers_expire_and_leave_their_group(run, engine, kafka, admin, monkeypatch):
     """A consumer with a poll in flight is not idle, however long the poll takes."""
     clock = SimpleNamespace(now=0, monotonic=lambda: clock.now)

@@ -7,6 +7,7 @@ from headrace.cluster.topic_spec import TopicSpec
 from headrace.cluster.transport import TopicPartition
 
 
+@pytest.mark.node
 def test_group_is_listed_with_its_offsets(run, kafka, admin):
     run(admin.topics.create(TopicSpec("clicks")))
     offsets = {TopicPartition("clicks", 0): 7}

@@ -68,6 +68,7 @@ def readable_from(address, topic, offsets):
     return [(len(stamps), stamps[0] if stamps else None) for stamps in unread]
 
 
+@pytest.mark.node
 @pytest.mark.random
 def test_lag_skips_markers_and_aborted_and_deleted_records(run, admin, address, lag_at):
     rng, now_ms = random.Random(SEED), int(time.time() * 1000)
@@ -115,6 +116,7 @@ def test_lag_skips_compacted_records(run, admin, address, lag_at):
     )
 
 
+@pytest.mark.node
 def test_large_backlogs_are_measured_with_bounded_reads(run, admin, address, lag_at):
     run(admin.topics.create(TopicSpec("large", 1)))
     writer = begin_transaction(address, "large")
@@ -129,6 +131,7 @@ def test_large_backlogs_are_measured_with_bounded_reads(run, admin, address, lag
     assert lag_at("large", [0, 31, 40]) == [(30, stamp), (30, stamp), (21, stamp)]
 
 
+@pytest.mark.node
 def test_lag_respects_acls_but_the_monitor_sees_all_groups(run, engine, kafka, admin):
     run(admin.topics.create(TopicSpec("private")))
     run(kafka.produce("private", [(0, None, "eA==", [], None)]))

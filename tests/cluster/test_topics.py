@@ -7,6 +7,8 @@ from headrace.cluster.configs import ConfigChange, ConfigSource, ResourceType
 from headrace.cluster.errors import KafkaError
 from headrace.cluster.topic_spec import TopicSpec
 
+pytestmark = pytest.mark.node
+
 
 def test_topic_is_created_grown_and_deleted(run, engine, admin):
     spec = TopicSpec("orders", partitions=9, assignments=[(0, [0]), (1, [0])])

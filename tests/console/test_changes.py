@@ -210,6 +210,7 @@ def test_reassignment_in_progress_is_canceled(page, cluster):
     assert replicas(page) == before
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(
     ("path", "form", "message"),
     [

@@ -8,10 +8,9 @@ from pathlib import Path
 
 import pytest
 from jinja2 import Template
-from typer.main import get_command
 
 from headrace import console
-from headrace.cli.app import app
+from headrace.cli.app import command_tree
 
 PACKAGE = Path(console.__file__).parent
 
@@ -32,7 +31,7 @@ def displayed_commands() -> list[str]:
 def parse(command_line: str) -> None:
     """Parse a command without running it."""
     name, *arguments = shlex.split(command_line)
-    command, context = get_command(app), None
+    command, context = command_tree(), None
     while hasattr(command, "resolve_command"):
         context = command.context_class(command, parent=context, info_name=name)
         name, command, arguments = command.resolve_command(context, arguments)

@@ -86,6 +86,7 @@ def sign_in(console, provider, lifetime_s: int) -> httpx.Response:
     return console.get("/sign-in/openid/back", params=callback, headers=cookie_of(start))
 
 
+@pytest.mark.node
 def test_sign_in_validates_the_provider_and_lasts_as_long_as_the_token(console, provider):
     valid = {
         "issuer": provider.url,

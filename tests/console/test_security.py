@@ -41,6 +41,7 @@ def test_security_headers_are_set(console):
     assert headers["x-content-type-options"] == "nosniff"
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(("mode", "shows_records"), [("read_only", True), ("no_payloads", False)])
 def test_restricted_modes_reject_changes(tmp_path, mode, shows_records):
     cluster = DevCluster.up(tmp_path, 1, f"headrace.console.mode={mode}")

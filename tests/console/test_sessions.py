@@ -15,6 +15,8 @@ from support.clients.records import eventually
 from support.nodes.devcluster import DevCluster
 from support.nodes.securedcluster import PASSWORD, TOPIC, create, deliver, settings
 
+pytestmark = pytest.mark.node
+
 
 @pytest.fixture(scope="module")
 def cluster(tmp_path_factory):

@@ -7,7 +7,6 @@ import os
 import re
 import shlex
 import subprocess
-import sys
 import textwrap
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
@@ -26,7 +25,7 @@ from support.clients.steadyload import make_topic
 from support.hosts import ansibleplugins
 from support.inputs.manual import GUIDES, guide
 from support.nodes.devcluster import DevCluster, headrace
-from support.nodes.forkedcli import run_cli
+from support.nodes.forkedcli import install, run_cli
 from support.nodes.nodeprocess import admin_get
 
 if TYPE_CHECKING:
@@ -363,6 +362,7 @@ def lose_quorum(cluster: DevCluster) -> None:
     eventually(peers_are_down, "node 2 reports its peers as down")
 
 
+@pytest.mark.node
 @pytest.mark.parametrize("page", sorted({block.page for block in RUNNABLE}))
 def test_commands_work_as_documented(page: str, request: pytest.FixtureRequest) -> None:
     workdir = request.getfixturevalue(CLUSTER_FIXTURES.get(page, "tmp_path")) / page
@@ -372,10 +372,8 @@ def test_commands_work_as_documented(page: str, request: pytest.FixtureRequest) 
         assert run(["config", "init", "--config", str(workdir / "headrace.yaml")]) == 0
     # Make curl fail on HTTP errors.
     (workdir / ".curlrc").write_text("fail-with-body\n")
-    command = workdir / "bin/headrace"
-    command.parent.mkdir()
-    command.write_text(f'#!/bin/sh\nexec {sys.executable} -m headrace "$@"\n')
-    command.chmod(0o755)
+    (workdir / "bin").mkdir()
+    command = install(workdir / "bin")
     page_blocks = [block for block in RUNNABLE if block.page == page]
     unknown = [s for b in page_blocks for s in b.commands.splitlines() if not HARMLESS.match(s)]
     assert not unknown, "add these commands to HARMLESS or TESTED_ELSEWHERE"
@@ -405,12 +403,14 @@ def test_commands_work_as_documented(page: str, request: pytest.FixtureRequest) 
             assert TIME.sub("TIME", output) == TIME.sub("TIME", block.output), block.commands
 
 
+@pytest.mark.node
 def test_clone_has_a_headrace_command(whole_cluster: Path) -> None:
     command = [ROOT / "tools/headrace", "topic", "create", "cloned"]
     env = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
     assert subprocess.check_output(command, cwd=whole_cluster, env=env) == b"created cloned\n"
 
 
+@pytest.mark.node
 def test_dev_down_in_a_subdirectory_names_the_running_cluster(whole_cluster: Path) -> None:
     (whole_cluster / "below").mkdir()
     process = run_cli("dev", "down", cwd=whole_cluster / "below")

@@ -23,7 +23,7 @@ from headrace.cli.dev.ports import DEFAULT_BASE_PORT, port_plan
 
 from support.clients.records import eventually
 from support.nodes.devcluster import DevCluster, has_exited
-from support.nodes.forkedcli import run_cli
+from support.nodes.forkedcli import install, run_cli
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -90,10 +90,9 @@ def terminal(tmp_path: Path, cluster: DevCluster) -> Terminal:
     for file in EXAMPLE.glob("*.*"):
         shutil.copy(file, tmp_path)
     (tmp_path / "bin").mkdir()
-    for name, arguments in {"python": "", "headrace": "-m headrace"}.items():
-        program = tmp_path / "bin" / name
-        program.write_text(f'#!/bin/sh\nexec "{sys.executable}" {arguments} "$@"\n')
-        program.chmod(0o755)
+    python = install(tmp_path / "bin").with_name("python")
+    python.write_text(f'#!/bin/sh\nexec "{sys.executable}" "$@"\n')
+    python.chmod(0o755)
     env = os.environ | {
         "PATH": f"{tmp_path}/bin:{os.environ['PATH']}",
         "PYTHONPATH": str(ROOT / "broker"),
@@ -119,6 +118,7 @@ def wait_until_read(cluster: DevCluster, group: str) -> None:
     eventually(has_no_lag, f"no lag in {group}", WAIT_SECONDS)
 
 
+@pytest.mark.node
 def test_totals_are_exact_after_a_node_is_killed(cluster: DevCluster, terminal: Terminal) -> None:
     install, *steps, clean_up = STEPS
     assert install[0].endswith(f"cd {EXAMPLE.relative_to(ROOT)}\n")

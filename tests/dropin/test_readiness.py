@@ -15,6 +15,7 @@ def address():
         yield cluster["bootstrap"]
 
 
+@pytest.mark.node
 def test_cub_waits_for_enough_brokers(address, capfd):
     assert main(["cub", "kafka-ready", "-b", address, "1", "60"]) == 0
     assert main(["cub", "kafka-ready", "2", "1", "-b", address]) == 1
@@ -24,6 +25,7 @@ def test_cub_waits_for_enough_brokers(address, capfd):
     assert main(["cub", "zk-ready", "zookeeper:2181", "1"]) == 0
 
 
+@pytest.mark.node
 def test_quorum_status(address, capfd):
     assert (
         main(["kafka-metadata-quorum", "--bootstrap-server", address, "describe", "--status"]) == 0
@@ -31,6 +33,7 @@ def test_quorum_status(address, capfd):
     assert capfd.readouterr().out.split()[2:] == ["LeaderId:", "0"]
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(
     ("command", "message"),
     [

@@ -61,6 +61,7 @@ def format_storage(*credentials):
     return main(["kafka-storage", "format", "-t", "id", "-c", "server.properties", *options])
 
 
+@pytest.mark.node
 def test_users_topics_and_init_scripts(start, tmp_path, monkeypatch, capfd):
     monkeypatch.setenv("KAFKA_CREATE_TOPICS", "bad:1:1:nonsense,orders:3:2:compact")
     monkeypatch.setenv("KAFKA_AUTHORIZER_CLASS_NAME", "StandardAuthorizer")
@@ -89,6 +90,7 @@ def test_users_topics_and_init_scripts(start, tmp_path, monkeypatch, capfd):
     assert "top=secret" not in log
 
 
+@pytest.mark.node
 def test_failed_init_script_stops_every_start(start, tmp_path, capfd):
     (tmp_path / "init/1.sh").write_text("exit 7")
     for _ in range(2):

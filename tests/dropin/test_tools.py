@@ -8,6 +8,8 @@ import pytest
 from headrace.cli.dev.child import temporary_cluster
 from headrace.dropin.main import main
 
+pytestmark = pytest.mark.node
+
 
 @pytest.fixture(scope="module")
 def address():

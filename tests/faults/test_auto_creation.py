@@ -15,6 +15,7 @@ from support.clients.records import eventually
 from support.nodes.devcluster import DevCluster, headrace
 
 
+@pytest.mark.node
 def test_only_producing_creates_a_topic(tmp_path):
     up = headrace("dev", "up", "--nodes=1", f"--dir={tmp_path}", "--base-port=0", "--format=json")
     cluster = DevCluster(tmp_path, json.loads(up))

@@ -18,6 +18,8 @@ from support.clients.steadyload import make_topic
 from support.nodes.devcluster import DevCluster, headrace
 from support.nodes.grouplag import commit, fill
 
+pytestmark = pytest.mark.node
+
 TOPIC, GROUP = "orders", "billing"
 RD_KAFKA_OFFSET_STORED = -1000
 

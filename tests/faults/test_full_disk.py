@@ -66,6 +66,7 @@ def readiness(admin: str) -> tuple[int, str]:
         return error.code, error.read().decode()
 
 
+@pytest.mark.node
 def test_producers_block_until_space_is_freed(cluster):
     make_topic(cluster.bootstrap, TOPIC, 1)
     admins = [node["admin"] for node in cluster.info["nodes"]]

@@ -20,6 +20,8 @@ from support.nodes.devcluster import ROOT
 from support.nodes.freeport import free_port
 from support.nodes.nodeprocess import is_healthy
 
+pytestmark = pytest.mark.node
+
 LOOPBACK = "::1"
 SERVICES = ("rpc_server", "admin", "schema_registry", "http_proxy")
 

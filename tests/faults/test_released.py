@@ -11,6 +11,7 @@ from support.released.releaseddata import check
 ARCHIVES = sorted(ARCHIVE_DIR.glob("data-*.tar.xz"))
 
 
+@pytest.mark.node
 @pytest.mark.parametrize("cluster_name", NODES)
 @pytest.mark.parametrize("archive", ARCHIVES, ids=lambda archive: archive.name.split(".")[0])
 def test_released_data_is_intact(tmp_path, archive, cluster_name):

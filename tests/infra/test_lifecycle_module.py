@@ -12,6 +12,8 @@ from support.clients.records import eventually
 from support.hosts.ansibleplugins import ROOT, load
 from support.nodes.devcluster import DevCluster, headrace
 
+pytestmark = pytest.mark.node
+
 lifecycle = load("modules.headrace_lifecycle")
 Admin = load("module_utils.headrace_admin").Admin
 DEFAULTS = {

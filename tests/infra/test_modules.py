@@ -106,6 +106,7 @@ def converge(task, module: str, **arguments) -> tuple[dict, dict]:
     return applied["diff"]["before"], applied["diff"]["after"]
 
 
+@pytest.mark.node
 def test_topic_lifecycle(task):
     name, week = "-orders", {"retention.ms": "7d"}
     assert converge(task, "topic", name=name, config=week) == ({}, {name: {"config": week}})
@@ -121,6 +122,7 @@ def test_topic_lifecycle(task):
     assert deleted[name] == after[name]
 
 
+@pytest.mark.node
 def test_user_lifecycle(task, cluster):
     assert converge(task, "user", name="bob", password="initial") == ({}, {"bob": "present"})
     assert not task("user", name="bob", password=SECRET, update_password="on_create")["changed"]
@@ -132,6 +134,7 @@ def test_user_lifecycle(task, cluster):
     assert not task("acl", principal="bob", rules=[], exclusive=True)["changed"]
 
 
+@pytest.mark.node
 def test_acl_lifecycle(task):
     def rules(*requested: str, **options) -> list[str]:
         _, after = converge(task, "acl", principal="CN=a b,O=c", rules=list(requested), **options)
@@ -145,6 +148,7 @@ def test_acl_lifecycle(task):
     assert rules(exclusive=True) == []
 
 
+@pytest.mark.node
 def test_null_removes_a_topic_override(task):
     converge(task, "topic", name="reset", config={"retention.ms": 5000, "segment.ms": None})
     before, after = converge(task, "topic", name="reset", config={"retention.ms": None})
@@ -152,6 +156,7 @@ def test_null_removes_a_topic_override(task):
     assert "retension.ms" in task("topic", name="reset", config={"retension.ms": None})["msg"]
 
 
+@pytest.mark.node
 def test_warnings_reach_ansible(task, monkeypatch):
     # Once another test has loaded Ansible's controller, it prints warnings instead of keeping them.
     warnings = []
@@ -160,6 +165,7 @@ def test_warnings_reach_ansible(task, monkeypatch):
     assert "ends with a line break" in str(warnings)
 
 
+@pytest.mark.node
 def test_role_lifecycle(task):
     both = ["ann", "group:sales"]
     assert converge(task, "role", name="r", members=both) == ({}, {"r": both})
@@ -168,6 +174,7 @@ def test_role_lifecycle(task):
     assert converge(task, "role", name="r", state="absent") == ({"r": []}, {})
 
 
+@pytest.mark.node
 def test_quota_lifecycle(task):
     entity, name = {"user": "ann", "client_id": "*"}, "user:ann client_id:*"
     converge(task, "quota", **entity, limits={"consumer_byte_rate": 5000})
@@ -176,6 +183,7 @@ def test_quota_lifecycle(task):
     assert converge(task, "quota", **entity, state="absent") == (stored, {})
 
 
+@pytest.mark.node
 def test_schema_lifecycle(task, cluster):
     subject = {"subject": "orders-value", "registry": cluster.node(0)["registry"]}
     assert task("schema", **subject, schema="{", _ansible_check_mode=True).get("failed")
@@ -191,6 +199,7 @@ def test_schema_lifecycle(task, cluster):
     assert converge(task, "schema", **subject, state="absent") == ({"schema": '"int"'}, {})
 
 
+@pytest.mark.node
 def test_link_lifecycle(task, pair):
     link = {"name": "old", "source": pair[1].bootstrap, "acls": False, "quotas": False}
     _, created = converge(task, "link", **link, topics=["a*"])
@@ -222,6 +231,7 @@ def nodes(pair, monkeypatch, tmp_path):
     return [each.node(0) for each in pair]
 
 
+@pytest.mark.node
 def test_a_task_that_names_another_cluster_leaves_the_local_one_unchanged(task, nodes, monkeypatch):
     local, other = nodes
     task = partial(task, admin=None, brokers=None)
@@ -261,18 +271,21 @@ def test_a_task_that_names_another_cluster_leaves_the_local_one_unchanged(task, 
         ("utf-32", "save it as UTF-8"),
     ],
 )
+@pytest.mark.node
 def test_the_brokers_of_a_client_file_are_never_overlooked(task, nodes, encoding, message):
     Path("saved").write_bytes(f"bootstrap.servers={nodes[1]['kafka']}\r\n".encode(encoding))
     arguments = {"admin": None, "brokers": None, "client_config": "saved"}
     assert message in task("user", name="new", password="secret", **arguments)["msg"]
 
 
+@pytest.mark.node
 def test_two_clusters_are_rejected_without_access_to_the_local_node(task, nodes, monkeypatch):
     monkeypatch.setenv("HEADRACE_CONFIG", "missing")
     addresses = {"admin": nodes[1]["admin"], "brokers": nodes[0]["kafka"]}
     assert "same cluster" in task("topic", name="kept", state="absent", **addresses)["msg"]
 
 
+@pytest.mark.node
 def test_cli_commands_reject_addresses_of_two_clusters(nodes, capsys):
     local, other = nodes
     admin, brokers = f"--admin={other['admin']}", f"--brokers={other['kafka']}"
@@ -296,6 +309,7 @@ def test_cli_commands_reject_addresses_of_two_clusters(nodes, capsys):
     assert "no schema registry address" in capsys.readouterr().err
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(
     ("module", "arguments", "message"),
     [

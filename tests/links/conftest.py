@@ -8,6 +8,7 @@ import pytest
 
 from support.nodes.devcluster import DevCluster
 from support.nodes.linking import Link, Side
+from support.plugins import shared
 
 SERIAL = itertools.count()
 QUICK_GROUPS = (
@@ -26,14 +27,14 @@ def shared_cluster(directory, *settings):
     assert not [line for line in cluster.unexpected_log_lines() if "link stopped" not in line]
 
 
-@pytest.fixture(scope="package")
-def source_cluster(tmp_path_factory):
-    yield from shared_cluster(tmp_path_factory.mktemp("source"))
+@shared.fixture
+def source_cluster(directory):
+    yield from shared_cluster(directory)
 
 
-@pytest.fixture(scope="package")
-def target_cluster(tmp_path_factory):
-    yield from shared_cluster(tmp_path_factory.mktemp("target"))
+@shared.fixture
+def target_cluster(directory):
+    yield from shared_cluster(directory)
 
 
 @pytest.fixture

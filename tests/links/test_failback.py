@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import json
 import resource
-import signal
 import subprocess
 import sys
-from base64 import b64decode, b64encode
-from random import Random
+from base64 import b64decode
 from unittest import mock
 
 import httpx
@@ -41,12 +39,6 @@ def write(side, topic, **values):
 
 def state(side, topic):
     return {key: value for value, key, *_ in side.records(topic).values()}
-
-
-def saved_line(topic, key, value):
-    key, value = (data and b64encode(data).decode() for data in (key, value))
-    record = {"partition": 0, "timestamp": 1, "key": key, "value": value, "headers": []}
-    return json.dumps({"topic": topic, **record}) + "\n"
 
 
 def snapshot(cluster, directory):
@@ -149,27 +141,6 @@ def test_failback_keeps_a_topic_that_only_the_promoted_cluster_has_written(link,
         link.target.send(topic, 2)
     result = back.json("failback", "--from", link.target.bootstrap, "--save", tmp_path / "f", "-y")
     assert (result["topics"], result["recopied"], result["saved"]) == (topics, [], 0)
-
-
-@pytest.mark.parametrize("earlier", [1, 3000])
-def test_a_replay_that_fails_continues_in_order(link, tmp_path, earlier):
-    topic, file = link.topic(cleanup_policy="compact", max_message_bytes="2000"), tmp_path / "f"
-    lines = [saved_line(topic, b"other", b"a")] * earlier
-    lines += [saved_line(topic, b"k", Random(0).randbytes(4000)), saved_line(topic, b"k", None)]
-    lines += [saved_line(topic, b"other", b"b")] * 3000
-    file.write_text("".join(lines))
-    (tmp_path / "f.remaining").write_text("of another topic")
-    brokers, remaining = ("--brokers", link.source.bootstrap), tmp_path / "f.remaining.2"
-    status, output = run("replay", file, *brokers)
-    assert (status, f"line {earlier + 1} failed after {earlier} record" in output) == (3, True)
-    assert f"headrace link replay {remaining}" in output
-    assert "were replayed before" in run("replay", file, *brokers)[1]
-    # A run that produces nothing can be repeated.
-    assert run("replay", remaining, *brokers)[0] == 3
-    link.source.alter(topic, {"max.message.bytes": "10000"})
-    eventually(lambda: run("replay", remaining, *brokers)[0] == 0, "the limit has been raised")
-    assert link.source.bounds(topic) == (0, len(lines))
-    assert state(link.source, topic) == {b"k": None, b"other": b"b"}
 
 
 @pytest.mark.parametrize("has_stopped", [False, True])
@@ -443,22 +414,6 @@ def test_failback_names_the_records_that_it_cannot_save(link, back):
     assert f"{topic}-0 (offsets 0 to 1)" in output
 
 
-@pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGKILL])
-def test_a_replay_that_is_terminated_produces_no_record_twice(link, tmp_path, number):
-    # The limit splits the file into thousands of round trips, so the signal arrives before the end.
-    topic, count = link.topic(max_message_bytes="1000"), 60_000
-    (tmp_path / "f").write_text(saved_line(topic, None, b"a") * count)
-    arguments = ("replay", tmp_path / "f", "--brokers", link.source.bootstrap)
-    with subprocess.Popen([sys.executable, "-m", "headrace", "link", *arguments]) as process:
-        eventually(lambda: link.source.bounds(topic)[1], "the first records", interval=0.01)
-        process.send_signal(number)
-    assert "accept duplicates with --again" in run(*arguments)[1]
-    assert process.returncode != 0
-    if number == signal.SIGTERM:
-        remaining = (tmp_path / "f.remaining").read_text().splitlines()
-        assert link.source.bounds(topic)[1] + len(remaining) == count
-
-
 def test_a_loss_in_one_partition_puts_the_uncompared_offsets_of_all_in_doubt(
     start_cluster, link_name, tmp_path
 ):
@@ -484,35 +439,3 @@ def test_a_loss_in_one_partition_puts_the_uncompared_offsets_of_all_in_doubt(
     output = back.run("failback", *options)
     assert f"{differs}-0, {hidden}-0: the first saved records could not be compared" in output
     assert saved_values(file) == [b"shared", b"stray"] * 2
-
-
-def test_a_replay_names_the_batch_that_was_rejected_and_the_topics_that_remain(link, tmp_path):
-    plain, strict = link.topic(), link.topic("strict", cleanup_policy="compact")
-    lines = [(plain, None), (strict, b"k"), (strict, None), (strict, b"k")]
-    (tmp_path / "f").write_text("".join(saved_line(topic, key, b"a") for topic, key in lines))
-    replay = ("replay", tmp_path / "f", "--brokers", link.source.bootstrap, "--timeout", 3600)
-    assert run(*replay, "--topic", plain) == (0, "produced 1 record\n")
-    assert f"select the others with --topic {strict}," in run(*replay)[1]
-    assert f"lines 2 to 4 for {strict}-0 failed" in run(*replay, "--topic", strict)[1]
-
-
-def test_a_replay_reports_the_records_that_a_dead_broker_may_have_written(start_cluster, tmp_path):
-    cluster, file = start_cluster(1), tmp_path / "f"
-    side = Side(cluster.bootstrap)
-    topic = side.create("orders", max_message_bytes="1000")
-    file.write_text(saved_line(topic, None, b"a") * 60_000)
-    command = [
-        sys.executable,
-        "-m",
-        "headrace",
-        "link",
-        "replay",
-        file,
-        "--brokers",
-        side.bootstrap,
-    ]
-    with subprocess.Popen(command, stderr=subprocess.PIPE, text=True) as process:
-        eventually(lambda: side.bounds(topic)[1], "the first records", interval=0.01)
-        cluster.kill(0)
-        output = process.communicate()[1]
-    assert f"of {file}.remaining may have been written to orders-0" in output

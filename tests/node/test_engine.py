@@ -265,6 +265,7 @@ def test_log_format_matches_the_engine():
     assert (fields["level"], fields["message"]) == ("WARN", "n 1")
 
 
+@pytest.mark.node
 class TestBridge:
     """The real engine in this process, as a single-node cluster."""
 

@@ -55,6 +55,7 @@ def test_lint_checks_the_rules(tmp_path, rule, problem):
     assert (result.returncode, problem in result.stderr) == (bool(problem), True), result.stderr
 
 
+@pytest.mark.node
 def test_node_without_the_library(tmp_path, monkeypatch):
     """The dynamic loader stops at an empty file that precedes the system's library."""
     (tmp_path / LIBRARY).touch()
@@ -71,6 +72,7 @@ def test_node_without_the_library(tmp_path, monkeypatch):
         cluster.down()
 
 
+@pytest.mark.node
 def test_link_with_kerberos_waits_for_the_end_of_an_upgrade(tmp_path):
     """The third node stays down, so the cluster knows it with its earlier release."""
     unpack(ARCHIVE_DIR / "data-66cce3b3.tar.xz", tmp_path)

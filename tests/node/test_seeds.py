@@ -79,6 +79,7 @@ def test_self_must_resolve_to_a_reachable_address():
             parse_node_host(host, [("b", 33145)])
 
 
+@pytest.mark.node
 def test_names_and_addresses_form_one_cluster(tmp_path):
     own_hosts = ("127.0.0.1", "localhost", "127.0.0.1")
     seeds = [(host, free_port()) for host in ("localhost", "localhost", "127.0.0.1")]

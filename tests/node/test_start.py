@@ -113,6 +113,7 @@ def node(tmp_path) -> Iterator[Node]:
     assert " ERROR " not in text, text
 
 
+@pytest.mark.node
 def test_systemd_is_notified_of_start_and_stop(node):
     node.start()
     messages = node.wait_for_notification("READY=1", START_SECONDS)
@@ -136,6 +137,7 @@ def test_systemd_is_notified_of_start_and_stop(node):
     assert node.log.read_text().rstrip().endswith("headrace.node: stopped")
 
 
+@pytest.mark.node
 def test_lines_in_the_journal_have_priorities(node):
     """Both the engine and Python add the prefix."""
     node.start(journal=True)
@@ -149,6 +151,7 @@ def test_lines_in_the_journal_have_priorities(node):
         assert any(line.startswith("<6>") and source in line for line in lines), source
 
 
+@pytest.mark.node
 def test_repeated_sigterm_exits_cleanly(node):
     node.start()
     node.wait_for_notification("READY=1", START_SECONDS)
@@ -158,6 +161,7 @@ def test_repeated_sigterm_exits_cleanly(node):
     assert node.wait() == 0
 
 
+@pytest.mark.node
 def test_node_stops_while_waiting_for_its_cluster(node):
     """An unreachable seed prevents readiness, but not shutdown."""
     config = yaml.safe_load(node.config.read_text())

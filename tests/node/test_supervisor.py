@@ -3,9 +3,12 @@
 import subprocess
 import sys
 
+import pytest
 import yaml
 
 from support.nodes.freeport import free_port
+
+pytestmark = pytest.mark.node
 
 NODE = """
 import os, signal, sys

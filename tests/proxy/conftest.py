@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 SERIAL = itertools.count()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def proxy(dev_cluster: DevCluster) -> Iterator[ProxyClient]:
     with ProxyClient([node["proxy"] for node in dev_cluster.info["nodes"]]) as client:
         yield client

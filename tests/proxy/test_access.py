@@ -21,6 +21,8 @@ if TYPE_CHECKING:
 
     from support.nodes.devcluster import DevCluster
 
+pytestmark = pytest.mark.node
+
 ADMIN_GROUP = "mine"
 
 

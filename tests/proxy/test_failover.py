@@ -46,6 +46,7 @@ def client() -> Iterator[Callable[..., ProxyClient]]:
         yield lambda *nodes: clients.enter_context(ProxyClient([n["proxy"] for n in nodes]))
 
 
+@pytest.mark.node
 def test_node_failure_loses_no_acknowledged_record(cluster, client):
     headrace("topic", "create", "t", "--partitions", "6", "--brokers", cluster.bootstrap)
     survivors, victim = cluster.info["nodes"][:2], cluster.info["nodes"][2]

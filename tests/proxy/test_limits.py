@@ -45,6 +45,7 @@ def metric(client: ProxyClient, name: str) -> float:
     return next(float(line.split()[1]) for line in lines if line.startswith(f"{name} "))
 
 
+@pytest.mark.node
 def test_consumer_limit_is_enforced(limited):
     consumers = [limited.consumer("g") for _ in range(2)]
     assert consumers[0].startswith("https://e.org/kafka/consumers/g/instances/")
@@ -66,6 +67,7 @@ def test_a_node_expires_idle_consumers(start_cluster):
         assert client.expect_error("GET", f"{consumer}/subscription")[0] == 40403
 
 
+@pytest.mark.node
 def test_cors_allows_only_configured_origins(limited):
     preflight = {"origin": SHOP, "access-control-request-method": "POST"}
     allowed = limited.request("OPTIONS", "/topics/t", headers=preflight)
@@ -78,6 +80,7 @@ def test_cors_allows_only_configured_origins(limited):
     assert "access-control-allow-origin" not in rejected.headers
 
 
+@pytest.mark.node
 def test_stream_limit_is_enforced(limited):
     url = f"{limited.urls[0]}/events?topic=t"
     with httpx.stream("GET", url, timeout=60), httpx.stream("GET", url, timeout=60):
@@ -87,6 +90,7 @@ def test_stream_limit_is_enforced(limited):
     eventually(lambda: metric(limited, "headrace_http_proxy_streams") == 0, "both are closed")
 
 
+@pytest.mark.node
 def test_oversized_body_is_rejected(limited):
     body = json.dumps({"records": [{"value": "x" * (17 << 20)}]}).encode()
     options = {"headers": {"content-type": media("json")}}
@@ -96,6 +100,7 @@ def test_oversized_body_is_rejected(limited):
     assert limited.expect_error("POST", "/topics/t", content=parts, **options)[0] == 413
 
 
+@pytest.mark.node
 def test_a_body_without_records_has_a_bounded_number_of_values(limited):
     code, message = limited.expect_error("POST", "/consumers/g", {"name": [[]] * 300_000})
     assert (code, "524288 JSON values" in message) == (413, True)

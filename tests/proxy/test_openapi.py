@@ -7,7 +7,6 @@ from typing import TYPE_CHECKING
 
 import pytest
 import schemathesis
-from hypothesis import settings
 
 from headrace.bridge.peers import Peers
 from headrace.proxy.app import create_app
@@ -16,7 +15,7 @@ from headrace.settings.addresses import ProxyListener
 from headrace.tables.service import Tables
 
 from support.doubles.fakeengine import FakeEngine
-from support.inputs.seed import SEED
+from support.inputs.fuzzing import configuration
 from support.nodes.devcluster import DevCluster, headrace
 
 if TYPE_CHECKING:
@@ -26,7 +25,7 @@ listener = ProxyListener(address="127.0.0.1", port=8082)
 engine = FakeEngine()
 peers = Peers(engine)
 app = create_app(Proxy(engine, peers, None, listener, Tables(engine, peers, Path())))
-schema = schemathesis.openapi.from_dict(app.openapi(), config=schemathesis.Config(seed=SEED))
+schema = schemathesis.openapi.from_dict(app.openapi(), config=configuration())
 # These responses never end.
 STREAMS = ("/events",)
 
@@ -41,9 +40,9 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     assert not cluster.unexpected_log_lines()
 
 
+@pytest.mark.node
 @pytest.mark.random
 @schema.exclude(path=STREAMS).parametrize()
-@settings(max_examples=25)
 def test_no_request_causes_a_server_error(case, url):
     # Generated topic names almost never exist.
     if "topic" in case.path_parameters and len(case.path_parameters["topic"]) % 2:

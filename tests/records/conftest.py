@@ -14,11 +14,11 @@ from support.nodes.forkedcli import run_cli
 
 
 @pytest.fixture(
-    scope="session", params=["headrace", pytest.param("kafka", marks=pytest.mark.integration)]
+    scope="module", params=["headrace", pytest.param("kafka", marks=pytest.mark.integration)]
 )
-def brokers(request, tmp_path_factory):
+def brokers(request, bootstrap, tmp_path_factory):
     if request.param == "headrace":
-        yield request.getfixturevalue("bootstrap")
+        yield bootstrap
         return
     sys.path.insert(0, str(Path(__file__).parents[1] / "clients/compat"))
     from clusters import ClusterSpec, running  # noqa: PLC0415 - needs that path
@@ -36,11 +36,11 @@ class Cli:
         addresses = {"HEADRACE_BROKERS": brokers, "HEADRACE_REGISTRY": registry}
         self.env = os.environ | addresses | {"XDG_STATE_HOME": str(directory / "state")}
 
-    def __call__(self, *arguments, stdin=b"", status=0):
+    def __call__(self, *arguments, stdin=b"", status=0, prelude=""):
         """Run `headrace topic`. Its standard output stays bytes, and its errors become text."""
         data = stdin.encode() if isinstance(stdin, str) else stdin
         timeout = () if "--timeout" in arguments else ("--timeout", 60)
-        result = run_cli("topic", *arguments, *timeout, stdin=data, env=self.env)
+        result = run_cli("topic", *arguments, *timeout, stdin=data, env=self.env, prelude=prelude)
         result.stderr = result.stderr.decode()
         assert result.returncode == status, result.stderr
         assert "internal error" not in result.stderr

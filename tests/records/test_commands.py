@@ -311,19 +311,16 @@ def test_import_from_a_pipe_does_not_wait_for_its_end(cli):
 
 TERMINATED_AFTER_PRINTING = """
 import os, signal
-from headrace.cli import main
 from headrace.cli.topic.printing import Printer
 
 original = Printer.print
 Printer.print = lambda *arguments: (original(*arguments), os.kill(os.getpid(), signal.SIGTERM))
-main()
 """
 
 
 def test_group_commits_a_record_that_was_printed_just_before_sigterm(cli):
     group = topic = cli.topic()
     cli.write(topic, [{"value": "first"}, {"value": "second"}])
-    command = [sys.executable, "-c", TERMINATED_AFTER_PRINTING, "topic", "consume", topic]
-    result = subprocess.run([*command, "-g", group], env=cli.env, capture_output=True, check=False)
-    assert (result.returncode, result.stdout) == (-signal.SIGTERM, b"first\n")
+    options = {"prelude": TERMINATED_AFTER_PRINTING, "status": -signal.SIGTERM}
+    assert cli("consume", topic, "-g", group, **options).stdout == b"first\n"
     assert committed(cli, group) == 1

@@ -11,11 +11,10 @@ from confluent_kafka import Producer
 FAILED, USAGE, REJECTED, INCOMPLETE = 1, 2, 3, 4
 # Dies without any cleanup, before or after the broker has the Nth request.
 CRASHING = """
-import os, sys
-from headrace.cli import main
+import os
 from headrace.cli.clients.remote import RemoteKafka
 
-remaining, is_sent = int(sys.argv.pop(1)), sys.argv.pop(1) == "sent"
+remaining, is_sent = {request}, {moment!r} == "sent"
 start = RemoteKafka.start_produce
 
 def start_produce(*arguments):
@@ -28,7 +27,6 @@ def start_produce(*arguments):
     os._exit(9)
 
 RemoteKafka.start_produce = start_produce
-main()
 """
 # Waits before its first write, until its input has a line or ends.
 WAITING = """
@@ -46,6 +44,10 @@ def wait_and_write(*arguments):
 Writer.write = wait_and_write
 main()
 """
+
+
+def crash(cli, request, moment, *arguments):
+    cli(*arguments, prelude=CRASHING.format(request=request, moment=moment), status=9)
 
 
 def numbered(count, size=0, first=0):
@@ -97,8 +99,7 @@ def test_crashes_cause_neither_gaps_nor_duplicates(cli, partitions):
     source, copy = cli.topic(2), cli.topic(partitions, "max.message.bytes=400000")
     cli.write(source, numbered(6000, size=2000))
     for request, moment in ((1, "sent"), (4, "sent"), (2, "unsent"), (1, "sent"), (7, "sent")):
-        command = [sys.executable, "-c", CRASHING, str(request), moment, "topic", "copy"]
-        assert subprocess.run([*command, source, copy], env=cli.env, check=False).returncode == 9
+        crash(cli, request, moment, "copy", source, copy)
     resumed = cli("copy", source, copy, "--format", "json")
     assert "resuming" in resumed.stderr
     report = json.loads(resumed.stdout)
@@ -112,18 +113,16 @@ def test_crashes_cause_neither_gaps_nor_duplicates(cli, partitions):
 
 def test_relative_until_takes_later_what_was_too_new(cli):
     source, copy, now_ms = cli.topic(), cli.topic(), int(1000 * time.time())
-    hour_ms, arguments = 3_600_000, ["topic", "copy", source, copy, "--until", "30min ago"]
+    hour_ms, arguments = 3_600_000, ["copy", source, copy, "--until", "30min ago"]
     ages = {"old": 3 * hour_ms, "recent": hour_ms, "late": 4 * hour_ms, "new": 0}
     cli.write(source, [{"value": v, "timestamp": now_ms - age} for v, age in ages.items()])
     earlier = "import time; now = time.time; time.time = lambda: now() - 3600\n"
-    script = f"{earlier}from headrace.cli import main; main()"
-    subprocess.run([sys.executable, "-c", script, *arguments], env=cli.env, check=True)
+    cli(*arguments, prelude=earlier)
     assert cli.values(copy) == [b"old", b"late"]
     cli.write(source, [{"value": "later", "timestamp": now_ms - 5 * hour_ms}])
-    crashing = [sys.executable, "-c", CRASHING, "1", "sent", *arguments]
-    assert subprocess.run(crashing, env=cli.env, check=False).returncode == 9
+    crash(cli, 1, "sent", *arguments)
     for _ in range(2):
-        cli(*arguments[1:])
+        cli(*arguments)
         assert cli.values(copy) == [b"old", b"late", b"recent", b"later"]
 
 
@@ -244,8 +243,7 @@ def test_a_crashed_redrive_sends_each_record_once(cli):
     letters = [letter("headrace.", source, n, value=value) for n, value in enumerate(values)]
     cli.write(queue, letters * 2, **{"batch.num.messages": 20})
     for request, moment in ((1, "sent"), (3, "sent"), (2, "unsent")):
-        command = [sys.executable, "-c", CRASHING, str(request), moment, "topic", "redrive", queue]
-        assert subprocess.run([*command, "--yes"], env=cli.env, check=False).returncode == 9
+        crash(cli, request, moment, "redrive", queue, "--yes")
     assert "sent twice" in cli("redrive", queue, "--since", "1d ago", "--dry-run").stderr
     assert "warning" not in cli("redrive", queue, "--yes").stderr
     assert cli.values(source) == values

@@ -14,6 +14,7 @@ NOWHERE = "127.0.0.1:9"
 INPUTS = {"text": "k\tv\n", "json": '{"key": "k", "value": "v"}\n', "csv": "k\nv\n"}
 
 
+@pytest.mark.node
 def test_one_permission_is_enough_and_a_missing_one_is_named(tmp_path, connect):
     with secured_cluster(tmp_path / "cluster") as cluster:
         root, ann, admin = connect(cluster), connect(cluster), cluster.node(0)["admin"]

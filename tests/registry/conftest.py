@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 SERIAL = itertools.count()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def registry(dev_cluster: DevCluster) -> Iterator[RegistryClient]:
     """A client that rotates through the nodes, which checks read-after-write across them."""
     with RegistryClient([node["registry"] for node in dev_cluster.info["nodes"]]) as client:

@@ -15,6 +15,8 @@ from support.nodes.securedcluster import PASSWORD, secured_cluster
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+pytestmark = pytest.mark.node
+
 BODY = {"schema": '"string"'}
 
 

@@ -69,6 +69,7 @@ def test_serializers_round_trip(kind, dev_cluster, make_topic):
     assert fresh(message.value(), context) == value
 
 
+@pytest.mark.node
 def test_client_survives_node_failures(tmp_path):
     cluster = DevCluster.up(tmp_path / "cluster", 3)
     try:

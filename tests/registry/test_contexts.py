@@ -6,6 +6,8 @@ import json
 
 import pytest
 
+pytestmark = pytest.mark.node
+
 
 def avro(name, *types):
     fields = [{"name": f"f{index}", "type": kind} for index, kind in enumerate(types)]

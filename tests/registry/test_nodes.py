@@ -22,6 +22,8 @@ from support.nodes.devcluster import ROOT, DevCluster
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
+pytestmark = pytest.mark.node
+
 SUBJECTS = 60
 
 

@@ -6,13 +6,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 import schemathesis
-from hypothesis import settings
 
 from headrace.registry.app import create_app
 from headrace.registry.service import Registry
 
 from support.doubles.fakeengine import FakeEngine
-from support.inputs.seed import SEED
+from support.inputs.fuzzing import configuration
 from support.nodes.devcluster import DevCluster
 
 if TYPE_CHECKING:
@@ -20,7 +19,7 @@ if TYPE_CHECKING:
 
 engine = FakeEngine()
 app = create_app(Registry(engine), engine, login=False)
-schema = schemathesis.openapi.from_dict(app.openapi(), config=schemathesis.Config(seed=SEED))
+schema = schemathesis.openapi.from_dict(app.openapi(), config=configuration())
 
 
 @pytest.fixture(scope="module")
@@ -31,9 +30,9 @@ def url(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
     cluster.down()
 
 
+@pytest.mark.node
 @pytest.mark.random
 @schema.parametrize()
-@settings(max_examples=40)
 def test_no_request_causes_a_server_error(case, url):
     response = case.call(base_url=url, timeout=60)
     assert response.status_code < 500, response.text

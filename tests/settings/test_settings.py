@@ -501,6 +501,7 @@ def test_importing_the_package_is_cheap() -> None:
 RACKS = ["08", "09", "1e3", "0o17", "1", "1.50", "true", "no", "2026-12-19", "#1", "a # b", "1:30"]
 
 
+@pytest.mark.random
 @given(
     st.sampled_from(RACKS)
     | st.text(st.characters(categories=["L", "N", "P", "S"]), min_size=1, max_size=20)

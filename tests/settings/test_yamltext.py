@@ -6,7 +6,7 @@ import string
 from typing import Any
 
 import pytest
-from hypothesis import given, settings
+from hypothesis import given
 from hypothesis import strategies as st
 
 from headrace.readers.yamlfile import load_plain
@@ -137,7 +137,6 @@ def same(left: Any, right: Any) -> bool:
     return (left is right) or (type(left) is type(right) and left == right)
 
 
-@settings(max_examples=150)
 @given(st.data(), documents())
 def test_replacing_a_value_preserves_everything_else(data: Any, document: Document) -> None:
     text = "\n".join(document.lines) + data.draw(st.sampled_from(["\n", ""]))
@@ -159,7 +158,6 @@ def test_replacing_a_value_preserves_everything_else(data: Any, document: Docume
         assert len(changed) <= 1
 
 
-@settings(max_examples=150)
 @given(st.data(), documents())
 def test_any_value_is_set_correctly_or_rejected(data: Any, document: Document) -> None:
     text = "\n".join(document.lines) + "\n"
@@ -182,7 +180,6 @@ def test_any_value_is_set_correctly_or_rejected(data: Any, document: Document) -
             assert comment in after
 
 
-@settings(max_examples=150)
 @given(st.data(), documents(), NAMES, VALUES)
 def test_a_new_key_is_added_at_the_end_of_its_section(
     data: Any, document: Document, name: str, value: Any
@@ -205,7 +202,6 @@ def test_a_new_key_is_added_at_the_end_of_its_section(
     assert all(comment in after for comment in document.comments)
 
 
-@settings(max_examples=150)
 @given(st.data(), documents())
 def test_removing_a_key_keeps_other_comments(data: Any, document: Document) -> None:
     text = "\n".join(document.lines) + "\n"

@@ -15,6 +15,8 @@ from support.nodes.devcluster import headrace
 from support.nodes.migratecheck import by_code, check, error, report
 from support.nodes.securedcluster import PASSWORD, as_ann, secured_cluster, settings
 
+pytestmark = pytest.mark.node
+
 
 @pytest.fixture(scope="module")
 def secured(tmp_path_factory):

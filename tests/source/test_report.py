@@ -6,6 +6,8 @@ import asyncio
 import json
 from dataclasses import asdict
 
+import pytest
+
 from headrace.cli.migrate.page import COLUMNS, PAGE_LINES, render
 from headrace.cli.migrate.reference import reference_node
 from headrace.cli.migrate.report import build_report
@@ -14,6 +16,8 @@ from headrace.cluster.acls import Acl
 from headrace.source.inventory import Config, Group, Inventory, Member, Quota, Section, Topic
 
 from support.nodes.migratecheck import by_code
+
+pytestmark = pytest.mark.node
 
 HOSTILE = "\x1b]0;x\x07\n\u202e" + "x" * 300
 

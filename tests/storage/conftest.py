@@ -8,10 +8,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from support.nodes.freeport import free_port
+from support.plugins import shared
 from support.services import objectstores
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
+    from pathlib import Path
 
 
 @pytest.fixture(scope="module", autouse=True)
@@ -24,9 +26,9 @@ def no_cloud_identity() -> Iterator[None]:
         yield
 
 
-@pytest.fixture(scope="session")
-def moto(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
-    with objectstores.moto(tmp_path_factory.mktemp("moto")) as endpoint:
+@shared.fixture
+def moto(directory: Path) -> Iterator[str]:
+    with objectstores.moto(directory) as endpoint:
         yield endpoint
 
 

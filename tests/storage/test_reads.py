@@ -112,6 +112,7 @@ def tiered(request, tmp_path_factory) -> Iterator[Tiered]:
     assert SECRET not in cli.logs()
 
 
+@pytest.mark.node
 def test_librdkafka_reads_by_offset_and_time(tiered):
     config = {
         "group.id": "unused",

@@ -158,6 +158,7 @@ def interrupt_failing_restore(cli: Operator, source: Path, ids: dict[str, str]) 
         os.utime(path, ns=(modified_ns, modified_ns))
 
 
+@pytest.mark.node
 @pytest.mark.parametrize(
     ("nodes", "is_interrupted"), [(1, False), pytest.param(3, True, marks=pytest.mark.long)]
 )

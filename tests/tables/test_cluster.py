@@ -20,6 +20,8 @@ from support.nodes.securedcluster import PASSWORD, TOPIC, deliver, secured_clust
 from support.nodes.tabling import Tables
 from support.services.objectstores import KEY_ID, SECRET, Operator, moto, s3_url
 
+pytestmark = pytest.mark.node
+
 SMALL = ("headrace.offsets_topic_num_partitions=1",)
 
 

@@ -13,7 +13,7 @@ from headrace_tables import history, maintenance, worker
 from headrace_tables.errors import ConflictError, StopError, UnavailableError
 
 from support.doubles.memorynode import NOW_MS, change, connect_json, fields_of
-from support.inputs.seed import SEED
+from support.inputs.seed import SEED, cases
 from support.services.objectstores import seaweedfs_catalog
 
 DAY_MS = 86_400_000
@@ -81,7 +81,7 @@ def test_crashes_lost_responses_and_a_second_worker_change_nothing(make_node, mo
     # A worker that a rival has overtaken may find that its snapshot's files have expired.
     node._report = lambda **_: None
     node.interfere, session = interfere, None
-    while min(faults.values()) < 8:
+    while min(faults.values()) < cases(sample=3, search=40):
         session = step(session)
     node.interfere = lambda _: None
     node.fetch_records = 1000

@@ -115,6 +115,7 @@ NESTED = record(
 NESTED_SHAPE = avro.shape_of("1", Source("AVRO", json.dumps(NESTED)).parse(), is_upsert=False)
 
 
+@pytest.mark.random
 @given(
     st.none() | st.integers(-(2**63), 2**63 - 1),
     st.lists(st.text()),

@@ -52,6 +52,7 @@ def wait_for_retention(tables, topic):
     eventually(partial(log_start, tables, topic), f"{topic} is trimmed", WAIT_SECONDS, 1)
 
 
+@pytest.mark.node
 def test_uncopied_records_outlast_retention_and_a_restart(tables):
     by_age, by_size = ["retention.ms=1000"], ["retention.bytes=1048576"]
     held = {

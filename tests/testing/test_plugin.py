@@ -23,6 +23,7 @@ from support.nodes.devcluster import ROOT
         pytest.param(("-o", "headrace_options=--nodes 3 --secured"), 1, marks=pytest.mark.long),
     ],
 )
+@pytest.mark.node
 def test_application_tests_pass(tmp_path, options, brokers):
     shutil.copy(Path(__file__).with_name("application.py"), tmp_path / "test_application.py")
     environment = {

@@ -1,6 +1,7 @@
-"""The pytest plugins that clean up after a run and keep tests in their suites."""
+"""The pytest plugins that clean up after a run, keep tests in their suites and measure them."""
 
 import os
+import re
 import signal
 import subprocess
 import sys
@@ -37,6 +38,41 @@ def test_marked():
 def test_download():
     subprocess.run(["./mvn"])
 """
+# A double that only has a node's thread name. It uses two seconds of CPU time, then idles.
+DETACHED_NODE = """
+import pathlib, threading, time
+
+pathlib.Path("/proc/self/comm").write_text("shard-0")
+threading.Thread(target=time.sleep, args=(300,)).start()
+while time.process_time() < 2:
+    pass
+pathlib.Path("ready").touch()
+"""
+NODE_TESTS = """
+import os, subprocess, sys, time, pytest
+
+@pytest.fixture(scope="module")
+def running():
+    subprocess.run(["setsid", "--fork", sys.executable, "node.py"])
+    while not os.path.exists("ready"):
+        time.sleep(0.1)
+
+@pytest.mark.node
+def test_marked(running): pass
+
+def test_unmarked_user_of_a_running_node(running): pass
+
+def test_without_a_node(): pass
+"""
+SHARED_SERVER = """
+from support.plugins import shared
+
+@shared.fixture
+def server(directory):
+    print("event start")
+    yield directory
+    print("event stop")
+"""
 
 
 @pytest.fixture(autouse=True)
@@ -68,3 +104,25 @@ def test_misplaced_tests_fail(tmp_path):
     assert "2 failed, 1 passed" in output
     assert "starts java: mark it as `integration`" in output
     assert "starts mvn: tests/prepare.py must" in output
+
+
+@pytest.mark.node
+def test_costs_include_detached_nodes_and_require_their_marker(tmp_path):
+    (tmp_path / "node.py").write_text(DETACHED_NODE)
+    (tmp_path / "test_nodes.py").write_text(NODE_TESTS)
+    command = [*PYTEST, "-p", "support.plugins.costs", "--costs", "-rE"]
+    output = subprocess.run(command, check=False, capture_output=True, text=True).stdout
+    assert re.findall(r"ERROR \S+::(\w+)", output) == ["test_unmarked_user_of_a_running_node"]
+    assert "mark it as `node`" in output
+    cpu_seconds, nodes, tests = re.search(
+        r"(?m)^test_nodes.py +(\d+) +(\d+) +(\d+)", output
+    ).groups()
+    assert (int(cpu_seconds) >= 2, nodes, tests) == (True, "1", "3")
+
+
+def test_a_shared_server_runs_from_its_first_user_to_its_last(tmp_path):
+    (tmp_path / "conftest.py").write_text(SHARED_SERVER)
+    for name, fixture in zip("abcde", ["", "server", "", "server", ""], strict=True):
+        (tmp_path / f"test_{name}.py").write_text(f"def test({fixture}): print('event', '{name}')")
+    output = subprocess.check_output([*PYTEST, "-p", "support.plugins.shared", "-s"], text=True)
+    assert re.findall(r"event (\w+)", output) == ["a", "start", "b", "c", "d", "stop", "e"]

@@ -1,5 +1,10 @@
 """Assemble the command tree."""
 
+import functools
+from typing import Any
+
+import typer
+
 from headrace import __version__
 from headrace.cli import group, operation, profile, table, transaction
 from headrace.cli.cluster import commands as cluster
@@ -60,6 +65,12 @@ def version(fmt: FormatOption = Format.TEXT) -> None:
     emit(fmt, {"version": __version__}, f"headrace {__version__}")
 
 
+@functools.cache
+def command_tree() -> Any:
+    """Return the parser of all commands, which Typer would build again for every call."""
+    return typer.main.get_command(app)
+
+
 def run(arguments: list[str]) -> int:
     """Run a command line, print any error to standard error, and return the exit status."""
-    return run_app(app, arguments)
+    return run_app(command_tree(), arguments)

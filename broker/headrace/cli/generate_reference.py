@@ -8,10 +8,8 @@ from enum import EnumType
 from pathlib import Path
 from typing import Any, get_args
 
-import typer
-
 from headrace.cli import options
-from headrace.cli.app import app
+from headrace.cli.app import command_tree
 
 ROOT = Path(__file__).parents[3]
 PAGE = ROOT / "docs" / "reference" / "cli.md"
@@ -98,7 +96,7 @@ class Section:
 
 def commands() -> Iterator[tuple[str, Any]]:
     """Yield the full name and command object of each visible command, in `--help` order."""
-    yield from _leaf_commands(typer.main.get_command(app), "headrace")
+    yield from _leaf_commands(command_tree(), "headrace")
 
 
 def _leaf_commands(command: Any, name: str) -> Iterator[tuple[str, Any]]:
@@ -122,7 +120,7 @@ def _sections() -> Iterator[Section]:
     yield Section("Environment", definitions=ENVIRONMENT)
     yield Section("Exit status", definitions=EXIT_STATUSES)
     yield Section("Files", definitions=FILES)
-    root: Any = typer.main.get_command(app)
+    root: Any = command_tree()
     summaries = {name: command.help.splitlines()[0] for name, command in root.commands.items()}
     yield Section("Commands", definitions=summaries)
     yield from (_command_section(name, command) for name, command in commands())

@@ -4,6 +4,7 @@ import io
 import os
 import sys
 import traceback
+from collections.abc import Callable
 
 import typer
 
@@ -31,7 +32,7 @@ def root_command() -> typer.Typer:
     )
 
 
-def run_app(app: typer.Typer, arguments: list[str]) -> int:
+def run_app(app: Callable[..., object], arguments: list[str]) -> int:
     """Run a command line, print any error to standard error, and return the exit status."""
     for stream in (sys.stdout, sys.stderr):
         if isinstance(stream, io.TextIOWrapper):
