@@ -5,6 +5,7 @@ import contextlib
 import json
 import os
 import secrets
+import shlex
 import signal
 import subprocess
 import sys
@@ -17,7 +18,7 @@ from pathlib import Path
 ROOT = Path(__file__).resolve().parents[1]
 LOGS = Path("build/gate")
 # The steps leave 16 of these for compiling.
-GATE_MINUTES = 140
+GATE_MINUTES = 160
 # A step hangs if it exceeds its budget by this much. A failure needs time to shrink.
 GRACE_SECONDS = 600
 COMPILE_SECONDS_MAX = 3600
@@ -28,6 +29,7 @@ TAIL_LINES = 40
 BATCH_SEEDS_MIN, BATCH_SEEDS_MAX = 30, 500
 # For each proptest suite and each loop over seeds, in one round of the step `properties`.
 ROUND_CASES, ROUND_SEEDS = 256, 200
+PYTHON_SEARCH = "-n auto --dist loadfile -m 'random and not (long or integration or hosts)' tests"
 PERIODS_PER_YEAR, WEEKS_PER_YEAR = 13, 52
 # These variables would narrow a step, or refer to a jobserver that it cannot reach.
 NOT_INHERITED = ("FUZZ", "FUZZ_INPUT", "HEADRACE_SIM_FAULTS", "PYTEST_ADDOPTS", "MAKEFLAGS")
@@ -186,11 +188,12 @@ def fuzz(step: Step) -> None:
     step.check("tools/fuzz", FUZZ_TOTAL_SECONDS=step.seconds)
 
 
-def run_real_nodes(test: str, step: Step) -> None:
+def run_real_nodes(selection: str, step: Step) -> None:
     step.compile("make", "build")
     # Nodes leave the process group. When pytest ends, tests/support/plugins/reaper.py kills them.
     options = ("-rfEP", "--show-capture=stdout", f"--basetemp={LOGS / step.name}")
-    step.check(sys.executable, "-m", "pytest", *options, test)
+    arguments = (*options, *shlex.split(selection))
+    step.check(sys.executable, "-m", "pytest", *arguments, HEADRACE_TEST_SEARCH=1)
 
 
 def age(step: Step) -> None:
@@ -208,6 +211,7 @@ STEPS: dict[str, tuple[int, Callable[[Step], None]]] = {
     "links": (8, partial(simulate_nodes, "search link")),
     "shards": (15, simulate_shards),
     "properties": (15, check_properties),
+    "python": (20, partial(run_real_nodes, PYTHON_SEARCH)),
     "fuzz": (14, fuzz),
     "aging": (16, age),
     "drill": (6, partial(run_real_nodes, "tests/faults/test_drill.py")),
@@ -218,7 +222,7 @@ def run_step(name: str, minutes: int, seed: int) -> tuple[bool, str]:
     """Run a step of a gate of `minutes`. Return whether it passed, and its result as text."""
     budget_minutes, function = STEPS[name]
     # An exhaustive search and fixed workloads cannot be shortened.
-    scale = 1 if name in ("model", "aging", "drill") else minutes / GATE_MINUTES
+    scale = 1 if name in ("model", "python", "aging", "drill") else minutes / GATE_MINUTES
     step = Step(name, round(60 * budget_minutes * scale), seed)
     say(f"\n== {name} ({step.seconds / 60:.1f} min after compiling; log: {step.log})")
     # A rerun must not erase the failure that it investigates.

@@ -19,12 +19,13 @@ import pytest
 from support.clients.records import eventually
 from support.nodes.devcluster import ROOT, has_exited
 
-STEPS = ["model", "plans", "nodes", "links", "shards", "properties", "fuzz", "aging", "drill"]
+STEPS = ["model", "plans", "nodes", "links", "shards", "properties", "python"]
+STEPS += ["fuzz", "aging", "drill"]
 PROGRAM = """#!/bin/bash
 name=${0##*/}
 cd "$TREE"
 echo "$name $* seed=$PROPTEST_RNG_SEED" $HEADRACE_SIM_SEEDS $FUZZ_TOTAL_SECONDS $FUZZ \\
-  ${PROPTEST_CASES:+cases=$PROPTEST_CASES} >>calls
+  ${PROPTEST_CASES:+cases=$PROPTEST_CASES} ${HEADRACE_TEST_SEARCH:+search} >>calls
 echo "output of $name"
 if [ -e "$name.hangs" ]; then
   (trap '' TERM; echo $BASHPID >child.new; mv child.new child; exec sleep 600) &
@@ -53,7 +54,7 @@ def tree(tmp_path, monkeypatch) -> Path:
     monkeypatch.setenv("TREE", str(tmp_path))
     monkeypatch.setenv("CARGO_TEST", "cargo test")
     monkeypatch.setenv("PROPTEST_RNG_SEED", "1000")
-    for name in ("HEADRACE_SIM_SEEDS", "PROPTEST_CASES"):
+    for name in ("HEADRACE_SIM_SEEDS", "PROPTEST_CASES", "HEADRACE_TEST_SEARCH"):
         monkeypatch.delenv(name, raising=False)
     return tmp_path
 
@@ -105,12 +106,12 @@ def wait_until_the_child_exits() -> None:
     eventually(lambda: has_exited(int(Path("child").read_text())), "the step's child exits")
 
 
-def test_all_steps_share_one_fresh_seed_and_124_minutes(gate, monkeypatch):
+def test_all_steps_share_one_fresh_seed_and_144_minutes(gate, monkeypatch):
     monkeypatch.delenv("PROPTEST_RNG_SEED")
     monkeypatch.setenv("FUZZ", "raft")
     status, output = gate()
     assert (status, summary(output)) == (0, dict.fromkeys(STEPS, "passed"))
-    assert sum(map(float, re.findall(r"\(([\d.]+) min after", output))) == 124
+    assert sum(map(float, re.findall(r"\(([\d.]+) min after", output))) == 144
     seed = re.search(r"PROPTEST_RNG_SEED=(\d+)", output)[1]
     options = f"--first-seed {seed} --out build/gate/{{}} seed={seed}".format
     assert calls("sim-nodes") == [
@@ -122,7 +123,8 @@ def test_all_steps_share_one_fresh_seed_and_124_minutes(gate, monkeypatch):
     ]
     assert calls("fuzz")[-1] == f"fuzz  seed={seed} 840"
     assert calls()[-2] == f"make build seed={seed}"
-    assert calls()[-1].endswith(f" tests/faults/test_drill.py seed={seed}")
+    assert calls()[-1].endswith(f" tests/faults/test_drill.py seed={seed} search")
+    assert calls("python")[0].endswith(f"or hosts) tests seed={seed} search")
     assert "output of sim-nodes" in output
     assert "output of sim-nodes" in Path("build/gate/nodes.log").read_text()
     assert f"PROPTEST_RNG_SEED={seed} " not in gate("links")[1]
@@ -130,16 +132,16 @@ def test_all_steps_share_one_fresh_seed_and_124_minutes(gate, monkeypatch):
 
 def test_a_failed_step_does_not_stop_later_ones(gate):
     Path("sim-nodes.fails").write_text("always")
-    status, output = gate("--minutes=14", "nodes", "fuzz")
+    status, output = gate("--minutes=16", "nodes", "fuzz")
     assert (status, summary(output)) == (1, {"nodes": "FAILED", "fuzz": "passed"})
     assert " --seconds 210 " in calls("sim-nodes")[0]
-    rerun = "PROPTEST_RNG_SEED=1000 make gate GATE=nodes GATE_MINUTES=14\n"
+    rerun = "PROPTEST_RNG_SEED=1000 make gate GATE=nodes GATE_MINUTES=16\n"
     assert rerun in output.partition("== summary")[2]
 
 
 def test_the_model_is_optimized_and_never_shortened(gate, monkeypatch):
     monkeypatch.setenv("CARGO_TEST", "cargo unoptimized")
-    status, output = gate("--minutes=14", "model")
+    status, output = gate("--minutes=16", "model")
     assert status == 0
     assert calls("model") == ["model --ignored --nocapture --test-threads=1 seed=1000"]
     assert calls("cargo")[0].startswith("cargo test --release --locked --no-run --config ")
@@ -154,9 +156,9 @@ def test_a_compile_error_fails_the_step_and_is_shown(gate):
 
 
 def test_shard_batches_fill_the_budget_with_consecutive_seeds(gate):
-    assert gate("--minutes=215", "shards")[0] == 0
+    assert gate("--minutes=245", "shards")[0] == 0
     batches = [call.removeprefix("seeds  seed=").split() for call in calls("seeds")]
-    assert batches == [["1000", "30"], ["1030", "500"], ["1530", "161"]]
+    assert batches == [["1000", "30"], ["1030", "500"], ["1530", "159"]]
 
 
 def test_a_rerun_of_the_shards_starts_with_the_failed_batch(gate):
