@@ -54,7 +54,9 @@
       delegate_to: "{{ __headrace_decommission_peer }}"
       changed_when: true
       # On a rerun the node may already be gone. If no broker is up, the command reports that.
-      when: __headrace_decommission_probe.results[-1].rc | default(1) != 0 or __headrace_decommission_is_member
+      when: >-
+        __headrace_decommission_probe.results[-1].rc | default(1) != 0
+        or __headrace_decommission_is_member
 
     - name: Wait until the node is removed (see `headrace cluster reassignments --watch`)
       ansible.builtin.command:
