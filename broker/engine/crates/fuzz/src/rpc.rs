@@ -109,7 +109,8 @@ fn check_gossip(payload: Bytes) {
 
 /// Builds a frame from JSON, and panics if the JSON is not a valid `T`.
 fn json_seed<T: DeserializeOwned + Serialize>(kind: u8, json: serde_json::Value) -> Vec<u8> {
-    let message = T::deserialize(&json).unwrap_or_else(|error| panic!("{json}: {error}"));
+    let text = json.to_string();
+    let message: T = serde_json::from_str(&text).unwrap_or_else(|error| panic!("{json}: {error}"));
     frame(kind, &serde_json::to_vec(&message).expect("valid")).expect("in memory")
 }
 
