@@ -48,7 +48,7 @@ def test_idle_consumers_expire_and_leave_their_group(run, engine, kafka, admin, 
         for name in ("polling", "idle"):
             await proxy.consumers.create(credentials, "g", name, config)
             await call(name, actions.Subscribe(["t"], None))
-        poll = asyncio.create_task(call("polling", actions.Records(None, 1000)))
+        poll = asyncio.create_task(call("polling", actions.Deliveries(None, 1000)))
         clock.now = IDLE_S - 1
         await wait_for_members(2)
 
