@@ -1,7 +1,7 @@
 """A pytest plugin that measures each test, and requires the marker `node` where a node runs.
 
 With `--costs`, the run ends with the CPU time and the nodes of each directory and of the costliest
-modules. A test pays for every process that runs meanwhile, including shared nodes that are idle.
+modules. A test pays for every process that runs during it, including idle shared nodes.
 """
 
 from __future__ import annotations
